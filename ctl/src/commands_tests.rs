@@ -108,7 +108,7 @@ fn the_reference_pages_are_current() {
     let mut root = Arguments::command();
     root.build();
     let (groups, others): (Vec<_>, Vec<_>) =
-        reference::subcommands(&root).partition(|own| own.has_subcommands());
+        reference::subcommands(&root).partition(|command| command.has_subcommands());
     let mut index = reference::section(&root, 1) + "## Groups of commands\n\n";
     for group in groups {
         let (name, about) = (group.get_name(), group.get_about().unwrap());

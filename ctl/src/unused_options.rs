@@ -41,11 +41,11 @@ pub fn warnings(mut matches: &ArgMatches) -> Vec<String> {
         matches = inner;
     }
     let is_given = |id: &str| {
-        matches.ids().any(|own| own == id)
+        matches.ids().any(|given| given == id)
             && matches.value_source(id) == Some(ValueSource::CommandLine)
     };
     let has = |id: &str, value: &str| {
-        matches.get_raw(id).into_iter().flatten().any(|own| own.eq_ignore_ascii_case(value))
+        matches.get_raw(id).into_iter().flatten().any(|given| given.eq_ignore_ascii_case(value))
     };
     let spelled = |id: &str| format!("--{}", id.replace('_', "-"));
     let mut found = Vec::new();

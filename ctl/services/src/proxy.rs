@@ -144,11 +144,11 @@ async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
 fn has_additions(service: &Service, file: &str) -> bool {
     let Some(spec) = &service.spec else { return false };
     let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
-    let Some(Runtime::Container(own)) = runtime else { return true };
-    own.args.iter().any(|option| !file.contains(option))
-        || own.env.len() + own.configs.len() + own.secrets.len() > 0
+    let Some(Runtime::Container(container)) = runtime else { return true };
+    container.args.iter().any(|option| !file.contains(option))
+        || container.env.len() + container.configs.len() + container.secrets.len() > 0
         || networks(service).len() > 1
-        || own.mounts.len() > 2
+        || container.mounts.len() > 2
         || ports::asked(spec).count() > 2
         || router_names(spec).next().is_some()
 }

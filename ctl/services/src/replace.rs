@@ -63,7 +63,7 @@ impl Replace {
         }
         let services = users(&session, &old).await?;
         let all = payloads::list(&connection, old.payload.kind, Selection::default()).await?;
-        let name = next_name(&old.payload.name, all.iter().map(|own| &*own.payload.name));
+        let name = next_name(&old.payload.name, all.iter().map(|stored| &*stored.payload.name));
         let mut new = Payload { name, data, ..old.payload.clone() };
         new.labels.retain(|label, _| !label.starts_with(OWN_LABELS));
         if self.dry_run.is_asked() {
@@ -131,9 +131,11 @@ async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, F
 
 /// Points the references to one secret or config at another. Returns whether there were any.
 fn redirect(spec: &mut ServiceSpec, old_id: &str, new_id: &str, new_name: &str) -> bool {
-    let Some(own) = spec.task.as_deref_mut().and_then(container) else { return false };
-    let secrets = own.secrets.iter_mut().map(|own| (&mut own.secret_id, &mut own.secret_name));
-    let configs = own.configs.iter_mut().map(|own| (&mut own.config_id, &mut own.config_name));
+    let Some(container) = spec.task.as_deref_mut().and_then(container) else { return false };
+    let secrets =
+        container.secrets.iter_mut().map(|secret| (&mut secret.secret_id, &mut secret.secret_name));
+    let configs =
+        container.configs.iter_mut().map(|config| (&mut config.config_id, &mut config.config_name));
     let mut is_used = false;
     for (id, name) in secrets.chain(configs).filter(|(id, _)| *id == old_id) {
         (*id, *name, is_used) = (new_id.to_owned(), new_name.to_owned(), true);

@@ -192,7 +192,7 @@ fn described(node: &swarmkit::Node, caught_up: &BTreeMap<&str, bool>) -> Node {
         is_manager_by_pair: pairing::is_managers_engine(node)
             && !pairing::is_placed_as_worker(node),
         has_role_label: pairing::label(node, pairing::IS_LABEL).is_some(),
-        certified: node.certificate.as_ref().map_or(node.role(), |own| own.role()),
+        certified: node.certificate.as_ref().map_or(node.role(), |certificate| certificate.role()),
         ready: node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Ready),
         member: node.manager_status.as_ref().map(|status| Member {
             leader: status.leader,

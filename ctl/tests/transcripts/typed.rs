@@ -54,7 +54,7 @@ Updated at:     2023-11-14T22:14:20Z
     assert!(config.ends_with("Data:\nhello\nworld\n"), "{config}");
     let node = daemon.skep(&["node", "inspect", "--pretty", "self"]);
     for line in ["ID:             node1", " State:         Ready", " Leader:        Yes"] {
-        assert!(node.lines().any(|own| own == line), "{line}: {node}");
+        assert!(node.lines().any(|printed| printed == line), "{line}: {node}");
     }
     assert_eq!(
         daemon.skep(&["version"]),

@@ -153,7 +153,9 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     container.image.clone_from(&live.image);
     let platforms = live_task.placement.iter().flat_map(|placement| &placement.platforms);
     let platforms: Vec<_> = platforms.cloned().collect();
-    if !platforms.is_empty() && task.placement.as_ref().is_none_or(|own| own.platforms.is_empty()) {
+    if !platforms.is_empty()
+        && task.placement.as_ref().is_none_or(|placement| placement.platforms.is_empty())
+    {
         task.placement.get_or_insert_default().platforms = platforms;
     }
 }

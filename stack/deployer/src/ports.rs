@@ -74,8 +74,9 @@ pub fn check<'s>(
 
 /// Whether the managers chose this port for the service, and it stays with the spec `next`.
 fn keeps(service: &Service, port: &PortConfig, next: &ServiceSpec) -> bool {
-    let is_chosen = !service.spec.iter().flat_map(asked).any(|own| key(own) == key(port));
+    let is_chosen = !service.spec.iter().flat_map(asked).any(|given| key(given) == key(port));
     let mut next_ports = next.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     is_chosen
-        && next_ports.any(|own| own.published_port == 0 && own.target_port == port.target_port)
+        && next_ports
+            .any(|wanted| wanted.published_port == 0 && wanted.target_port == port.target_port)
 }

@@ -76,7 +76,7 @@ impl Lookup for Directory {
     }
 
     fn name(&self, target: Target, id: &str) -> Option<&str> {
-        self.ids(target).iter().find(|(_, own)| *own == id).map(|(name, _)| name.as_str())
+        self.ids(target).iter().find(|(_, known)| *known == id).map(|(name, _)| name.as_str())
     }
 }
 

@@ -25,7 +25,7 @@ fn of_service<'t>(service: &Entry<'t>) -> Result<Vec<(String, Entry<'t>)>, Error
         None => Vec::new(),
         Some(networks) => match networks.node.value {
             Value::Map(_) => {
-                networks.entries()?.map(|(name, own)| (name.to_owned(), own)).collect()
+                networks.entries()?.map(|(name, network)| (name.to_owned(), network)).collect()
             }
             _ => {
                 let items = networks.items()?;

@@ -43,8 +43,12 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
             ..TaskSpec::default()
         },
         mode: deploy::mode(service)?,
-        update_config: section("update_config").map(|own| deploy::update(&own)).transpose()?,
-        rollback_config: section("rollback_config").map(|own| deploy::update(&own)).transpose()?,
+        update_config: section("update_config")
+            .map(|config| deploy::update(&config))
+            .transpose()?,
+        rollback_config: section("rollback_config")
+            .map(|config| deploy::update(&config))
+            .transpose()?,
         endpoint_spec: Some(EndpointSpec {
             mode: endpoint_mode.into(),
             ports: ports.iter().map(PortConfig::from).collect(),

@@ -52,12 +52,12 @@ pub fn refuse_relative_mounts(tree: &Node) -> Result<(), Error> {
             let field = |name| volume.node.get(name).and_then(Node::as_text);
             let source = match volume.node.as_text() {
                 Some(text) => {
-                    short(text).ok().and_then(|own| own.source).filter(|own| is_path(own))
+                    short(text).ok().and_then(|mount| mount.source).filter(|source| is_path(source))
                 }
                 None => field("source").filter(|_| field("type") == Some("bind")),
             };
             if let Some(source) =
-                source.filter(|own| !own.starts_with(['/', '\\']) && !is_windows_path(own))
+                source.filter(|source| !source.starts_with(['/', '\\']) && !is_windows_path(source))
             {
                 let advice = "write its absolute path on the nodes, or use a volume or a config";
                 return Err(volume.refuse(format_args!("'{source}' is relative: {advice}")));

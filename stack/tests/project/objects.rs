@@ -117,8 +117,10 @@ fn a_platform_is_a_system_or_an_architecture_or_both() {
         let task =
             service(&format!("platform: {platform}")).services()["web"].task.clone().unwrap();
         let platforms = &task.placement.as_ref().unwrap().platforms;
-        let found: Vec<_> =
-            platforms.iter().map(|own| format!("{}/{}", own.os, own.architecture)).collect();
+        let found: Vec<_> = platforms
+            .iter()
+            .map(|platform| format!("{}/{}", platform.os, platform.architecture))
+            .collect();
         assert_eq!(found, expected);
     }
 }

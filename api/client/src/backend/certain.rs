@@ -62,17 +62,17 @@ macro_rules! creates {
                     answer => return answer,
                 };
                 let annotations = request.spec.and_then(|spec| spec.annotations);
-                let names = annotations.iter().map(|own| own.name.clone()).collect();
+                let names = annotations.iter().map(|annotations| annotations.name.clone()).collect();
                 let filters = swarmkit::$filters::Filters { names, ..Default::default() };
                 #[allow(clippy::needless_update, reason = "some of the requests have more fields")]
                 let request = swarmkit::$List { filters: Some(filters), ..Default::default() };
                 let mut found = self.$list(request).await?.into_inner().$objects;
                 found.retain(|object| {
-                    let own = object.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-                    own == annotations.as_ref()
+                    let stored = object.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+                    stored == annotations.as_ref()
                 });
                 match found.pop() {
-                    Some(own) => Ok(Response::new(swarmkit::$Response { $object: Some(own) })),
+                    Some(created) => Ok(Response::new(swarmkit::$Response { $object: Some(created) })),
                     None => Err(taken),
                 }
             }

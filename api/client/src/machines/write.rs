@@ -23,17 +23,17 @@ pub async fn update(api: &mut impl StoredNodes, request: UpdateNodeRequest) -> R
     if let Some(daemon) = daemon {
         let role = std::mem::replace(&mut spec.desired_role, NodeRole::Worker.into());
         spec.annotations.get_or_insert_default().labels.remove(DEMOTED_LABEL);
-        if daemon.spec.is_some_and(|own| own.desired_role != role) {
+        if daemon.spec.is_some_and(|spec| spec.desired_role != role) {
             if request.node_version != version(&node) {
                 return Err(Status::unknown(OUT_OF_SEQUENCE));
             }
             // The role comes first, because it may be refused. The leader then changes the engine's
             // labels and version.
-            modify_stored(api, &daemon.id, |own| own.desired_role = role).await?;
+            modify_stored(api, &daemon.id, |stored| stored.desired_role = role).await?;
             if node.spec.is_some_and(|old| has_same_settings(&old, &spec)) {
                 return Ok(());
             }
-            return modify_stored(api, &node.id, |own| own.clone_from(&spec)).await;
+            return modify_stored(api, &node.id, |stored| stored.clone_from(&spec)).await;
         }
     }
     let node_version = request.node_version;
@@ -79,7 +79,8 @@ pub async fn remove(
     let Machine { node, daemon } = Machine::read(api, id).await?;
     let request = |node: &Node, force| RemoveNodeRequest { node_id: node.id.clone(), force };
     if let Some(daemon) = daemon {
-        let is_hostname = node.description.as_ref().is_some_and(|own| own.hostname == given);
+        let is_hostname =
+            node.description.as_ref().is_some_and(|description| description.hostname == given);
         if daemon.id.starts_with(given) && !node.id.starts_with(given) && !is_hostname {
             return api.remove_stored(request(&daemon, force)).await;
         }

@@ -129,7 +129,7 @@ fn evaluate(expression: &Expression, scope: &Scope) -> Result<Value, FieldsError
         Expression::Path(path) => look_up(&scope.dot, path).cloned(),
         Expression::Variable(name, path) if name.is_empty() => look_up(scope.root, path).cloned(),
         Expression::Variable(name, path) => {
-            let found = scope.variables.iter().rev().find(|(own, _)| own == name);
+            let found = scope.variables.iter().rev().find(|(variable, _)| variable == name);
             let (_, value) = found.ok_or_else(|| FieldsError::NoField(format!("${name}")))?;
             look_up(value, path).cloned()
         }

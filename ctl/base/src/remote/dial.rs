@@ -50,7 +50,7 @@ pub fn address(text: &str) -> Result<String, InvalidValue> {
     };
     let is_valid = whole
         .parse::<axum::http::uri::Authority>()
-        .is_ok_and(|own| own.port().is_some() && !own.host().is_empty())
+        .is_ok_and(|uri| uri.port().is_some() && !uri.host().is_empty())
         && !whole.contains('@');
     is_valid.then_some(whole).ok_or_else(|| {
         InvalidValue::new(format!(

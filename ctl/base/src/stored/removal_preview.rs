@@ -40,7 +40,7 @@ fn first_user(services: &[Service], volumes: &[Volume], id: &str) -> Option<Stri
         return Some(format!("service {}", service.name()));
     }
     let has_secret = |volume: &&Volume| {
-        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|own| own.secret == id)
+        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|reference| reference.secret == id)
     };
     Some(format!("volume {}", cluster_volumes::name(volumes.iter().find(has_secret)?)))
 }
@@ -49,13 +49,13 @@ fn uses(service: &Service, id: &str) -> bool {
     let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
     let mounts_it = match task.and_then(|task| task.runtime.as_ref()) {
         Some(Runtime::Container(container)) => {
-            container.secrets.iter().any(|own| own.secret_id == id)
-                || container.configs.iter().any(|own| own.config_id == id)
+            container.secrets.iter().any(|secret| secret.secret_id == id)
+                || container.configs.iter().any(|config| config.config_id == id)
         }
         _ => false,
     };
     let mut addresses = service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips);
     mounts_it
-        || addresses.any(|own| own.network_id == id)
-        || skep_objects::service::networks(service).iter().any(|own| own.target == id)
+        || addresses.any(|address| address.network_id == id)
+        || skep_objects::service::networks(service).iter().any(|attachment| attachment.target == id)
 }

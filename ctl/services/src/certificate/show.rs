@@ -58,7 +58,7 @@ impl Inspect {
 }
 
 pub(super) fn missing(names: &[String], found: &[CertificateSummary]) -> Vec<Failure> {
-    let missing = names.iter().filter(|name| !found.iter().any(|own| own.name == **name));
+    let missing = names.iter().filter(|name| !found.iter().any(|summary| summary.name == **name));
     missing.map(|name| Failure::NotFound { noun: "certificate", name: name.clone() }).collect()
 }
 
@@ -69,7 +69,7 @@ fn row(summary: &CertificateSummary) -> Value {
         "Service": summary.service_name,
         "Source": summary.source().word(),
         "Status": summary.status().word(),
-        "Expires": summary.issued.as_ref().map(|own| timestamp(own.not_after)).unwrap_or_default(),
+        "Expires": summary.issued.as_ref().map(|issued| timestamp(issued.not_after)).unwrap_or_default(),
         "Problem": summary.problem_text(),
     })
 }

@@ -33,22 +33,23 @@ pub async fn add_hints(
     failed.retain(|task| {
         task.status.as_ref().is_some_and(|status| status.state() == TaskState::Failed)
     });
-    let previous = |own: &TaskExplanation| {
-        let in_slot =
-            |task: &&Task| task.slot == own.slot && (own.slot > 0 || task.node_id == own.node_id);
+    let previous = |explained: &TaskExplanation| {
+        let in_slot = |task: &&Task| {
+            task.slot == explained.slot && (explained.slot > 0 || task.node_id == explained.node_id)
+        };
         let last =
             failed.iter().filter(in_slot).max_by_key(|task| skep_objects::task::created_at(task));
         last.map(|task| task.id.clone())
-            .filter(|id| *id != own.task_id && own.state() <= TaskState::Running)
+            .filter(|id| *id != explained.task_id && explained.state() <= TaskState::Running)
     };
     let mut tasks: Vec<_> = explained.iter_mut().map(|task| (previous(task), task)).collect();
     tasks.sort_by_key(|(previous, task)| previous.is_none() && task.state() == TaskState::Running);
     let asking = tasks.into_iter().take(TASKS_MAX).map(|(previous, task)| async move {
-        let (own, earlier) = tokio::join!(
+        let (current, earlier) = tokio::join!(
             troubles(connection, Some(&task.task_id)),
             troubles(connection, previous.as_ref())
         );
-        task.hints.extend(own);
+        task.hints.extend(current);
         let previous = previous.unwrap_or_default();
         task.hints.extend(earlier.into_iter().map(|trouble| {
             format!("in the last failed task of this slot ({previous}), {trouble}")

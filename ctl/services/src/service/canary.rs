@@ -106,7 +106,9 @@ pub fn preview(
         session
             .output
             .line(one_line(&format!("Would {verb} service {name} ({})", status.message)))?;
-        found.iter().try_for_each(|own| session.output.line(format!("    {}", own.line())))?;
+        found
+            .iter()
+            .try_for_each(|difference| session.output.line(format!("    {}", difference.line())))?;
     }
     Ok(services)
 }

@@ -126,7 +126,8 @@ impl Tasks {
 
 /// Only tables show this: scripts parse the numbers.
 fn awaits_next_run(service: &Service, statuses: &[ServiceStatus]) -> bool {
-    let is_running = |own: &ServiceStatus| own.service_id == service.id && own.running_tasks > 0;
+    let is_running =
+        |status: &ServiceStatus| status.service_id == service.id && status.running_tasks > 0;
     skep_objects::cron::is_scheduled(service) && !statuses.iter().any(is_running)
 }
 

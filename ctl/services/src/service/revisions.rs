@@ -135,8 +135,9 @@ impl Diff {
         };
         let found =
             compared(spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
-        let hidden =
-            |number| Some(revisions.iter().find(|own| own.number == number)?.hidden_version);
+        let hidden = |number| {
+            Some(revisions.iter().find(|revision| revision.number == number)?.hidden_version)
+        };
         if hidden(from) != hidden(to) {
             session.output.line(HIDDEN_CHANGES)?;
         } else if found.is_empty() {

@@ -95,12 +95,17 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
 /// A login that was typed into the dashboard has not passed `docker login`, and would replace the
 /// services' working one. So it must have given the digest of an image.
 pub fn check_login(objects: &mut Objects) -> Result<(), Failure> {
-    let containers =
-        objects.services.iter_mut().filter_map(|own| container(own.spec.task.as_deref_mut()?));
-    let with_login = Vec::from_iter(containers.filter(|own| own.pull_options.is_some()));
+    let containers = objects
+        .services
+        .iter_mut()
+        .filter_map(|service| container(service.spec.task.as_deref_mut()?));
+    let with_login =
+        Vec::from_iter(containers.filter(|container| container.pull_options.is_some()));
     let why = if with_login.is_empty() {
         "no image is from the registry of this login; write it as in the image's name"
-    } else if is_resolving_by_default() && !with_login.iter().any(|own| own.image.contains('@')) {
+    } else if is_resolving_by_default()
+        && !with_login.iter().any(|container| container.image.contains('@'))
+    {
         "the registry has not confirmed this login; correct it, or leave it out"
     } else {
         return Ok(());

@@ -41,16 +41,16 @@ impl AddressOptions {
         }
         let mut configs: Vec<IpamConfig> = self.subnet.iter().map(config).collect();
         for range in &self.ip_range {
-            let own = self.place(|subnet| subnet.contains(range), "--ip-range", range)?;
-            put(&mut configs[own].range, range, "--ip-range", &self.subnet[own])?;
+            let index = self.place(|subnet| subnet.contains(range), "--ip-range", range)?;
+            put(&mut configs[index].range, range, "--ip-range", &self.subnet[index])?;
         }
         for gateway in &self.gateway {
-            let own = self.place(|subnet| subnet.contains(gateway), "--gateway", gateway)?;
-            put(&mut configs[own].gateway, gateway, "--gateway", &self.subnet[own])?;
+            let index = self.place(|subnet| subnet.contains(gateway), "--gateway", gateway)?;
+            put(&mut configs[index].gateway, gateway, "--gateway", &self.subnet[index])?;
         }
         for AuxiliaryAddress { name, address } in &self.aux_address {
-            let own = self.place(|subnet| subnet.contains(address), "--aux-address", address)?;
-            let reserved = &mut configs[own].reserved;
+            let index = self.place(|subnet| subnet.contains(address), "--aux-address", address)?;
+            let reserved = &mut configs[index].reserved;
             if let Some(other) = reserved.insert(name.clone(), address.to_string()) {
                 return Err(InvalidValue::new(format!(
                     "--aux-address {name}: two addresses: {other} and {address}"

@@ -42,14 +42,14 @@ struct LocalFilters {
 impl List {
     /// Prints a row for each network.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let (own, others) = local_filters(&self.filter)?;
+        let (local, others) = local_filters(&self.filter)?;
         let selection = stored::selection(&others).map_err(|_| unknown(&others))?;
         let networks = Network::list(&session.connection, selection).await;
         let mut networks = networks.map_err(Failure::call("list networks"))?;
-        networks.retain(|network| own.admits(network));
-        if !own.dangling.is_empty() {
+        networks.retain(|network| local.admits(network));
+        if !local.dangling.is_empty() {
             let used = usage::in_use(&session.connection).await?;
-            networks.retain(|network| own.dangling.contains(&!used.contains(&network.id)));
+            networks.retain(|network| local.dangling.contains(&!used.contains(&network.id)));
         }
         networks.sort_by_cached_key(|network| (natural(network.name()), network.id().to_owned()));
         let cut = self.options.format == Format::Table && !self.options.quiet && !self.no_trunc;
@@ -73,8 +73,8 @@ impl List {
 
 impl LocalFilters {
     fn admits(&self, network: &Network) -> bool {
-        let one_of = |wanted: &[String], own: &str| {
-            wanted.is_empty() || wanted.iter().any(|value| value == own)
+        let one_of = |wanted: &[String], actual: &str| {
+            wanted.is_empty() || wanted.iter().any(|value| value == actual)
         };
         one_of(&self.drivers, network_driver(network))
             && one_of(&self.scopes, "swarm")
@@ -84,33 +84,33 @@ impl LocalFilters {
 
 /// The filters that are applied here, and the others.
 fn local_filters(filters: &[String]) -> Result<(LocalFilters, Vec<String>), Failure> {
-    let (mut own, mut others) = (LocalFilters::default(), Vec::new());
+    let (mut local, mut others) = (LocalFilters::default(), Vec::new());
     for filter in filters {
         let one_of = |choices: &str| Failure::Usage(format!("--filter {filter}: write {choices}"));
         match filter.split_once('=') {
-            Some(("driver", name)) => own.drivers.push(name.to_owned()),
+            Some(("driver", name)) => local.drivers.push(name.to_owned()),
             Some(("scope", scope @ ("swarm" | "global" | "local"))) => {
-                own.scopes.push(scope.to_owned());
+                local.scopes.push(scope.to_owned());
             }
             Some(("scope", _)) => return Err(one_of("scope=swarm, scope=global or scope=local")),
             Some(("type", "builtin")) => {
-                own.builtin.insert(true);
+                local.builtin.insert(true);
             }
             Some(("type", "custom")) => {
-                own.builtin.insert(false);
+                local.builtin.insert(false);
             }
             Some(("type", _)) => return Err(one_of("type=custom or type=builtin")),
             Some(("dangling", "true" | "1")) => {
-                own.dangling.insert(true);
+                local.dangling.insert(true);
             }
             Some(("dangling", "false" | "0")) => {
-                own.dangling.insert(false);
+                local.dangling.insert(false);
             }
             Some(("dangling", _)) => return Err(one_of("dangling=true or dangling=false")),
             _ => others.push(filter.clone()),
         }
     }
-    Ok((own, others))
+    Ok((local, others))
 }
 
 fn unknown(filters: &[String]) -> Failure {
@@ -131,11 +131,11 @@ mod tests {
         let filters = |texts: &[&str]| {
             local_filters(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
         };
-        let (own, others) =
+        let (local, others) =
             filters(&["driver=overlay", "name=a", "type=custom", "scope=swarm"]).unwrap();
         assert_eq!(others, ["name=a"]);
-        assert_eq!((own.drivers.len(), own.scopes.len()), (1, 1));
-        assert_eq!(own.builtin, [false].into());
+        assert_eq!((local.drivers.len(), local.scopes.len()), (1, 1));
+        assert_eq!(local.builtin, [false].into());
         for text in ["type=new", "scope=galaxy", "dangling=perhaps"] {
             assert!(filters(&[text]).is_err(), "{text}");
         }

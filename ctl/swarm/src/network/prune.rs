@@ -106,8 +106,9 @@ impl Filter {
             }
             Filter::Label { is, key, value } => {
                 let labels = network_labels(network);
-                let own = labels.get(key);
-                *is == own.is_some_and(|own| value.as_ref().is_none_or(|value| value == own))
+                let actual = labels.get(key);
+                *is == actual
+                    .is_some_and(|actual| value.as_ref().is_none_or(|value| value == actual))
             }
         }
     }

@@ -149,7 +149,7 @@ fn write_context(
             created
                 .credential
                 .as_ref()
-                .and_then(|own| own.created_at?.seconds.try_into().ok())
+                .and_then(|credential| credential.created_at?.seconds.try_into().ok())
                 .unwrap_or_default(),
         );
         header.set_size(text.len() as u64);

@@ -65,7 +65,7 @@ impl List {
         session.output.list(COLUMNS, &Vec::from_iter(rows), &self.options)?;
         warnings.iter().for_each(|text| warn(text));
         for ClusterVolume { name, problem, .. } in
-            cluster_volumes.iter().filter(|own| !own.problem.is_empty())
+            cluster_volumes.iter().filter(|volume| !volume.problem.is_empty())
         {
             warn(&format!("cluster volume {name}: {problem}"));
         }

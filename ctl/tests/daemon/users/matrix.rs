@@ -72,7 +72,7 @@ const ENGINE_ROUTES: [(&str, &str); 5] = [
 ];
 
 pub(super) fn has(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|own| own == word)
+    list.split_whitespace().any(|listed| listed == word)
 }
 
 pub(super) struct Caller {
@@ -226,7 +226,7 @@ pub(super) async fn messages(
             let operations = [("Exec", CreateExec), ("Copy", PutArchive), ("Forward", Forward)];
             let operation = operations
                 .into_iter()
-                .find(|(own, _)| *own == name)
+                .find(|(listed, _)| *listed == name)
                 .map_or(Logs, |(_, operation)| operation);
             let call = skep::container_frame::Kind::Call(skep::ContainerCall::new(
                 &objects.task,

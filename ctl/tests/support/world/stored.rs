@@ -45,8 +45,8 @@ macro_rules! stored {
                     && any(&wanted.name_prefixes, |n| annotations.name.starts_with(n.as_str()))
                     && any(&wanted.id_prefixes, |i| o.id.starts_with(i.as_str()))
                     && wanted.labels.iter().all(|(key, value)| {
-                        let own = annotations.labels.get(key);
-                        own.is_some_and(|own| value.is_empty() || own == value)
+                        let actual = annotations.labels.get(key);
+                        actual.is_some_and(|actual| value.is_empty() || actual == value)
                     })
             };
             Ok($list_a { $table: world.$table.iter().filter(chosen).cloned().collect() })
@@ -91,11 +91,11 @@ macro_rules! relabelled {
             world.$table[place].meta = meta;
             checked?;
             let given = request.spec.unwrap_or_default();
-            let own = world.$table[place].spec.as_mut().unwrap();
-            if !given.data.is_empty() && given.data != own.data {
+            let spec = world.$table[place].spec.as_mut().unwrap();
+            if !given.data.is_empty() && given.data != spec.data {
                 return Err(Status::invalid_argument("only updates to Labels are allowed"));
             }
-            own.annotations = given.annotations;
+            spec.annotations = given.annotations;
             Ok($answer { $one: Some(world.$table[place].clone()) })
         }
     };

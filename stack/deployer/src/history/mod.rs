@@ -232,7 +232,7 @@ impl History {
         self.stale.extend(self.records.extract_if(.., |record| is_cleared(record)));
         for record in older {
             let number = record.deployment.number;
-            if self.records.iter().any(|own| own.deployment.number == number) {
+            if self.records.iter().any(|record| record.deployment.number == number) {
                 self.incomplete.extend(record.configs)
             } else {
                 self.records.push(record)

@@ -66,9 +66,10 @@ pub fn queue(
     let same = history.records.first().filter(|last| last.deployment.content_digest == *digest);
     // A running deployment does not apply a service twice, so a corrected login needs a new one.
     let lacks_login = |last: &Deployment| {
-        let has = |auth: &str| last.credentials.iter().any(|own| own.registry_auth == auth);
+        let has =
+            |auth: &str| last.credentials.iter().any(|credential| credential.registry_auth == auth);
         last.state() == DeploymentState::Started
-            && !new.deployment.credentials.iter().all(|own| has(&own.registry_auth))
+            && !new.deployment.credentials.iter().all(|credential| has(&credential.registry_auth))
     };
     match same.filter(|last| !lacks_login(&last.deployment)) {
         Some(last) if last.is_active() && last.deployment.prune == new.deployment.prune => {
@@ -191,20 +192,22 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
     let recent =
         history.records.iter().take(failed + 1).filter_map(|record| record.content(tables));
     let mut deployed: HashMap<&str, Vec<&ServiceSpec>> = HashMap::new();
-    for spec in recent.flat_map(|content| &content.services).filter_map(|own| own.spec.as_ref()) {
+    for spec in
+        recent.flat_map(|content| &content.services).filter_map(|service| service.spec.as_ref())
+    {
         deployed.entry(name(Some(spec))).or_default().push(spec);
     }
     let earlier = good.map(|good| indexes(&good.services)).unwrap_or_default();
     let mut has_fix = false;
-    live.services.retain_mut(|own| {
-        let Some(service) = swarm.service(name(own.spec.as_ref())) else { return false };
+    live.services.retain_mut(|entry| {
+        let Some(service) = swarm.service(name(entry.spec.as_ref())) else { return false };
         if is_working(swarm, service) {
             let mut specs = deployed.get(name_of(&**service)).into_iter().flatten();
             has_fix |= !specs.any(|spec| has_spec(tables, service, spec));
             return true;
         }
         let Some((good, index)) = good.zip(earlier.get(name_of(&**service))) else { return false };
-        own.clone_from(&good.services[*index]);
+        entry.clone_from(&good.services[*index]);
         true
     });
     if let Some(good) = good {

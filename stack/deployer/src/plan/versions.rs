@@ -73,7 +73,7 @@ impl Stored {
             }
             let (mut payload, mut action) = (stored.payload.clone(), ChangeAction::Keep);
             let is_of_another_stack =
-                payload.labels.get(STACK_LABEL).is_some_and(|own| own != stack);
+                payload.labels.get(STACK_LABEL).is_some_and(|owner| owner != stack);
             if !is_of_another_stack
                 && labels_of_file(&payload.labels) != labels_of_file(&wanted.labels)
             {

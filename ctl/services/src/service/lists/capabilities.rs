@@ -26,7 +26,7 @@ pub fn apply(add: &[String], drop: &[String], added: &mut Vec<String>, dropped: 
 /// Takes it away from one list if it is there, else makes sure that it is in the other.
 fn move_over(capability: &String, from: &mut Vec<String>, to: &mut Vec<String>) {
     if from.contains(capability) {
-        from.retain(|own| own != capability);
+        from.retain(|listed| listed != capability);
     } else if !to.contains(capability) {
         to.push(capability.clone());
     }

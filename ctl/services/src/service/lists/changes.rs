@@ -79,7 +79,9 @@ impl ListChanges {
         if !self.constraint.is_empty() || !self.placement_pref.is_empty() {
             let placement = task.placement.get_or_insert_default();
             self.constraint.apply(&mut placement.constraints, |c| c.split_whitespace().collect());
-            placement.preferences.retain(|own| !self.placement_pref.remove.contains(own));
+            placement
+                .preferences
+                .retain(|preference| !self.placement_pref.remove.contains(preference));
             placement.preferences.extend(self.placement_pref.add.iter().cloned());
         }
         if !self.generic_resource.is_empty() {
@@ -99,8 +101,8 @@ impl ListChanges {
         self.container_label.apply_to_map(&mut container.labels);
         self.sysctl.apply_to_map(&mut container.sysctls);
         self.group.apply(&mut container.groups, String::clone);
-        let removed = |own: &String| self.host.remove.iter().any(|r| values::names_host(r, own));
-        container.hosts.retain(|own| !removed(own));
+        let removed = |host: &String| self.host.remove.iter().any(|r| values::names_host(r, host));
+        container.hosts.retain(|host| !removed(host));
         Change::adding(self.host.add.clone()).apply(&mut container.hosts, String::clone);
         self.mount
             .apply(&mut container.mounts, |mount| mount.target.trim_end_matches('/').to_owned());
@@ -183,7 +185,7 @@ impl ListChanges {
         // The same container port published in the same way moves to its new number.
         let way = |p: &PortConfig| (p.target_port, p.protocol, p.publish_mode, p.published_port);
         let mut places: HashMap<_, usize> =
-            ports.iter().enumerate().rev().map(|(at, own)| (way(own), at)).collect();
+            ports.iter().enumerate().rev().map(|(at, port)| (way(port), at)).collect();
         for port in &self.publish.add {
             match places.entry(way(port)) {
                 Entry::Occupied(place) => ports[*place.get()].clone_from(port),

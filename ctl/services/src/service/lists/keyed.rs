@@ -31,10 +31,10 @@ impl<T: Clone> Change<T> {
     /// Changes a list; a value that is added replaces the one with its key, where that stands.
     pub fn apply(&self, list: &mut Vec<T>, key: impl Fn(&T) -> String) {
         let removed: HashSet<&String> = self.remove.iter().collect();
-        list.retain(|own| !removed.contains(&key(own)));
+        list.retain(|item| !removed.contains(&key(item)));
         // Of values that share a key already, the first is replaced.
         let mut places: HashMap<String, usize> =
-            list.iter().enumerate().rev().map(|(at, own)| (key(own), at)).collect();
+            list.iter().enumerate().rev().map(|(at, item)| (key(item), at)).collect();
         for added in &self.add {
             match places.entry(key(added)) {
                 Entry::Occupied(place) => list[*place.get()].clone_from(added),

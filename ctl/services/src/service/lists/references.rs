@@ -179,14 +179,14 @@ macro_rules! change_references {
             change: &Change<FileReference>,
             references: &mut Vec<$reference>,
         ) -> Result<(), Failure> {
-            references.retain(|own| !is_removed(objects, &change.remove, &own.$id, &own.$name));
+            references.retain(|reference| !is_removed(objects, &change.remove, &reference.$id, &reference.$name));
             let mut added = Vec::new();
             for given in &change.add {
                 let object = found(objects, $noun, &given.source)?;
                 let file = file_of(given, object, &added)?;
                 added.push((object.clone(), file.name.clone()));
-                references.retain(|own| {
-                    !matches!(&own.target, Some($target::Target::File(f)) if f.name == file.name)
+                references.retain(|reference| {
+                    !matches!(&reference.target, Some($target::Target::File(f)) if f.name == file.name)
                 });
                 references.push($reference {
                     $id: object.id.clone(),
@@ -220,7 +220,9 @@ pub fn networks(
     if let Some(unknown) = change.remove.iter().find(|given| !is_known(given)) {
         return Err(Failure::NotFound { noun: "network", name: unknown.clone() });
     }
-    attachments.retain(|own| !is_removed(objects, &change.remove, &own.target, &own.target));
+    attachments.retain(|attachment| {
+        !is_removed(objects, &change.remove, &attachment.target, &attachment.target)
+    });
     let mut added = Change::default();
     for given in &change.add {
         let target = found(objects, "network", &given.target)?.id.clone();
@@ -241,8 +243,9 @@ pub fn credentials(
     let source = credential_spec::Source::Config(config.id.clone());
     container.privileges.get_or_insert_default().credential_spec =
         Some(CredentialSpec { source: Some(source) });
-    let is_file =
-        |own: &ConfigReference| !matches!(own.target, Some(config_reference::Target::Runtime(_)));
+    let is_file = |reference: &ConfigReference| {
+        !matches!(reference.target, Some(config_reference::Target::Runtime(_)))
+    };
     container.configs.retain(is_file);
     container.configs.push(ConfigReference {
         config_id: config.id.clone(),

@@ -59,9 +59,10 @@ pub struct Credentials {
 impl Credentials {
     /// Reads Docker's `config.json`. A missing or empty file has no credentials.
     pub fn read() -> Result<Credentials, Failure> {
-        if let Some(uploads) = skep_ctl_base::console::uploads().filter(|own| !own.is_empty()) {
-            let login =
-                uploads.get(UPLOADED_LOGIN).and_then(|own| serde_json::from_slice(own).ok());
+        if let Some(uploads) = skep_ctl_base::console::uploads().filter(|files| !files.is_empty()) {
+            let login = uploads
+                .get(UPLOADED_LOGIN)
+                .and_then(|content| serde_json::from_slice(content).ok());
             // Only passwords: the other keys of a `config.json` name programs to run.
             let config = serde_json::json!({ "auths": login.unwrap_or(Value::Null) });
             return Ok(Credentials {

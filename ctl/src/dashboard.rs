@@ -108,7 +108,7 @@ impl Dashboard {
         let behind_proxy =
             if self.url.is_some() { format!(" (listening on {address})") } else { String::new() };
         let channel = connection.channel();
-        let skep = Skep::with_upload_runner(move |words, uploads, user| {
+        let skep = Skep::new(move |words, uploads, user| {
             Ok(run_command(&connection.on_behalf_of(&user), words, uploads))
         });
         let options = Options { access, hosts, read_only: self.read_only, skep };

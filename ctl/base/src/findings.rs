@@ -1,7 +1,7 @@
 //! How the findings of checks are printed.
 
 use serde_json::{Value, json};
-use skep_diagnosis::{Finding, Severity, finding::shortened};
+use skep_diagnosis::{Action, Finding, Object, Severity, finding::shortened};
 
 use crate::{
     errors::{Failure, one_line},
@@ -36,17 +36,17 @@ pub fn print(found: &[Finding], words: Words, format: Format) -> Result<(), Fail
 /// Formats a finding as text: the problem, the advice, the commands and the objects.
 pub fn lines(finding: &Finding, words: Words) -> Vec<String> {
     let severity = words(finding.severity);
-    let mut lines = vec![format!("{severity:<9}  {}: {}", finding.id, finding.what)];
-    if !finding.advice.is_empty() {
-        lines.push(format!("{INDENT}{}", finding.advice));
+    let mut lines = vec![format!("{severity:<9}  {}: {}", finding.id, finding.detail)];
+    let (commands, object_ids) = (finding.command_lines(), finding.object_ids());
+    if !finding.remedy.text.is_empty() {
+        lines.push(format!("{INDENT}{}", finding.remedy.text));
     }
-    lines
-        .extend(finding.commands.iter().take(COMMANDS_SHOWN_MAX).map(|c| format!("{INDENT}  {c}")));
-    if let more @ 1.. = finding.commands.len().saturating_sub(COMMANDS_SHOWN_MAX) {
+    lines.extend(commands.iter().take(COMMANDS_SHOWN_MAX).map(|c| format!("{INDENT}  {c}")));
+    if let more @ 1.. = commands.len().saturating_sub(COMMANDS_SHOWN_MAX) {
         lines.push(format!("{INDENT}  … and {more} more commands; --format json prints all"));
     }
-    if !finding.objects.is_empty() {
-        lines.push(format!("{INDENT}objects: {}", shortened(&finding.objects)));
+    if !object_ids.is_empty() {
+        lines.push(format!("{INDENT}objects: {}", shortened(&object_ids)));
     }
     // Names come from other machines: nothing in them may drive the terminal.
     lines.into_iter().map(|line| visible(&line)).collect()
@@ -55,12 +55,28 @@ pub fn lines(finding: &Finding, words: Words) -> Vec<String> {
 /// Formats a finding as JSON.
 pub fn row(finding: &Finding, words: Words) -> Value {
     json!({
-        "ID": finding.id,
+        "ID": finding.id.as_str(),
         "Severity": words(finding.severity),
-        "What": finding.what,
-        "Advice": finding.advice,
-        "Commands": finding.commands,
-        "ObjectIDs": finding.objects,
+        "What": finding.detail,
+        "Advice": finding.remedy.text,
+        "Commands": finding.command_lines(),
+        "ObjectIDs": finding.object_ids(),
+        "Title": finding.title.as_str(),
+        "Objects": Value::from_iter(finding.objects.iter().map(object_json)),
+        "Actions": Value::from_iter(finding.remedy.actions.iter().map(action_json)),
+    })
+}
+
+fn object_json(object: &Object) -> Value {
+    json!({ "Kind": object.kind.as_str(), "ID": object.id, "Name": object.name })
+}
+
+fn action_json(action: &Action) -> Value {
+    json!({
+        "Kind": action.kind.as_str(),
+        "Object": action.object.as_ref().map(object_json),
+        "SkepArgs": action.command.skep_args(),
+        "ShellLine": action.command.shell_line(),
     })
 }
 
@@ -70,6 +86,8 @@ fn visible(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use skep_diagnosis::{ActionKind, Id, ObjectKind, title};
+
     use super::*;
 
     fn words(severity: Severity) -> &'static str {
@@ -79,10 +97,15 @@ mod tests {
     #[test]
     fn people_see_the_first_of_many_and_programs_all() {
         let ids: Vec<String> = (0..60).map(|n| format!("id{n}")).collect();
-        let finding =
-            Finding::new("node-down", Severity::Warning, "60 nodes are down", "Start them.")
-                .commands(ids.iter().cloned())
-                .objects(&ids);
+        let finding = Finding::new(
+            Id::NodeDown,
+            Severity::Warning,
+            title!("down"),
+            "60 nodes are down",
+            "Start them.",
+        )
+        .actions(ids.iter().map(Action::shell))
+        .objects(ids.iter().map(|id| Object::new(ObjectKind::Node, id, "")));
         let lines = lines(&finding, words);
         assert_eq!(lines[0], "warns      node-down: 60 nodes are down");
         assert_eq!(lines[1], "           Start them.");
@@ -92,8 +115,40 @@ mod tests {
     }
 
     #[test]
+    fn json_has_the_objects_and_actions_as_data() {
+        let node = Object::new(ObjectKind::Node, "n1", "a");
+        let remove = Action::skep(ActionKind::RemoveNode, ["node", "rm", "n1"]).on(node.clone());
+        let finding =
+            Finding::new(Id::NodeDown, Severity::Warning, title!("down"), "a is down", "Go.")
+                .actions([remove, Action::shell("free -m")])
+                .objects([node]);
+        let node = json!({ "Kind": "node", "ID": "n1", "Name": "a" });
+        let expected = json!({
+            "ID": "node-down",
+            "Severity": "warns",
+            "What": "a is down",
+            "Advice": "Go.",
+            "Commands": ["skep node rm n1", "free -m"],
+            "ObjectIDs": ["n1"],
+            "Title": "down",
+            "Objects": [node],
+            "Actions": [
+                {
+                    "Kind": "remove-node",
+                    "Object": node,
+                    "SkepArgs": ["node", "rm", "n1"],
+                    "ShellLine": null,
+                },
+                { "Kind": "run", "Object": null, "SkepArgs": null, "ShellLine": "free -m" },
+            ],
+        });
+        assert_eq!(row(&finding, words), expected);
+    }
+
+    #[test]
     fn a_finding_cannot_drive_the_terminal() {
-        let finding = Finding::new("x", Severity::Note, "web\u{1b}[2J\nroot", "None.");
+        let finding =
+            Finding::new("x".into(), Severity::Note, title!("x"), "web\u{1b}[2J\nroot", "None.");
         assert_eq!(lines(&finding, words)[0], "note x: web [2J root");
     }
 }

@@ -138,13 +138,6 @@ pub fn verdict(words: &[String]) -> Verdict {
     }
 }
 
-/// Whether the command would read a file or a variable of this machine if it ran as a process.
-pub fn names_local_input(words: &[String]) -> bool {
-    let words = Vec::from_iter(words.iter().map(String::as_str));
-    matches!(words[..], ["stack", "deploy", ..] | ["secret" | "config", "create" | "replace", ..])
-        || words.iter().any(|word| word.starts_with("--env-add"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

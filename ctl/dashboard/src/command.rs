@@ -8,8 +8,6 @@ use serde::Serialize;
 use skep_client::channel::OnBehalfOf;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::allowed::names_local_input;
-
 /// Maximum concurrent commands; further ones wait.
 const COMMANDS_MAX: usize = 4;
 /// The stack of a command's thread; the same as that of a program's main thread.
@@ -67,33 +65,10 @@ impl fmt::Debug for Skep {
 }
 
 impl Skep {
-    /// `runner` gets the arguments of a command. It is called on a new thread, and blocks until the
-    /// command has ended.
-    pub fn with_runner(
-        runner: impl Fn(Vec<String>) -> io::Result<Printed> + Send + Sync + 'static,
-    ) -> Skep {
-        Skep::with_user_runner(move |words, user| match user.token {
-            None => runner(words),
-            Some(_) => Err(io::Error::other("this dashboard cannot run commands for users")),
-        })
-    }
-
-    /// Like [`with_runner`](Self::with_runner), for a runner that makes its calls on behalf of the
-    /// user.
-    pub fn with_user_runner(
-        runner: impl Fn(Vec<String>, OnBehalfOf) -> io::Result<Printed> + Send + Sync + 'static,
-    ) -> Skep {
-        Skep::with_upload_runner(move |words, uploads, user| {
-            if names_local_input(&words) || !uploads.is_empty() {
-                return Err(io::Error::other("this dashboard cannot pass files or variables"));
-            }
-            runner(words, user)
-        })
-    }
-
-    /// Like [`with_user_runner`](Self::with_user_runner), for a runner whose commands read the
-    /// uploaded files, and no file or variable of this machine.
-    pub fn with_upload_runner(
+    /// `runner` gets the arguments of a command, and makes its calls on behalf of the user. It must
+    /// read only the uploaded files, and no file or variable of this machine. It is called on a new
+    /// thread, and blocks until the command has ended.
+    pub fn new(
         runner: impl Fn(Vec<String>, Uploads, OnBehalfOf) -> io::Result<Printed> + Send + Sync + 'static,
     ) -> Skep {
         Skep { runner: Arc::new(runner), permits: Arc::new(Semaphore::new(COMMANDS_MAX)) }
@@ -102,10 +77,6 @@ impl Skep {
     /// Runs a command without checking its `verdict`. The error is a message for the page. A
     /// command that has started runs to its end even if the future is dropped, so that closing a
     /// page leaves no change half done.
-    pub async fn run(&self, words: Vec<String>) -> Result<Printed, RunError> {
-        self.run_for(words, Uploads::new(), OnBehalfOf::default()).await
-    }
-
     pub(crate) async fn run_for(
         &self,
         words: Vec<String>,
@@ -134,10 +105,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_panics_fails_alone() {
-        let skep = Skep::with_runner(|words| Ok(Printed::new(Some(0), words[0].as_bytes(), b"")));
+        let skep = Skep::new(|words, _, _| Ok(Printed::new(Some(0), words[0].as_bytes(), b"")));
+        let run = |words| skep.run_for(words, Uploads::new(), OnBehalfOf::default());
         for _ in 0..=COMMANDS_MAX {
-            assert!(skep.run(Vec::new()).await.unwrap_err().to_string().contains("panicked"));
+            assert!(run(Vec::new()).await.unwrap_err().to_string().contains("panicked"));
         }
-        assert_eq!(skep.run(vec!["info".into()]).await.unwrap().out, "info");
+        assert_eq!(run(vec!["info".into()]).await.unwrap().out, "info");
     }
 }

@@ -12,7 +12,6 @@ mod access;
 mod allowed;
 mod assets;
 mod command;
-mod deprecated;
 mod guard;
 mod live;
 mod logs;

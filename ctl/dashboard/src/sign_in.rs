@@ -168,8 +168,8 @@ pub async fn describe(
     let options =
         options.ok().and_then(Result::ok).map(tonic::Response::into_inner).unwrap_or_default();
     let permissions = grants.iter().flat_map(|grant| {
-        let own = Permission::ALL.into_iter().filter(|permission| grant.has(*permission));
-        own.map(|permission| [permission.to_string(), grant.stack.clone()])
+        let granted = Permission::ALL.into_iter().filter(|permission| grant.has(*permission));
+        granted.map(|permission| [permission.to_string(), grant.stack.clone()])
     });
     Json(json!({
         "signedIn": browser.is_signed_in() && !browser.user.as_ref().is_some_and(|user| user.is_revoked()),

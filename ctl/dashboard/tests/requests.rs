@@ -25,7 +25,7 @@ fn server(read_only: bool) -> Server {
         hosts: Hosts::Loopback,
         read_only,
         // Prints its arguments, so that tests see what would run.
-        skep: Skep::with_runner(|words| Ok(Printed::new(Some(0), words.join(" ").as_bytes(), b""))),
+        skep: Skep::new(|words, _, _| Ok(Printed::new(Some(0), words.join(" ").as_bytes(), b""))),
     };
     let dashboard = Dashboard::start(skep_ca::connect::unix(&socket), options);
     Server { dashboard, links, _dir: dir }

@@ -58,6 +58,7 @@ const SERVICE = {
   ports: [],
   update: null,
 };
+const FINDING = { is_problem: true, detail: 'it fails', advice: 'Start it:', objects: [], actions: [] };
 
 /** @param {Record<string, Record<string, any>>} rows */
 function fill(rows) {
@@ -96,14 +97,10 @@ test('rows come, change and go', () => {
 });
 
 test('one crash is one problem with its remedies, and a service that starts is none', () => {
-  const finding = (/** @type {string} */ kind, /** @type {string} */ verb, id = 's1') => ({
-    kind,
-    is_problem: true,
-    what: kind,
-    advice: '',
-    commands: [['skep', 'service', verb, 'web']],
-    objects: [id],
-  });
+  const finding = (/** @type {string} */ kind, /** @type {string} */ action, id = 's1') => {
+    const object = { kind: 'service', id, name: 'web' };
+    return { ...FINDING, kind, title: kind, objects: [object], actions: [{ kind: action, object }] };
+  };
   const remedies = (/** @type {string[]} */ ...permissions) => {
     access.permissions = permissions.map((permission) => [permission, '']);
     fill({
@@ -116,14 +113,14 @@ test('one crash is one problem with its remedies, and a service that starts is n
       },
       finding: {
         all: [
-          finding('service-replicas', 'explain'),
-          finding('service-failures', 'logs'),
-          finding('service-update', 'rollback'),
-          finding('service-replicas', 'explain', 's2'),
+          finding('service-replicas', 'show-service'),
+          finding('service-failures', 'show-logs'),
+          finding('service-update', 'roll-back-service'),
+          finding('service-replicas', 'show-service', 's2'),
         ],
       },
     });
-    assert.deepEqual(titles(), ['bad: service-update']);
+    assert.deepEqual(titles(), ['bad: web: service-update']);
     return problems()[0].remedies?.map(({ name }) => name);
   };
   assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Details']);
@@ -162,21 +159,50 @@ test('keys are sent as a terminal sends them', () => {
   assert.equal(pasteText('a\r\n\x1b[201~', true), '\x1b[200~a\r[201~\x1b[201~');
 });
 
+test('an action is offered by its kind, and one of another kind is shown as a command', () => {
+  access.permissions = [['administer', '']];
+  const object = { kind: 'node', id: 'd1', name: 'one' };
+  const actions = [
+    { kind: 'remove-node', object, skep_args: ['node', 'rm', 'd1'], line: 'skep node rm d1' },
+    { kind: 'of-a-newer-release', object, skep_args: ['node', 'prune', 'd1'], line: 'skep node prune d1' },
+  ];
+  fill({
+    node: { n1: { ...NODE, name: 'one', role: 'worker', daemon: 'd1' } },
+    finding: { all: [{ ...FINDING, kind: 'daemon-down', title: 'skepd is down', actions }] },
+  });
+  const [remove, unknown] = problems()[0].remedies ?? [];
+  assert.equal(remove.name, 'Remove skepd of one');
+  assert.deepEqual(remove.action?.words({}), ['node', 'rm', 'd1']);
+  assert.deepEqual(unknown, { name: 'skep node prune d1' });
+});
+
+test('a finding of an older manager has its detail, its link and its commands', () => {
+  const objects = [{ kind: 'unknown', id: 'n1', name: '' }];
+  const actions = [{ kind: 'run', object: null, skep_args: null, line: 'skep node rm n1' }];
+  fill({
+    node: { n1: { ...NODE, name: 'one' } },
+    finding: { all: [{ ...FINDING, kind: 'node-down', title: 'node down', objects, actions }] },
+  });
+  const { title, detail, href, remedies } = problems()[0];
+  assert.deepEqual([title, detail, href], ['Node down', 'It fails. Start it.', '/nodes/n1']);
+  assert.deepEqual(remedies, [{ name: 'skep node rm n1' }]);
+});
+
 test('findings come first, and no hint says to scale a service with local data', () => {
-  const finding = { advice: 'Start it.', commands: [], objects: [] };
+  const node = { kind: 'node', id: 'n1', name: 'n1' };
   const web = { ...SERVICE, name: 'web', replicas: 1, has_health_check: false };
   fill({
     node: { n1: { ...NODE, name: 'n1', state: 'down' } },
     service: { s1: web, s2: { ...web, name: 'db', has_health_check: true, has_local_data: true } },
     finding: {
       all: [
-        { ...finding, kind: 'node-down', is_problem: true, what: 'n1 is down', objects: ['n1'] },
-        { ...finding, kind: 'quorum-margin', is_problem: false, what: 'no manager may fail' },
+        { ...FINDING, kind: 'node-down', title: 'the node is not ready', objects: [node] },
+        { ...FINDING, kind: 'quorum-margin', is_problem: false, title: 'no manager may fail' },
       ],
     },
   });
   assert.deepEqual(titles(), [
-    'bad: n1 is down',
+    'bad: n1: the node is not ready',
     'warn: No manager may fail',
     'hint: web has a single replica',
     'hint: web has no health check',

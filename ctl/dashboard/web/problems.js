@@ -7,9 +7,8 @@
 /** @import {Finding, Service} from './types.js' */
 
 import { nodeActions } from './actions/nodes.js';
-import { serviceActions } from './actions/services.js';
 import { serviceHealth, takesTasks } from './health.js';
-import { remedy } from './remedies.js';
+import { remedy, serviceButton } from './remedies.js';
 import { path } from './route.js';
 import { computed, grouped, swarm } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
@@ -36,55 +35,55 @@ const PAGES = [
   [/^user/, 'users'],
 ];
 
-/** @param {Service} service @param {string} name @returns {Remedy[]} */
-const button = (service, name) =>
-  serviceActions(service)
-    .filter((action) => action.name === name)
-    .map((action) => ({ name, action }));
+/** The object that a finding is about, unless there are several of that kind. @param {Finding} finding */
+const subject = ({ objects: [first, second] }) => (first?.kind === second?.kind ? undefined : first);
 
 /** The page that a finding leads to. @param {Finding} finding @param {Tables} tables */
-function target({ kind, objects }, tables) {
+function target(finding, tables) {
+  const { kind, objects } = finding;
   const page = PAGES.find(([pattern]) => pattern.test(kind));
-  const id = objects.length === 1 ? objects[0] : '';
+  const id = subject(finding)?.id ?? '';
   if (page) return path(page[1]);
   if (tables.service.has(id)) return path('services', id);
   if (tables.node.has(id)) return path('nodes', id);
   if (tables.task.has(id)) return path('tasks', id);
   if (kind.startsWith('node')) return path('nodes', '', { state: 'problems' });
-  return path(kind.startsWith('service') || tables.service.has(objects[0]) ? 'services' : 'managers');
+  return path(kind.startsWith('service') || tables.service.has(objects[0]?.id) ? 'services' : 'managers');
 }
 
-/** These findings have no command, because the choice is the operator's. @param {Finding} finding @param {Service} service */
-function dataRemedies({ kind, advice: text }, service) {
-  if (kind === 'sticky-slots') {
-    const nodes = [...swarm.tables.node.values()];
-    const inactive = nodes.filter((node) => node.state === 'ready' && !takesTasks(node)).slice(0, 2);
-    const activations = inactive.flatMap(nodeActions).filter(({ name }) => name === 'Activate');
-    return [
-      ...activations.map((action) => ({ name: action.title, action: { ...action, name: action.title } })),
-      { name: 'Volumes', href: path('volumes') },
-      ...(nodes.some(takesTasks) ? button(service, 'Release') : []),
-    ];
-  }
-  return text.includes('skep.sticky=true') ? button(service, 'Make sticky') : [];
+/** A task that waits for its data has no command, because the choice is the operator's. @param {Service} service */
+function stickyRemedies(service) {
+  const nodes = [...swarm.tables.node.values()];
+  const inactive = nodes.filter((node) => node.state === 'ready' && !takesTasks(node)).slice(0, 2);
+  const activations = inactive.flatMap(nodeActions).filter(({ name }) => name === 'Activate');
+  return [
+    ...activations.map((action) => ({ name: action.title, action: { ...action, name: action.title } })),
+    { name: 'Volumes', href: path('volumes') },
+    ...(nodes.some(takesTasks) ? serviceButton(service, 'Release') : []),
+  ];
+}
+
+/** The detail as a sentence. It may start with a name, which keeps its case. @param {Finding} finding */
+function sentence({ detail, objects }) {
+  const startsWithName = objects.some(({ name }) => name && detail.startsWith(name));
+  return `${startsWithName ? detail : capitalized(detail)}${detail.endsWith('.') ? '' : '.'}`;
 }
 
 /** @param {string} key @param {Finding[]} group @param {Tables} tables @returns {Problem} */
 function problem(key, group, tables) {
-  const [first, ...others] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
-  const service = tables.service.get(first.objects[0]);
+  const [first] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
+  const service = tables.service.get(first.objects[0]?.id);
+  const name = subject(first)?.name;
   const remedies = [
-    ...group.flatMap((finding) => finding.commands).flatMap(remedy),
-    ...(service ? dataRemedies(first, service) : []),
+    ...group.flatMap((finding) => finding.actions).flatMap(remedy),
+    ...(service && first.kind === 'sticky-slots' ? stickyRemedies(service) : []),
   ];
   return {
     key,
     kind: first.kind,
     level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
-    title: capitalized(first.what),
-    detail: [...others.slice(0, 2).map(({ what }) => `${capitalized(what)}.`), first.advice.replace(/:$/, '.')].join(
-      ' ',
-    ),
+    title: name ? `${name}: ${first.title}` : capitalized(first.title),
+    detail: [...group.slice(0, 3).map(sentence), first.advice.replace(/:$/, '.')].join(' '),
     href: target(first, tables),
     remedies: [...new Map(remedies.map((one) => [one.name, one])).values()],
   };
@@ -93,12 +92,12 @@ function problem(key, group, tables) {
 /** @type {Rule} */
 function findings(tables) {
   const isOnlyStarting = (/** @type {Finding} */ { kind, objects }) => {
-    const service = tables.service.get(objects[0]);
+    const service = tables.service.get(objects[0]?.id);
     return kind === 'service-replicas' && service && ['busy', 'ok'].includes(serviceHealth(service).level);
   };
   const all = (tables.finding.get('all') ?? []).filter((finding) => !isOnlyStarting(finding));
   const groups = grouped(all, (finding) =>
-    SYMPTOMS.includes(finding.kind) ? `tasks ${finding.objects[0]}` : `${finding.kind} ${all.indexOf(finding)}`,
+    SYMPTOMS.includes(finding.kind) ? `tasks ${finding.objects[0]?.id}` : `${finding.kind} ${all.indexOf(finding)}`,
   );
   return [...groups].map(([key, group]) => problem(key, group, tables));
 }
@@ -166,7 +165,7 @@ const single = (tables) =>
     [...tables.service.values()].filter(isSingle),
     'has a single replica',
     'It is unavailable while its task restarts.',
-    (service) => button(service, 'Scale'),
+    (service) => serviceButton(service, 'Scale'),
   );
 
 /** @type {Rule} */

@@ -1,70 +1,105 @@
-// Turns the commands of a finding into links and buttons.
+// Turns the actions of a finding into links and buttons, by their kind (`model/diagnosis/src/remedy.rs`).
 
 /** @import {Action} from './actions/action.js' */
+/** @import {FindingAction, Service} from './types.js' */
 
 import { takesChanges } from './actions/action.js';
 import { serviceActions } from './actions/services.js';
-import { shellLine } from './command.js';
 import { path } from './route.js';
 import { may } from './session.js';
 import { find, swarm } from './swarm.js';
 
 /**
- * One without `href` and `action` is a command for a machine's shell.
+ * One without `href` and `action` is a command that is only shown.
  * @typedef {{name: string, href?: string, action?: Action}} Remedy
+ * @typedef {(action: FindingAction) => Remedy[]} Offer
  */
 
-/** @type {Record<string, string>} */
-const SERVICE_ACTIONS = { rollback: 'Roll back', promote: 'Promote', abort: 'Abort', update: 'Restart' };
+/** The action of the service's page with this name, if it has one now. @param {Service} service @param {string} name @returns {Remedy[]} */
+export const serviceButton = (service, name) =>
+  serviceActions(service)
+    .filter((action) => action.name === name)
+    .map((action) => ({ name, action }));
 
-/** Commands that only read, by their first words. @type {[string, string, string][]} */
-const PAGES = [
-  ['service ls', 'Services', 'services'],
-  ['node ls', 'Nodes', 'nodes'],
-  ['network ls', 'Networks', 'networks'],
-  ['volume ls', 'Volumes', 'volumes'],
-  ['raft status', 'Managers', 'managers'],
-  ['user', 'Users', 'users'],
-];
+/** @param {(service: Service) => Remedy[]} offer @returns {Offer} */
+const forService =
+  (offer) =>
+  ({ object }) => {
+    const service = object && find(swarm.tables.service, object.id || object.name);
+    return service ? offer(service) : [];
+  };
 
-/** Commands for administrators, with what they destroy. @type {[string, string, string?][]} */
-const BUTTONS = [
-  ['node demote', 'Demote'],
-  ['node rm', 'Remove', 'The node can rejoin only with a join token.'],
-  ['node prune', 'Remove old images'],
-  ['node update', 'Update node'],
-  ['swarm update --image-cleanup', 'Turn on image cleanup'],
-  ['swarm update --lost-nodes-at-once', 'Replace their tasks', 'The old tasks may still run on the silent nodes.'],
-  ['volume pin', 'Pin this copy too'],
-  ['volume cancel', 'Stop the operation'],
-  ['certificate renew', 'Renew'],
-];
+/** @param {string} name */
+const serviceAction = (name) => forService((service) => serviceButton(service, name));
 
-/** The remedy for a command; none if this session may not use it. @param {string[]} command @returns {Remedy[]} */
-export function remedy(command) {
-  const [, group, verb] = command;
-  const last = command.at(-1) ?? '';
-  const service = group === 'service' && command.length > 3 && find(swarm.tables.service, last);
-  if (service && verb in SERVICE_ACTIONS) {
-    return serviceActions(service)
-      .filter(({ name }) => name === SERVICE_ACTIONS[verb])
-      .map((action) => ({ name: action.name, action }));
-  }
-  if (service && verb === 'logs')
-    return may('logs', service.stack) ? [{ name: 'Logs', href: path('logs', '', { service: service.id }) }] : [];
-  if (service) return [{ name: 'Details', href: path('services', service.id) }];
+/** @param {string} name @param {string} page @returns {Offer} */
+const link = (name, page) => () => [{ name, href: path(page) }];
 
-  const matches = (/** @type {[string, ...unknown[]]} */ [start]) =>
-    `${command.join(' ')} `.startsWith(`skep ${start} `);
-  const [page, button] = [PAGES.find(matches), BUTTONS.find(matches)];
-  if (page) return [{ name: page[1], href: path(page[2]) }];
-  if (!button) return [{ name: shellLine(command) }];
-  // A manager that was demoted can be removed without force.
-  if (!takesChanges('administer') || command.includes('--force')) return [];
-  const node = [...swarm.tables.node.values()].find(({ id, daemon }) => id === last || daemon === last);
-  if (verb === 'rm' && node?.role === 'manager') return [];
-  const whose = verb === 'rm' && node?.id !== last ? 'skepd of ' : '';
-  const name = node && ['rm', 'demote'].includes(verb) ? `${button[1]} ${whose}${node.name}` : button[1];
-  const words = [...command.slice(1), ...(verb === 'renew' ? ['--detach'] : [])];
-  return [{ name, action: { name, title: name, destroys: button[2], words: () => words } }];
+/**
+ * A button for administrators that runs the action's command.
+ * @param {string} name
+ * @param {{destroys?: string, options?: string[]}} [more]
+ * @returns {Offer}
+ */
+const button =
+  (name, { destroys, options = [] } = {}) =>
+  ({ skep_args: args }) =>
+    args && takesChanges('administer')
+      ? [{ name, action: { name, title: name, destroys, words: () => [...args, ...options] } }]
+      : [];
+
+/** The machine whose engine or daemon an action applies to. @param {FindingAction} action */
+const machine = ({ object }) =>
+  [...swarm.tables.node.values()].find(({ id, daemon }) => object && [id, daemon].includes(object.id));
+
+/** @type {Offer} */
+function demoteNode(action) {
+  const node = machine(action);
+  return button(node ? `Demote ${node.name}` : 'Demote')(action);
 }
+
+/** @type {Offer} */
+function removeNode(action) {
+  const node = machine(action);
+  if (node?.role === 'manager') return [];
+  const whose = node?.id === action.object?.id ? '' : 'skepd of ';
+  const name = node ? `Remove ${whose}${node.name}` : 'Remove';
+  return button(name, { destroys: 'The node can rejoin only with a join token.' })(action);
+}
+
+/** @type {Map<string, Offer>} */
+const OFFERS = new Map(
+  Object.entries({
+    'show-service': forService(({ id }) => [{ name: 'Details', href: path('services', id) }]),
+    'show-logs': forService(({ id, stack }) =>
+      may('logs', stack) ? [{ name: 'Logs', href: path('logs', '', { service: id }) }] : [],
+    ),
+    'roll-back-service': serviceAction('Roll back'),
+    'promote-canary': serviceAction('Promote'),
+    'abort-canary': serviceAction('Abort'),
+    'restart-service': serviceAction('Restart'),
+    'make-sticky': serviceAction('Make sticky'),
+    'list-services': link('Services', 'services'),
+    'list-nodes': link('Nodes', 'nodes'),
+    'list-networks': link('Networks', 'networks'),
+    'list-volumes': link('Volumes', 'volumes'),
+    'show-managers': link('Managers', 'managers'),
+    'manage-users': link('Users', 'users'),
+    'demote-node': demoteNode,
+    'remove-node': removeNode,
+    // A manager that was demoted can be removed without force.
+    'force-remove-node': () => [],
+    'prune-node': button('Remove old images'),
+    'update-node': button('Update node'),
+    'enable-image-cleanup': button('Turn on image cleanup'),
+    'replace-lost-tasks': button('Replace their tasks', {
+      destroys: 'The old tasks may still run on the silent nodes.',
+    }),
+    'pin-volume': button('Pin this copy too'),
+    'cancel-volume-operation': button('Stop the operation'),
+    'renew-certificate': button('Renew', { options: ['--detach'] }),
+  }),
+);
+
+/** The remedy for an action; none if this session may not use it. Other kinds are shown as a command. @type {Offer} */
+export const remedy = (action) => OFFERS.get(action.kind)?.(action) ?? [{ name: action.line }];

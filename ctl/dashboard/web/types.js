@@ -31,8 +31,12 @@
  * @typedef {{id: string, total: number, free: number, subnets: string[], services: number, tasks: number,
  *   waits: string}} Usage
  *
- * @typedef {{kind: string, is_problem: boolean, what: string, advice: string, commands: string[][],
- *   objects: string[]}} Finding
+ * An object without an ID has a name. An action without `skep_args` is a command for a machine's shell.
+ * @typedef {{kind: string, id: string, name: string}} FindingObject
+ * @typedef {{kind: string, object: FindingObject | null, skep_args: string[] | null, line: string}} FindingAction
+ * @typedef {{kind: string, is_problem: boolean, title: string, detail: string, advice: string,
+ *   objects: FindingObject[], actions: FindingAction[]}} Finding
+ *
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
  *   last_backup: number | null, status: string, node_id: string, is_busy: boolean, backup_jobs: string[]}} Volume
  * @typedef {{id: string, name: string, every: number | null, newest: number, size: number}} BackupSchedule

@@ -26,7 +26,6 @@ pub mod withdrawal;
 
 pub use principal::{Principal, grants_of};
 pub use refusal::Refusal;
-pub use replies::CREDENTIALS_FINDING;
 pub use requests::{Request, spec_to_store};
 pub use scope::Scope;
 pub use targets::Target;

@@ -1,5 +1,6 @@
 //! Filters the replies of each rpc for a user who is no administrator.
 
+use skep_diagnosis::Id;
 use skep_proto::{
     roles::Permission::{Deploy, Discover, View},
     skep::{self, AddressHolderKind, PlacementExplanation, TaskSummary},
@@ -12,9 +13,6 @@ use crate::{
     redact::{self, Tasks, Visible},
     scope::stack_of_task,
 };
-
-/// The finding that names users and their credentials. Only administrators see it.
-pub const CREDENTIALS_FINDING: &str = "user-credentials";
 
 /// A message that a user receives.
 pub(crate) trait Reply: prost::Message + Default + Clone + 'static {
@@ -208,7 +206,8 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
 /// nothing else.
 fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
-    reply.findings.retain(|finding| finding.id != CREDENTIALS_FINDING);
+    // It names users and their credentials, which only administrators see.
+    reply.findings.retain(|finding| finding.id != Id::UserCredentials.as_str());
     if scope.may(View, None) {
         return;
     }
@@ -217,12 +216,21 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
             || scope.find::<Task>(id).is_ok_and(|task| scope.may(View, stack_of_task(task)))
     };
     reply.findings.retain(|finding| finding.object_ids.iter().any(is_own));
+    let is_visible = |text: &String| {
+        let mut scrubbed = text.clone();
+        scope.scrub(&mut scrubbed);
+        scrubbed == *text
+    };
+    let may_see = |object: &skep::DiagnosisObject| {
+        if object.id.is_empty() { is_visible(&object.name) } else { is_own(&object.id) }
+    };
     for finding in &mut reply.findings {
         finding.object_ids.retain(is_own);
-        finding.commands.retain(|command| {
-            let mut scrubbed = command.clone();
-            scope.scrub(&mut scrubbed);
-            scrubbed == *command
+        finding.objects.retain(may_see);
+        finding.commands.retain(is_visible);
+        finding.actions.retain(|action| {
+            let object = action.object.iter().flat_map(|object| [&object.id, &object.name]);
+            action.skep_args.iter().chain([&action.shell_line]).chain(object).all(is_visible)
         });
         scope.scrub(&mut finding.what);
         scope.scrub(&mut finding.advice);
@@ -271,5 +279,49 @@ impl Reply for skep::WatchSummariesResponse {
         retain(&mut self.events, scope);
         retain(&mut self.tasks, scope);
         Ok(is_first || !is_empty(self))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_diagnosis::{Action, ActionKind, Finding, Object, ObjectKind, Severity, title};
+    use skep_objects::labels::STACK;
+    use skep_proto::swarmkit::{Annotations, Service, ServiceSpec};
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::Principal;
+
+    #[tokio::test]
+    async fn a_finding_shows_no_object_or_action_of_another_stack() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let (title, what) = (title!("the data may be split"), "shop_db and bank_db share it");
+        let mut finding = Finding::new(Id::VolumeSplit, Severity::Warning, title, what, "");
+        for stack in ["shop", "bank"] {
+            let (id, name) = (format!("id-{stack}"), format!("{stack}_db"));
+            let object = Object::new(ObjectKind::Service, &id, &name);
+            let show = Action::skep(ActionKind::ShowService, ["service", "ps", &name]);
+            finding = finding
+                .actions([show.on(object.clone()), Action::run(["docker", "restart", &name])])
+                .objects([object, Object::named(ObjectKind::Service, &name)]);
+            let labels = [(STACK.to_owned(), stack.to_owned())].into();
+            let annotations = Some(Annotations { name, labels, ..Default::default() });
+            let spec = Some(ServiceSpec { annotations, ..Default::default() });
+            let service = Service { id, spec, ..Default::default() };
+            store.update(|tx| tx.create(service)).await.unwrap();
+        }
+        let principal = Principal {
+            name: "ann".into(),
+            grants: vec![skep::Grant::new(skep::Role::Viewer, "shop")],
+            credential: String::new(),
+            expires_at: None,
+        };
+        let mut reply =
+            skep::DiagnoseResponse { findings: vec![finding.into()], ..Default::default() };
+        diagnosis(&mut reply, &Scope { tables: &store.view(), principal: &principal });
+        assert!(!format!("{reply:?}").contains("bank"), "{reply:?}");
+        let shown = &reply.findings[0];
+        assert_eq!((shown.objects.len(), shown.actions.len(), shown.commands.len()), (2, 2, 2));
     }
 }

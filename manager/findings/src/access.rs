@@ -2,10 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_access::{CREDENTIALS_FINDING, withdrawal::withdrawn_from};
+use skep_access::withdrawal::withdrawn_from;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, shortened},
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::shortened, title,
 };
 use skep_objects::{api_role::is_limited, labels, names, task::state};
 use skep_proto::{
@@ -16,7 +15,7 @@ use skep_proto::{
 };
 use skep_shapes::time::timestamp;
 
-use super::Facts;
+use super::{Facts, objects};
 
 /// How long before and after its end a credential is reported, but at most a quarter of its life.
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -33,18 +32,24 @@ pub fn admin_sockets(facts: &Facts<'_>) -> Vec<Finding> {
             && has_admin_socket(task)
             && tables.get_text::<Node>(&task.node_id).is_some_and(is_manager)
     });
-    let (mut names, ids): (Vec<String>, Vec<&String>) =
-        tasks.map(|task| (names::task(task), &task.id)).unzip();
+    let tasks: Vec<_> = tasks.map(|task| objects::task(task)).collect();
+    let mut names: Vec<&str> = tasks.iter().map(|task| task.name.as_str()).collect();
     names.sort_unstable();
     let what = format!(
         "these tasks have an administrator's socket, and so control the swarm: {}",
         shortened(&names)
     );
     let advice = "For a proxy or a monitor, set the label skep.api-role=discovery.";
-    Vec::from_iter(
-        (!ids.is_empty())
-            .then(|| Finding::new("admin-sockets", Severity::Note, what, advice).objects(ids)),
-    )
+    Vec::from_iter((!tasks.is_empty()).then(|| {
+        Finding::new(
+            Id::AdminSockets,
+            Severity::Note,
+            title!("tasks control the swarm"),
+            what,
+            advice,
+        )
+        .objects(tasks)
+    }))
 }
 
 fn has_admin_socket(task: &Task) -> bool {
@@ -83,9 +88,15 @@ pub fn withdrawn_exceptions(facts: &Facts<'_>) -> Vec<Finding> {
             .into_iter()
             .chain(withdrawn.iter().map(String::as_str));
         Some(
-            Finding::new("withdrawn-exception", Severity::Problem, what, advice)
-                .commands([command(words)])
-                .objects([&service.id]),
+            Finding::new(
+                Id::WithdrawnException,
+                Severity::Problem,
+                title!("new tasks need a withdrawn exception"),
+                what,
+                advice,
+            )
+            .actions([Action::run(words)])
+            .objects([objects::service(service), Object::named(ObjectKind::Stack, stack)]),
         )
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
@@ -95,7 +106,9 @@ pub fn credentials(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let now = Timestamp::from(facts.now).seconds;
     let of_user = |user: User| {
-        Vec::from_iter(user.credentials.iter().filter_map(|own| expiry(&user.name, own, now)))
+        Vec::from_iter(
+            user.credentials.iter().filter_map(|credential| expiry(&user.name, credential, now)),
+        )
     };
     skep_resources::list(tables, &[]).flatten().flat_map(of_user).take(LISTED_MAX).collect()
 }
@@ -113,10 +126,23 @@ fn expiry(user: &str, credential: &UserCredential, now: i64) -> Option<Finding> 
     let verb = if end > now { "expires" } else { "expired" };
     let what = format!("{noun} {} of user {user} {verb} at {}", credential.id, timestamp(end));
     let advice = "Give the user a new one, then revoke this one:";
-    Some(Finding::new(CREDENTIALS_FINDING, Severity::Warning, what, advice).commands([
-        command(["skep", "user", noun, user]),
-        command(["skep", "user", "revoke", user, "--credential", &credential.id]),
-    ]))
+    Some(
+        Finding::new(
+            Id::UserCredentials,
+            Severity::Warning,
+            title!("a credential expires or has expired"),
+            what,
+            advice,
+        )
+        .actions([
+            Action::skep(ActionKind::ManageUsers, ["user", noun, user]),
+            Action::skep(
+                ActionKind::ManageUsers,
+                ["user", "revoke", user, "--credential", &credential.id],
+            ),
+        ])
+        .objects([Object::named(ObjectKind::User, user)]),
+    )
 }
 
 #[cfg(test)]

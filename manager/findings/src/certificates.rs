@@ -7,14 +7,15 @@ use std::{
 
 use humantime::format_rfc3339_seconds;
 use skep_diagnosis::{
-    Finding, Severity,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
-    finding::{command, counted, shortened},
+    finding::{counted, shortened},
+    title,
 };
 use skep_objects::names;
 use skep_proto::swarmkit::Node;
 
-use super::{Facts, name};
+use super::{Facts, name, objects};
 
 struct Validity<'a> {
     node_id: &'a String,
@@ -25,7 +26,7 @@ struct Validity<'a> {
 
 /// Nodes that do not renew their certificates. Managers say themselves which one they use.
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "node-certificate";
+    const ID: Id = Id::NodeCertificate;
     let time = |seconds: i64| UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or(0));
     let mut all: Vec<Validity<'_>> = facts
         .reports()
@@ -63,19 +64,38 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     );
     let advice = "Check the log of these nodes. One whose certificate has expired has to leave and join again.";
     let severity = if has_expired { Severity::Problem } else { Severity::Warning };
-    vec![Finding::new(ID, severity, what, advice).objects(late.iter().map(|node| node.node_id))]
+    vec![
+        Finding::new(
+            ID,
+            severity,
+            title!("a node certificate was not renewed in time"),
+            what,
+            advice,
+        )
+        .objects(late.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name))),
+    ]
 }
 
 /// The root certificate: nothing lives longer, and all managers must have the same.
 pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "root-certificate";
+    const ID: Id = Id::RootCertificate;
     let Some(cluster) = facts.cluster() else { return Vec::new() };
-    let show = command(["skep", "node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"]);
+    let show = Action::skep(
+        ActionKind::ListNodes,
+        ["node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"],
+    );
     if root_rotates(cluster) {
         let what = "the root certificate is being replaced, and waits for nodes that have not renewed theirs";
         let advice = "Start nodes that are down, or remove them.";
         return vec![
-            Finding::new("root-rotation", Severity::Warning, what, advice).commands([show]),
+            Finding::new(
+                Id::RootRotation,
+                Severity::Warning,
+                title!("the root rotation waits for nodes"),
+                what,
+                advice,
+            )
+            .actions([show]),
         ];
     }
     let digests: BTreeSet<&String> =
@@ -87,26 +107,44 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
             .collect();
         let what = format!("the managers trust different root certificates: {}", shortened(&each));
         let advice = "Wait a minute, as after a rotation. If it stays so, let the manager that differs join again.";
-        return vec![Finding::new(ID, Severity::Problem, what, advice)];
+        return vec![Finding::new(
+            ID,
+            Severity::Problem,
+            title!("the managers trust different root certificates"),
+            what,
+            advice,
+        )];
     }
     let ends = match root_end(cluster) {
         Ok(ends) => ends,
         Err(error) => {
             let what = format!("cannot read the root certificate: {error}");
-            return vec![Finding::new(ID, Severity::Unchecked, what, "")];
+            return vec![Finding::new(
+                ID,
+                Severity::Unchecked,
+                title!("the root certificate is unreadable"),
+                what,
+                "",
+            )];
         }
     };
     let what = format!("the root certificate expires at {}", format_rfc3339_seconds(ends));
     vec![match root_severity(cluster, ends, facts.now) {
         None => Finding::fine(ID, what),
-        Some(severity) => Finding::new(ID, severity, what, "Rotate it.")
-            .commands([command(["skep", "swarm", "ca", "--rotate"])]),
+        Some(severity) => Finding::new(
+            ID,
+            severity,
+            title!("the root certificate expires soon or has expired"),
+            what,
+            "Rotate it.",
+        )
+        .actions([Action::run(["skep", "swarm", "ca", "--rotate"])]),
     }]
 }
 
 /// Whether the keys on disk are encrypted as the swarm's settings say.
 pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "autolock";
+    const ID: Id = Id::Autolock;
     let Some(cluster) = facts.cluster() else { return Vec::new() };
     let spec = cluster.spec.as_ref().and_then(|spec| spec.encryption_config.as_ref());
     let locks = spec.is_some_and(|config| config.auto_lock_managers);
@@ -129,8 +167,14 @@ pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     let what = format!("the key on the disk of {} is {is}", shortened(&names));
     let advice = "Wait some seconds after a change. If it stays so, check the disks and logs of these managers.";
     vec![
-        Finding::new(ID, Severity::Warning, what, advice)
-            .objects(differ.iter().map(|(manager, _)| &manager.node_id)),
+        Finding::new(
+            ID,
+            Severity::Warning,
+            title!("the key on disk does not match the autolock setting"),
+            what,
+            advice,
+        )
+        .objects(differ.iter().map(|(manager, _)| objects::manager(manager))),
     ]
 }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use skep_diagnosis::{Finding, clocks as rule, finding::shortened};
+use skep_diagnosis::{Action, Finding, Id, clocks as rule, finding::shortened, title};
 use skep_proto::skep::DiagnosisManager;
 
-use super::{Facts, name};
+use super::{Facts, name, objects};
 
-const ID: &str = "clock-difference";
+const ID: Id = Id::ClockDifference;
 
 /// Of three clocks and more, the one in the middle is taken to be right.
 pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
@@ -36,9 +36,15 @@ pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
         .collect();
     let what = format!("the clocks of the managers differ: {}", shortened(&texts));
     vec![
-        Finding::new(ID, severity, what, rule::ADVICE)
-            .commands([rule::COMMAND.to_owned()])
-            .objects(apart.iter().map(|(_, manager)| &manager.node_id)),
+        Finding::new(
+            ID,
+            severity,
+            title!("the clock differs from those of other managers"),
+            what,
+            rule::ADVICE,
+        )
+        .actions([Action::shell(rule::COMMAND)])
+        .objects(apart.iter().map(|(_, manager)| objects::manager(manager))),
     ]
 }
 

@@ -1,13 +1,13 @@
 //! The ports of the managers, tried from each to each other one.
 
-use skep_diagnosis::{Finding, Severity};
+use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity, title};
 use skep_objects::node::is_ours;
 use skep_proto::{
     skep::{DiagnosisConnection, DiagnosisManager, GossipPort},
     swarmkit::Node,
 };
 
-use super::{Facts, name};
+use super::{Facts, name, objects};
 
 /// A port that cannot be reached from one manager, while the target answers another.
 pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
@@ -35,14 +35,20 @@ pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
                 "another program on {} uses TCP port 7946, which Docker Engines need to find each other",
                 name(manager)
             );
-            let who = "ss -ltnp 'sport = :7946'".to_owned();
+            let who = Action::shell("ss -ltnp 'sport = :7946'");
             let advice = "Stop it, or move the manager to another machine.";
-            let finding = Finding::new("gossip-port", Severity::Warning, what, advice);
-            found.push(finding.commands([who]).objects([&manager.node_id]));
+            let finding = Finding::new(
+                Id::GossipPort,
+                Severity::Warning,
+                title!("another program uses the gossip port"),
+                what,
+                advice,
+            );
+            found.push(finding.actions([who]).objects([objects::manager(manager)]));
         }
     }
     if found.is_empty() && tried > 0 {
-        found.push(Finding::fine("ports", "the managers reach each other's ports"));
+        found.push(Finding::fine(Id::Ports, "the managers reach each other's ports"));
     }
     found
 }
@@ -53,22 +59,25 @@ fn unreachable(
     connection: &DiagnosisConnection,
 ) -> Finding {
     let DiagnosisConnection { node_id, addr, gossip, error } = connection;
+    let target = Object::new(ObjectKind::Node, node_id, to.map_or("", |to| &to.hostname));
     let to = to.map_or(node_id.as_str(), name);
     let what = format!("{} cannot connect to {to} at {addr}: {error}", name(from));
-    let (id, severity, advice) = if *gossip {
+    let (id, severity, title, advice) = if *gossip {
         (
-            "gossip-port",
+            Id::GossipPort,
             Severity::Warning,
+            title!("the gossip port is unreachable"),
             "Open TCP port 7946 between all nodes: Docker Engines find each other through it.",
         )
     } else {
         (
-            "swarm-port",
+            Id::SwarmPort,
             Severity::Problem,
+            title!("the swarm port is unreachable"),
             "Open this TCP port between all managers, and check the address that the manager advertises.",
         )
     };
-    Finding::new(id, severity, what, advice).objects([node_id])
+    Finding::new(id, severity, title, what, advice).objects([target])
 }
 
 #[cfg(test)]

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_diagnosis::{Finding, Severity, finding::shortened};
+use skep_diagnosis::{Finding, Id, Object, ObjectKind, Severity, finding::shortened, title};
 use skep_input::duration::duration_text;
 use skep_proto::skep::RepeatedFailure;
 use skep_work::Activity;
 
-use super::{Facts, name};
+use super::{Facts, name, objects};
 
 /// One finding for each activity of each manager.
 pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
@@ -35,14 +35,20 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
             } else {
                 Severity::Problem
             };
-            let finding = Finding::new("", severity, what, Activity::advice_for(activity));
-            found.push(
-                Finding { id: activity.to_owned().into(), ..finding }.objects([&manager.node_id]),
-            );
+            let title = title!("a background activity keeps failing");
+            let advice = Activity::advice_for(activity);
+            let mut finding = Finding::new(activity.into(), severity, title, what, advice)
+                .objects([objects::manager(manager)]);
+            if activity == Activity::Notifications.id() {
+                let receivers =
+                    subjects.iter().map(|name| Object::named(ObjectKind::Receiver, name));
+                finding = finding.objects(receivers);
+            }
+            found.push(finding);
         }
     }
     if found.is_empty() && facts.has_group() {
-        found.push(Finding::fine("background", "no background activity keeps failing"));
+        found.push(Finding::fine(Id::Background, "no background activity keeps failing"));
     }
     found
 }

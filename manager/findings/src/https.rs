@@ -1,15 +1,14 @@
 //! Host names without a certificate or a route, and certificates that are not renewed.
 
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted},
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::counted, title,
 };
 use skep_https::listing;
 use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
 
 use super::{Facts, LISTED_MAX};
 
-const ID: &str = "https";
+const ID: Id = Id::Https;
 
 pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
@@ -38,11 +37,30 @@ fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {
         } else {
             return None;
         };
-    let finding = if summary.failures > 0 {
-        Finding::new(ID, severity, summary.sentence(), "When you have corrected that, try again:")
-            .commands([command(["skep", "certificate", "renew", &summary.name])])
+    let title = if !summary.route_problems.is_empty() {
+        title!("requests do not reach the service")
+    } else if summary.issued.is_none() {
+        title!("there is no certificate")
     } else {
-        Finding::new(ID, severity, summary.sentence(), "See docs/guides/https.md.")
+        title!("the certificate needs attention")
     };
-    Some(finding.objects(Some(&summary.service_id).filter(|id| !id.is_empty())))
+    let finding = if summary.failures > 0 {
+        Finding::new(
+            ID,
+            severity,
+            title,
+            summary.sentence(),
+            "When you have corrected that, try again:",
+        )
+        .actions([Action::skep(
+            ActionKind::RenewCertificate,
+            ["certificate", "renew", &summary.name],
+        )])
+    } else {
+        Finding::new(ID, severity, title, summary.sentence(), "See docs/guides/https.md.")
+    };
+    let certificate = Object::named(ObjectKind::Certificate, &summary.name);
+    let service = (!summary.service_id.is_empty())
+        .then(|| Object::new(ObjectKind::Service, &summary.service_id, &summary.service_name));
+    Some(finding.objects([certificate]).objects(service))
 }

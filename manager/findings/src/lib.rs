@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod actions;
 mod certificates;
 mod clocks;
 mod connections;
@@ -18,6 +19,7 @@ mod networks;
 mod node_disks;
 mod nodes;
 mod notifications;
+mod objects;
 mod pairs;
 mod plugins;
 mod rollouts;

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use skep_diagnosis::{Finding, Severity, disk};
+use skep_diagnosis::{Action, Finding, Id, Severity, disk, title};
 use skep_proto::skep::{DiagnosisMachine, DiagnosisManager};
 
-use super::{Facts, name};
+use super::{Facts, name, objects};
 
 /// Every change waits for the disks of a quorum. A hard disk takes about 10 ms.
 const SYNC_MICROS_MAX: u64 = 50_000;
@@ -19,7 +19,7 @@ const MEMORY_PRESSURE_MAX: u32 = 1000;
 /// Applies a check to each machine, and says that all are fine if none is found.
 fn each_machine(
     facts: &Facts<'_>,
-    id: &'static str,
+    id: Id,
     fine: &str,
     check: impl Fn(&DiagnosisMachine, &str) -> Vec<Finding>,
 ) -> Vec<Finding> {
@@ -31,7 +31,7 @@ fn each_machine(
         .iter()
         .flat_map(|(manager, machine)| {
             let found = check(machine, name(manager));
-            found.into_iter().map(|finding| finding.objects([&manager.node_id]))
+            found.into_iter().map(|finding| finding.objects([objects::manager(manager)]))
         })
         .collect();
     if found.is_empty() && !machines.is_empty() { vec![Finding::fine(id, fine)] } else { found }
@@ -39,14 +39,20 @@ fn each_machine(
 
 /// Disks that are nearly full, slow or broken.
 pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
-    each_machine(facts, "disks", "the disks have space, and write in time", |machine, name| {
+    each_machine(facts, Id::Disks, "the disks have space, and write in time", |machine, name| {
         if machine.disk_hangs {
             let what =
                 format!("{name}: the disk of {} hangs: {}", machine.state_dir, machine.disk_error);
             let advice = "Check the disk and its mount: the manager stores nothing meanwhile.";
             return vec![
-                Finding::new("disk-hangs", Severity::Problem, what, advice)
-                    .commands(["dmesg --level err,warn".to_owned()]),
+                Finding::new(
+                    Id::DiskHangs,
+                    Severity::Problem,
+                    title!("the disk hangs"),
+                    what,
+                    advice,
+                )
+                .actions([Action::shell("dmesg --level err,warn")]),
             ];
         }
         let free = match machine.disk_error.as_str() {
@@ -54,7 +60,7 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
             error => Err(error),
         };
         let space = disk::check_free(Path::new(&machine.state_dir), free).map(|mut finding| {
-            finding.what = format!("{name}: {}", finding.what);
+            finding.detail = format!("{name}: {}", finding.detail);
             finding
         });
         let millis = machine.disk_sync_micros / 1000;
@@ -63,8 +69,8 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
                 "{name}: the disk takes {millis} ms for a small write, and every change of the swarm waits for it"
             );
             let advice = "Find out what else uses the disk, or move the state folder to a faster one.";
-            Finding::new("disk-slow", Severity::Warning, what, advice)
-                .commands(["iostat -x 1 5".to_owned()])
+            Finding::new(Id::DiskSlow, Severity::Warning, title!("the disk is slow"), what, advice)
+                .actions([Action::shell("iostat -x 1 5")])
         });
         space.into_iter().chain(slow).collect()
     })
@@ -72,7 +78,7 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Daemons that will soon refuse connections.
 pub fn open_files(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "open-files";
+    const ID: Id = Id::OpenFiles;
     each_machine(facts, ID, "the managers can open more files and connections", |machine, name| {
         let (open, max) = (machine.open_files, machine.open_files_max);
         if max == 0 || open.saturating_mul(100) <= max.saturating_mul(OPEN_FILES_PERCENT_MAX) {
@@ -80,13 +86,19 @@ pub fn open_files(facts: &Facts<'_>) -> Vec<Finding> {
         }
         let what = format!("{name}: skepd has {open} files and connections open, of at most {max}");
         let advice = "Raise the limit (LimitNOFILE in the systemd unit), then restart skepd.";
-        vec![Finding::new(ID, Severity::Warning, what, advice)]
+        vec![Finding::new(
+            ID,
+            Severity::Warning,
+            title!("skepd is near its limit of open files"),
+            what,
+            advice,
+        )]
     })
 }
 
 /// Machines that are short of memory.
 pub fn memory(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "memory";
+    const ID: Id = Id::Memory;
     each_machine(facts, ID, "the managers have enough memory", |machine, name| {
         let (available, total) = (machine.memory_bytes_available, machine.memory_bytes_total);
         let is_short = available.saturating_mul(100) < total.saturating_mul(MEMORY_PERCENT_MIN);
@@ -101,7 +113,10 @@ pub fn memory(facts: &Facts<'_>) -> Vec<Finding> {
         );
         let advice =
             "Stop what uses the memory, or add some: a manager that swaps loses its leadership.";
-        vec![Finding::new(ID, Severity::Warning, what, advice).commands(["free -m".to_owned()])]
+        vec![
+            Finding::new(ID, Severity::Warning, title!("memory is low"), what, advice)
+                .actions([Action::shell("free -m")]),
+        ]
     })
 }
 

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, ActionKind, Finding, Id, Severity,
+    finding::{counted, shortened},
     quorum::{margin, quorum as needed},
+    title,
 };
 use skep_proto::skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer};
 
-use super::{Facts, name};
+use super::{Facts, actions, name, objects};
 
 fn answers(manager: &DiagnosisManager) -> bool {
     manager.report.is_some() || manager.unsupported
@@ -34,8 +35,8 @@ fn works(facts: &Facts<'_>, manager: &DiagnosisManager) -> bool {
     let hangs = manager
         .report
         .as_ref()
-        .and_then(|own| own.machine.as_ref())
-        .is_some_and(|own| own.disk_hangs);
+        .and_then(|report| report.machine.as_ref())
+        .is_some_and(|machine| machine.disk_hangs);
     answers(manager) && !hangs && lost_to_leader(facts, manager).is_none()
 }
 
@@ -61,7 +62,13 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(margin) = margin(members, answering) else {
         let what = format!("{of}, and {} are needed: nothing can be changed", needed(members));
         let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/operations/recovery.md.";
-        return vec![Finding::new("quorum-lost", Severity::Problem, what, advice)];
+        return vec![Finding::new(
+            Id::QuorumLost,
+            Severity::Problem,
+            title!("the quorum is lost"),
+            what,
+            advice,
+        )];
     };
     let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
         report.raft.as_ref().is_some_and(|raft| raft.leader_raft_id != 0)
@@ -69,33 +76,75 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     if !facts.reports().any(|(_, report)| has_leader(report)) {
         let what = format!("{of}, but there is no leader: nothing can be changed");
         let advice = "Wait some seconds. If it stays so, check that the managers reach each other.";
-        let show = command(["skep", "raft", "status"]);
-        return vec![Finding::new("no-leader", Severity::Problem, what, advice).commands([show])];
+        let show = Action::skep(ActionKind::ShowManagers, ["raft", "status"]);
+        return vec![
+            Finding::new(
+                Id::NoLeader,
+                Severity::Problem,
+                title!("there is no leader"),
+                what,
+                advice,
+            )
+            .actions([show]),
+        ];
     }
     let add = "Add managers until there are 3, which can lose one, or 5, which can lose two.";
-    let join = command(["skep", "swarm", "join-token", "manager"]);
+    let join = Action::run(["skep", "swarm", "join-token", "manager"]);
     match (margin, members) {
         (0, 1) => {
             let what = "the only manager must not fail: nothing could be changed any more";
-            vec![Finding::new("quorum-margin", Severity::Warning, what, add).commands([join])]
+            vec![
+                Finding::new(
+                    Id::QuorumMargin,
+                    Severity::Warning,
+                    title!("the only manager must not fail"),
+                    what,
+                    add,
+                )
+                .actions([join]),
+            ]
         }
         (0, 2) => {
             let what = "neither of the 2 managers may fail: nothing could be changed any more";
-            vec![Finding::new("quorum-margin", Severity::Warning, what, add).commands([join])]
+            vec![
+                Finding::new(
+                    Id::QuorumMargin,
+                    Severity::Warning,
+                    title!("neither manager may fail"),
+                    what,
+                    add,
+                )
+                .actions([join]),
+            ]
         }
         (0, _) => {
             let what = format!("{of}: no further manager may fail");
             let advice = "Start or repair the others.";
-            vec![Finding::new("quorum-margin", Severity::Warning, what, advice)]
+            vec![Finding::new(
+                Id::QuorumMargin,
+                Severity::Warning,
+                title!("no further manager may fail"),
+                what,
+                advice,
+            )]
         }
         (margin, _) if members.is_multiple_of(2) => {
             let what = format!(
                 "{of}, and {margin} more may fail: one manager less would be as safe, since their number is even"
             );
-            vec![Finding::new("even-managers", Severity::Warning, what, add).commands([join])]
+            vec![
+                Finding::new(
+                    Id::EvenManagers,
+                    Severity::Warning,
+                    title!("the number of managers is even"),
+                    what,
+                    add,
+                )
+                .actions([join]),
+            ]
         }
         (margin, _) => {
-            vec![Finding::fine("quorum-margin", format!("{of}, and {margin} more may fail"))]
+            vec![Finding::fine(Id::QuorumMargin, format!("{of}, and {margin} more may fail"))]
         }
     }
 }
@@ -114,12 +163,12 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         let advice =
             "Start or unlock it, and check its log. If the machine is gone for good, remove it while there is a quorum:";
         let commands = [
-            command(["skep", "node", "demote", &manager.node_id]),
-            command(["skep", "node", "rm", "--force", &manager.node_id]),
+            actions::on_node(ActionKind::DemoteNode, &["demote"], objects::manager(manager)),
+            actions::on_node(ActionKind::ForceRemoveNode, &["rm", "--force"], objects::manager(manager)),
         ];
-        Finding::new("manager-unreachable", Severity::Problem, what, advice)
-            .commands(commands)
-            .objects([&manager.node_id])
+        Finding::new(Id::ManagerUnreachable, Severity::Problem, title!("the manager does not answer"), what, advice)
+            .actions(commands)
+            .objects([objects::manager(manager)])
     });
     let names: Vec<&str> = other.iter().map(|manager| name(manager)).collect();
     let what = format!(
@@ -127,8 +176,14 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         counted(names.len(), "manager"),
         shortened(&names)
     );
-    let unsupported = Finding::new("manager-unsupported", Severity::Unchecked, what, "")
-        .objects(other.iter().map(|manager| &manager.node_id));
+    let unsupported = Finding::new(
+        Id::ManagerUnsupported,
+        Severity::Unchecked,
+        title!("a manager cannot report about itself"),
+        what,
+        "",
+    )
+    .objects(other.iter().copied().map(objects::manager));
     of_silent.chain((!names.is_empty()).then_some(unsupported)).collect()
 }
 
@@ -153,8 +208,14 @@ pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
         let what =
             format!("manager {} runs, but does not count for the quorum: {cause}", name(manager));
         Some(
-            Finding::new("manager-stalled", Severity::Problem, what, advice)
-                .objects([&manager.node_id]),
+            Finding::new(
+                Id::ManagerStalled,
+                Severity::Problem,
+                title!("the manager does not count for the quorum"),
+                what,
+                advice,
+            )
+            .objects([objects::manager(manager)]),
         )
     };
     facts.managers.iter().filter_map(finding).collect()
@@ -162,7 +223,7 @@ pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Different releases can share a group, but new features wait for the last one.
 pub fn versions(facts: &Facts<'_>) -> Vec<Finding> {
-    const ID: &str = "manager-versions";
+    const ID: Id = Id::ManagerVersions;
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (manager, report) in facts.reports() {
         versions.entry(&report.version).or_default().push(name(manager));
@@ -180,7 +241,13 @@ pub fn versions(facts: &Facts<'_>) -> Vec<Finding> {
                 "the managers have different versions of skepd: {}",
                 each.collect::<Vec<_>>().join("; ")
             );
-            vec![Finding::new(ID, Severity::Warning, what, "Finish the upgrade.")]
+            vec![Finding::new(
+                ID,
+                Severity::Warning,
+                title!("the managers have different versions"),
+                what,
+                "Finish the upgrade.",
+            )]
         }
     }
 }
@@ -219,7 +286,7 @@ mod tests {
         let raft = report(&mut managers[1]).raft.as_mut().unwrap();
         (raft.commit_index, raft.members) = (7, vec![learner]);
         let found = quorum(&facts(&managers));
-        assert_eq!(found[0].what, "3 of 3 managers work, and 1 more may fail");
+        assert_eq!(found[0].detail, "3 of 3 managers work, and 1 more may fail");
     }
 
     #[test]
@@ -246,7 +313,7 @@ mod tests {
         assert_eq!(brief(versions(&facts(&managers))), ["manager-versions Fine"]);
         report(&mut managers[1]).version = "9.9.9".into();
         let found = versions(&facts(&managers));
-        assert!(found[0].what.ends_with("0.1.0 on a; 9.9.9 on b"), "{found:?}");
+        assert!(found[0].detail.ends_with("0.1.0 on a; 9.9.9 on b"), "{found:?}");
     }
 
     #[test]

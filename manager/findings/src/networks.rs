@@ -1,26 +1,34 @@
 //! Networks that run out of addresses. The leader knows them.
 
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, title};
+use skep_proto::swarmkit::Node;
 
-use super::Facts;
+use super::{Facts, objects};
 
-const ID: &str = "network-addresses";
+const ID: Id = Id::NetworkAddresses;
 
 /// Networks that are nearly full, and nodes that wait for an address.
 pub fn addresses(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(shortages) = facts.reports().find_map(|(_, report)| report.shortages.as_ref()) else {
         return Vec::new();
     };
-    let finding = |severity, what: &str| {
+    let finding = |severity, title, what: &str| {
         let advice = "See how many addresses each network has left:";
-        let show = command(["skep", "network", "ls"]);
-        Finding::new(ID, severity, what, advice).commands([show])
+        let show = Action::skep(ActionKind::ListNetworks, ["network", "ls"]);
+        Finding::new(ID, severity, title, what, advice).actions([show])
     };
-    let full = shortages.warnings.iter().map(|text| finding(Severity::Warning, text));
-    let waiting = shortages
-        .waiting
+    let full = shortages
+        .warnings
         .iter()
-        .map(|nodes| finding(Severity::Problem, &nodes.reason).objects(&nodes.node_ids));
+        .map(|text| finding(Severity::Warning, title!("a network is nearly full"), text));
+    let node = |id: &String| match facts.tables.and_then(|tables| tables.get_text::<Node>(id)) {
+        Some(node) => objects::node(node),
+        None => Object::new(ObjectKind::Node, id, ""),
+    };
+    let waiting = shortages.waiting.iter().map(|nodes| {
+        finding(Severity::Problem, title!("a network has no address left"), &nodes.reason)
+            .objects(nodes.node_ids.iter().map(node))
+    });
     let found: Vec<Finding> = waiting.chain(full).collect();
     if found.is_empty() {
         vec![Finding::fine(ID, "the networks have addresses left")]

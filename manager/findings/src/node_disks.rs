@@ -1,10 +1,10 @@
 //! The disks of the engines: images, volumes and logs.
 
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
 use skep_objects::{image_cleanup::ImageCleanup, names};
 use skep_proto::{skep::DiskSpace, swarmkit::Node};
 
-use super::Facts;
+use super::{Facts, actions, objects};
 
 /// A disk is nearly full if less than this share of it is free, and also less than this many bytes.
 const LIMITS: [(Severity, u64, u64); 2] =
@@ -37,12 +37,20 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
     let what = format!("{name}: only {free} are free for Docker in {}", disk.path);
     let advice = "Images cannot be pulled, and volumes not written, on a full disk. Remove the \
                   images of old tasks, and see on that node what else takes the space:";
-    let mut commands = vec![command(["skep", "node", "prune", &node.id])];
+    let mut commands =
+        vec![actions::on_node(ActionKind::PruneNode, &["prune"], objects::node(node))];
     if cleanup == ImageCleanup::Off {
-        commands.push(command(["skep", "swarm", "update", "--image-cleanup", "on"]));
+        commands.push(Action::skep(
+            ActionKind::EnableImageCleanup,
+            ["swarm", "update", "--image-cleanup", "on"],
+        ));
     }
-    commands.push(command(["docker", "system", "df"]));
-    Some(Finding::new("node-disk", severity, what, advice).commands(commands).objects([&node.id]))
+    commands.push(Action::run(["docker", "system", "df"]));
+    Some(
+        Finding::new(Id::NodeDisk, severity, title!("Docker's disk is nearly full"), what, advice)
+            .actions(commands)
+            .objects([objects::node(node)]),
+    )
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, ActionKind, Finding, Id, Severity,
+    finding::{counted, shortened},
+    title,
 };
 use skep_objects::{names, node::machines};
 use skep_proto::{
@@ -12,7 +13,7 @@ use skep_proto::{
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 
-use super::{Facts, pairs::has_stopped_engine};
+use super::{Facts, actions, objects, pairs::has_stopped_engine};
 
 /// All nodes that are not ready. Managers that do not answer are findings of their own.
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
@@ -30,11 +31,20 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
             shown(&held)
         );
         let advice = "Check the network and the machines. If they are lost for good, replace their tasks now:";
-        let replace = command(["skep", "swarm", "update", "--lost-nodes-at-once", "100%"]);
+        let replace = Action::skep(
+            ActionKind::ReplaceLostTasks,
+            ["swarm", "update", "--lost-nodes-at-once", "100%"],
+        );
         found.push(
-            Finding::new("nodes-held", Severity::Problem, what, advice)
-                .commands([replace])
-                .objects(held.iter().map(|node| &node.id)),
+            Finding::new(
+                Id::NodesHeld,
+                Severity::Problem,
+                title!("the tasks of silent nodes are not replaced"),
+                what,
+                advice,
+            )
+            .actions([replace])
+            .objects(objects::nodes(&held)),
         );
     }
     let (stopped, down): (Vec<&Node>, Vec<&Node>) =
@@ -43,24 +53,37 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let what = format!("skepd runs, but the Docker Engine is stopped on {}", shown(&stopped));
         let advice = "Start it there. If it runs and does not answer, see 'journalctl -u docker':";
         found.push(
-            Finding::new("engine-stopped", severity(&stopped), what, advice)
-                .commands([command(["systemctl", "start", "docker"])])
-                .objects(stopped.iter().map(|node| &node.id)),
+            Finding::new(
+                Id::EngineStopped,
+                severity(&stopped),
+                title!("the Docker Engine is stopped"),
+                what,
+                advice,
+            )
+            .actions([Action::run(["systemctl", "start", "docker"])])
+            .objects(objects::nodes(&stopped)),
         );
     }
     if !down.is_empty() {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
         let advice = "Start them. If they are gone for good, remove them:";
-        let remove = down.iter().map(|node| command(["skep", "node", "rm", &node.id]));
+        let title = if down.len() == 1 {
+            title!("the node is not ready")
+        } else {
+            title!("nodes are not ready")
+        };
+        let remove = down
+            .iter()
+            .map(|node| actions::on_node(ActionKind::RemoveNode, &["rm"], objects::node(node)));
         found.push(
-            Finding::new("node-down", severity(&down), what, advice)
-                .commands(remove)
-                .objects(down.iter().map(|node| &node.id)),
+            Finding::new(Id::NodeDown, severity(&down), title, what, advice)
+                .actions(remove)
+                .objects(objects::nodes(&down)),
         );
     }
     if found.is_empty() {
         let what = format!("{} ready", are(machines(tables).count()));
-        found.push(Finding::fine("nodes", what));
+        found.push(Finding::fine(Id::Nodes, what));
     }
     found
 }
@@ -107,7 +130,7 @@ mod tests {
         .await;
         let managers = [manager("a")];
         let found = nodes(&Facts { tables: Some(&view), ..facts(&managers) });
-        assert_eq!(found[0].commands, ["skep swarm update --lost-nodes-at-once '100%'"]);
+        assert_eq!(found[0].command_lines(), ["skep swarm update --lost-nodes-at-once '100%'"]);
         assert_eq!(
             with_objects(found),
             ["nodes-held Problem: id-held", "node-down Problem: id-down"]

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{Finding, Id, Severity, finding::command};
 use skep_notify::Check;
 use skep_objects::{
     names,
@@ -16,29 +16,32 @@ use skep_proto::{
 };
 use skep_store::{By, Tables};
 
-use crate::{Facts, LISTED_MAX, findings, service_health, services};
+use crate::{Facts, LISTED_MAX, findings, service_health};
 
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
 
 /// These are reported as problems.
-const URGENT_WARNINGS: [&str; 2] = ["job-failed", "volume-split"];
+const URGENT_WARNINGS: [Id; 2] = [Id::JobFailed, Id::VolumeSplit];
 
 /// Runs all checks. `None` without the stored objects.
 pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let (tables, mut check) = (facts.tables?, Check::default());
     let is_starting = |id: &String| {
         let service = tables.get_text::<Service>(id);
-        service.is_some_and(|own| service_health(tables, own, facts.now).level() != Level::Problem)
+        service.is_some_and(|service| {
+            service_health(tables, service, facts.now).level() != Level::Problem
+        })
     };
     let mut counts = BTreeMap::<String, usize>::new();
     // Advice on a spec is printed when it is deployed, and a single manager is a choice.
     let is_advice =
-        |id: &str| id == "service-spec" || id == "quorum-margin" && facts.managers.len() == 1;
-    let is_news = |own: &Finding| own.severity <= Severity::Warning && !is_advice(&own.id);
+        |id: &Id| *id == Id::ServiceSpec || *id == Id::QuorumMargin && facts.managers.len() == 1;
+    let is_news =
+        |finding: &Finding| finding.severity <= Severity::Warning && !is_advice(&finding.id);
     for finding in findings(facts).into_iter().filter(is_news) {
         *counts.entry(finding.id.to_string()).or_default() += 1;
-        if finding.id == services::ID && finding.objects.iter().all(is_starting) {
+        if finding.id == Id::ServiceReplicas && finding.object_ids().iter().all(is_starting) {
             check.expected.push(item(tables, finding));
         } else {
             check.items.push(item(tables, finding));
@@ -51,7 +54,7 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let rollbacks = tables.all::<Service>().filter_map(|service| rollback(tables, service));
     let since = skep_https::seconds(facts.now) - FAILURE_SECONDS;
     let mut failures =
-        Vec::from_iter(deployments.chain(rollbacks).filter(|own| own.happened_at > since));
+        Vec::from_iter(deployments.chain(rollbacks).filter(|failure| failure.happened_at > since));
     failures.sort_by_key(|failure| Reverse(failure.happened_at));
     check.items.extend(failures.into_iter().take(LISTED_MAX));
     check.items.sort_by_key(|item| !item.is_problem);
@@ -64,13 +67,14 @@ fn item(tables: &Tables, finding: Finding) -> Item {
         let daemon = tables.get_text::<Node>(id).filter(|node| is_paired_daemon(node));
         daemon.and_then(|node| partner_id(node)).unwrap_or(id).to_owned()
     };
-    let commands = finding.commands[..finding.commands.len().min(2)].join("; ");
+    let lines = finding.command_lines();
+    let commands = lines[..lines.len().min(2)].join("; ");
     Item {
         kind: finding.id.to_string(),
-        object_ids: finding.objects.iter().map(machine).collect(),
-        is_problem: finding.is_problem() || URGENT_WARNINGS.contains(&&*finding.id),
-        advice: format!("{} {commands}", finding.advice).trim().to_owned(),
-        what: finding.what,
+        object_ids: finding.object_ids().iter().map(machine).collect(),
+        is_problem: finding.is_problem() || URGENT_WARNINGS.contains(&finding.id),
+        advice: format!("{} {commands}", finding.remedy.text).trim().to_owned(),
+        what: finding.detail,
         happened_at: 0,
     }
 }

@@ -1,9 +1,6 @@
 //! Machines with a daemon and a Docker Engine.
 
-use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, shortened},
-};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, finding::shortened, title};
 use skep_objects::{names, node::is_paired_daemon};
 use skep_proto::{
     pairing::{PLACEMENT_ROLE_LABEL, is_placed_as_worker, partner_id},
@@ -13,15 +10,21 @@ use skep_proto::{
 use skep_scheduler::placement::is_ready;
 use skep_services::pairing::{constraint_form, managers_without_pairs, worker_only_services};
 
-use super::{Facts, name, nodes::shown};
+use super::{Facts, actions, name, nodes::shown, objects};
 
 /// Daemons that cannot pair with their engine.
 pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
     let failed = facts.reports().filter(|(_, report)| !report.engine_problem.is_empty());
     let findings = failed.map(|(manager, report)| {
         let what = format!("skepd on {} has a problem with its Docker Engine", name(manager));
-        Finding::new("engine", Severity::Warning, what, report.engine_problem.clone())
-            .objects([&manager.node_id])
+        Finding::new(
+            Id::Engine,
+            Severity::Warning,
+            title!("skepd has a problem with its Docker Engine"),
+            what,
+            report.engine_problem.clone(),
+        )
+        .objects([objects::manager(manager)])
     });
     findings.collect()
 }
@@ -38,14 +41,22 @@ pub fn demoted_engines(facts: &Facts<'_>) -> Vec<Finding> {
     let findings = managing.filter_map(|(manager, _)| {
         let tables = facts.tables?;
         let engine_id = partner_id(tables.get_text::<Node>(&manager.node_id)?)?;
-        tables.get_text::<Node>(engine_id).filter(|engine| engine.role() == NodeRole::Worker)?;
+        let engine = tables
+            .get_text::<Node>(engine_id)
+            .filter(|engine| engine.role() == NodeRole::Worker)?;
         let what =
             format!("the Docker Engine on {} has not stopped its manager yet", name(manager));
         let advice = "If this lasts for minutes, restart Docker there. Its containers restart too:";
         Some(
-            Finding::new("engine-still-manager", Severity::Warning, what, advice)
-                .commands([command(["systemctl", "restart", "docker"])])
-                .objects([&engine_id.to_owned()]),
+            Finding::new(
+                Id::EngineStillManager,
+                Severity::Warning,
+                title!("the demoted engine still runs its manager"),
+                what,
+                advice,
+            )
+            .actions([Action::run(["systemctl", "restart", "docker"])])
+            .objects([objects::node(engine)]),
         )
     });
     findings.collect()
@@ -69,9 +80,13 @@ pub fn daemons(facts: &Facts<'_>) -> Vec<Finding> {
     let advice =
         "Start skepd there. If it was uninstalled, remove it from the swarm; the engine stays:";
     vec![
-        Finding::new("daemon-down", Severity::Warning, what, advice)
-            .commands(stopped.iter().map(|node| command(["skep", "node", "rm", &node.id])))
-            .objects(stopped.iter().map(|node| &node.id)),
+        Finding::new(Id::DaemonDown, Severity::Warning, title!("skepd is down"), what, advice)
+            .actions(
+                stopped.iter().map(|node| {
+                    actions::on_node(ActionKind::RemoveNode, &["rm"], objects::node(node))
+                }),
+            )
+            .objects(objects::nodes(&stopped)),
     ]
 }
 
@@ -94,10 +109,16 @@ pub fn placed_as_workers(facts: &Facts<'_>) -> Vec<Finding> {
                 shortened(&services)
             )
         };
-        let switch = ["skep", "node", "update", "--label-rm", PLACEMENT_ROLE_LABEL, &node.id];
-        Finding::new("placed-as-worker", Severity::Warning, what, advice)
-            .commands([command(switch)])
-            .objects([&node.id])
+        let switch = ["update", "--label-rm", PLACEMENT_ROLE_LABEL];
+        Finding::new(
+            Id::PlacedAsWorker,
+            Severity::Warning,
+            title!("the manager counts as a worker in constraints"),
+            what,
+            advice,
+        )
+        .actions([actions::on_node(ActionKind::UpdateNode, &switch, objects::node(node))])
+        .objects([objects::node(node)])
     });
     findings.collect()
 }
@@ -113,8 +134,8 @@ pub fn mixed_managers(facts: &Facts<'_>) -> Vec<Finding> {
         );
         let advice = "Running tasks are safe. Do not deploy role constraints while one of them is the leader. Finish the \
                       takeover or the upgrade.";
-        Finding::new("mixed-managers", Severity::Warning, what, advice)
-            .objects(managers.iter().map(|node| &node.id))
+        Finding::new(Id::MixedManagers, Severity::Warning, title!("some managers see paired managers as workers"), what, advice)
+            .objects(objects::nodes(&managers))
     });
     findings.into_iter().collect()
 }

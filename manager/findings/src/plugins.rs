@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity, title};
 use skep_objects::{
     cluster_volumes::name,
     plugins::{in_use, managers_without},
 };
 use skep_proto::swarmkit::Volume;
 
-use super::{Facts, LISTED_MAX, nodes::shown};
+use super::{Facts, LISTED_MAX, nodes::shown, objects};
 
 /// Managers that could not call a plugin if they became the leader.
 pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
@@ -18,14 +18,20 @@ pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
     let findings = plugins.into_iter().map(|(kind, plugin)| {
         let managers = managers_without(tables.all().map(Arc::as_ref), kind, plugin);
         if managers.is_empty() {
-            return Finding::fine("plugin-missing", format!("all managers have plugin {plugin}"));
+            return Finding::fine(Id::PluginMissing, format!("all managers have plugin {plugin}"));
         }
         let (kind, hosts) = (kind.as_str(), shown(&managers));
         let what = format!("{kind} plugin {plugin} is in use, and not enabled on {hosts}");
         let advice = "New tasks wait while such a manager leads. Check the name, and install it:";
-        Finding::new("plugin-missing", Severity::Warning, what, advice)
-            .commands([command(["docker", "plugin", "install", plugin])])
-            .objects(managers.iter().map(|node| &node.id))
+        Finding::new(
+            Id::PluginMissing,
+            Severity::Warning,
+            title!("a plugin in use is missing"),
+            what,
+            advice,
+        )
+        .actions([Action::run(["docker", "plugin", "install", plugin])])
+        .objects(objects::nodes(&managers))
     });
     findings.take(LISTED_MAX).collect()
 }
@@ -36,7 +42,20 @@ pub fn cluster_volumes(facts: &Facts<'_>) -> Vec<Finding> {
     let findings = tables.all::<Volume>().filter_map(|volume| {
         let cause = format!("The cause: {}.", skep_csi::listing::problem(tables, volume)?);
         let what = format!("cluster volume {} is stuck", name(volume));
-        Some(Finding::new("cluster-volume", Severity::Problem, what, cause).objects([&volume.id]))
+        Some(
+            Finding::new(
+                Id::ClusterVolume,
+                Severity::Problem,
+                title!("the cluster volume is stuck"),
+                what,
+                cause,
+            )
+            .objects([Object::new(
+                ObjectKind::ClusterVolume,
+                &volume.id,
+                name(volume),
+            )]),
+        )
     });
     findings.take(LISTED_MAX).collect()
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
 use skep_objects::{
     names,
     successor::REPLACES_LABEL,
@@ -15,7 +15,7 @@ use skep_objects::{
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX};
+use super::{Facts, LISTED_MAX, actions, objects};
 
 /// A service keeps failing if so many of its tasks have failed …
 pub const FAILURES_MIN: usize = 3;
@@ -33,16 +33,20 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
             last_error(service, tasks.map(|task| &**task)).map(|error| format!(": {error}"));
         let what = format!("service {name}: {}{}", update.message, cause.unwrap_or_default());
         let finding = Finding::new(
-            "service-update",
+            Id::ServiceUpdate,
             Severity::Problem,
+            title!("the update is paused"),
             what,
             "Find out why, then update it again or roll it back:",
         );
         // A second rollback would return to the spec that the first one has left.
-        let verb = if phase.is_rollback() { "history" } else { "rollback" };
-        let commands =
-            [command(["skep", "service", "ps", name]), command(["skep", "service", verb, name])];
-        Some(finding.commands(commands).objects([&service.id]))
+        let next = if phase.is_rollback() {
+            actions::on_service(ActionKind::ShowService, &["history"], service)
+        } else {
+            actions::on_service(ActionKind::RollBackService, &["rollback"], service)
+        };
+        let commands = [actions::on_service(ActionKind::ShowService, &["ps"], service), next];
+        Some(finding.actions(commands).objects([objects::service(service)]))
     };
     let services = facts.tables.iter().flat_map(|tables| tables.all::<Service>());
     services.filter_map(finding).take(LISTED_MAX).collect()
@@ -58,11 +62,17 @@ pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
             "service {name}: old tasks keep running, because a new one cannot start: {error}"
         );
         let advice = "Find out why, then update it again or roll it back:";
-        let finding = Finding::new("service-update", Severity::Warning, what, advice);
+        let finding = Finding::new(
+            Id::ServiceUpdate,
+            Severity::Warning,
+            title!("the new tasks of an update cannot start"),
+            what,
+            advice,
+        );
         Some(
             finding
-                .commands([command(["skep", "service", "explain", name])])
-                .objects([&service.id]),
+                .actions([actions::on_service(ActionKind::ShowService, &["explain"], service)])
+                .objects([objects::service(service)]),
         )
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
@@ -93,18 +103,27 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
             .max_by_key(|task| created_at(task))
             .filter(|_| failed.len() >= FAILURES_MIN)?;
         let (name, error) =
-            (names::service(service), last.status.as_ref().map_or("", |own| &own.err));
+            (names::service(service), last.status.as_ref().map_or("", |status| &status.err));
         let what = format!(
             "service {name}: at least {} tasks failed within five minutes: {error}",
             failed.len()
         );
-        let (advice, verb) = if state(last) == TaskState::Rejected as i32 {
-            ("The last one never ran; see whether its successor does:", "explain")
+        let (advice, action) = if state(last) == TaskState::Rejected as i32 {
+            (
+                "The last one never ran; see whether its successor does:",
+                actions::on_service(ActionKind::ShowService, &["explain"], service),
+            )
         } else {
-            ("Read its logs:", "logs")
+            ("Read its logs:", actions::on_service(ActionKind::ShowLogs, &["logs"], service))
         };
-        let finding = Finding::new("service-failures", Severity::Problem, what, advice);
-        Some(finding.commands([command(["skep", "service", verb, name])]).objects([&service.id]))
+        let finding = Finding::new(
+            Id::ServiceFailures,
+            Severity::Problem,
+            title!("tasks keep failing"),
+            what,
+            advice,
+        );
+        Some(finding.actions([action]).objects([objects::service(service)]))
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }

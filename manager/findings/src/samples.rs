@@ -119,6 +119,6 @@ pub fn brief(found: Vec<Finding>) -> Vec<String> {
 
 /// "id severity: objects" of each finding.
 pub fn with_objects(found: Vec<Finding>) -> Vec<String> {
-    let texts = |f: &Finding| format!("{} {:?}: {}", f.id, f.severity, f.objects.join(" "));
+    let texts = |f: &Finding| format!("{} {:?}: {}", f.id, f.severity, f.object_ids().join(" "));
     found.iter().map(texts).collect()
 }

@@ -1,7 +1,7 @@
 //! Services with fewer tasks than they should have.
 
 use skep_control::control::service_status;
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
 use skep_objects::{cron::is_scheduled, names, service::is_global};
 use skep_proto::{
     ids::ServiceId,
@@ -12,9 +12,9 @@ use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
-use super::{Facts, LISTED_MAX};
+use super::{Facts, LISTED_MAX, actions, objects};
 
-pub const ID: &str = "service-replicas";
+const ID: Id = Id::ServiceReplicas;
 /// Services that are explained: each explanation reads every task.
 const EXPLAINED_MAX: usize = 5;
 
@@ -51,16 +51,26 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
                     advice = format!("{}; for details:", capitalized(hint));
                 }
             }
-            let severity = if *running == 0 { Severity::Problem } else { Severity::Warning };
-            Finding::new(ID, severity, what, advice)
-                .commands([command(["skep", "service", "explain", name])])
-                .objects([&service.id])
+            let (severity, title) = if *running == 0 {
+                (Severity::Problem, title!("no task is running"))
+            } else {
+                (Severity::Warning, title!("some tasks are not running"))
+            };
+            Finding::new(ID, severity, title, what, advice)
+                .actions([actions::on_service(ActionKind::ShowService, &["explain"], service)])
+                .objects([objects::service(service)])
         });
     let rest = total.saturating_sub(LISTED_MAX);
     let rest = (rest > 0).then(|| {
         let what = format!("{rest} more services have fewer tasks than they should");
-        Finding::new(ID, Severity::Warning, what, "List them:")
-            .commands([command(["skep", "service", "ls"])])
+        Finding::new(
+            ID,
+            Severity::Warning,
+            title!("more services are missing tasks"),
+            what,
+            "List them:",
+        )
+        .actions([Action::skep(ActionKind::ListServices, ["service", "ls"])])
     });
     listed.chain(rest).collect()
 }
@@ -108,8 +118,8 @@ mod tests {
         .await;
         let managers = [manager("a")];
         let found = replicas(&Facts { tables: Some(&view), ..facts(&managers) });
-        assert!(found[0].what.starts_with("service web: 0 of 2 tasks run"), "{found:?}");
-        assert_eq!(found[0].commands, ["skep service explain web"]);
+        assert!(found[0].detail.starts_with("service web: 0 of 2 tasks run"), "{found:?}");
+        assert_eq!(found[0].command_lines(), ["skep service explain web"]);
         assert_eq!(with_objects(found), ["service-replicas Problem: id-web"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Containers on managers whose Docker socket does not answer swarm calls.
 
-use skep_diagnosis::{Finding, Severity, finding::counted, socket_mounts as rule};
+use skep_diagnosis::{Finding, Severity, finding::counted, socket_mounts as rule, title};
 
 use super::{Facts, name};
 
@@ -19,13 +19,20 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
         if unchecked.is_empty() {
             let what =
                 format!("containers on {machine} get no swarm answers from their Docker socket");
-            found.extend(rule::finding(&what, ADVICE, &blocked));
+            let title = title!("containers get no swarm answers");
+            found.extend(rule::finding(title, &what, ADVICE, &blocked));
         } else {
             let what = format!(
                 "the sockets of the containers on {machine} are still being checked or replaced"
             );
             let advice = "Try again in a minute, and check that `docker info` answers there.";
-            found.push(Finding::new(rule::ID, Severity::Unchecked, what, advice));
+            found.push(Finding::new(
+                rule::ID,
+                Severity::Unchecked,
+                title!("the containers' sockets are not checked yet"),
+                what,
+                advice,
+            ));
         }
     }
     if found.is_empty() && count > 0 {

@@ -4,8 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use skep_cron::Policy;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, shortened},
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::shortened, title,
 };
 use skep_input::duration::duration_text;
 use skep_objects::{
@@ -23,7 +22,7 @@ use skep_proto::{
 use skep_store::Tables;
 use skep_volumes::listing;
 
-use super::{Facts, LISTED_MAX};
+use super::{Facts, LISTED_MAX, actions, objects};
 
 /// A failed operation is reported for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
@@ -46,8 +45,12 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
                 operation(copy, now),
             ]
         });
-        let own = split(copies, &users).into_iter().chain(of_copies.flatten());
-        found.extend(own.map(|finding| finding.objects(users.iter().map(|user| &user.id))));
+        let of_volume = split(copies, &users).into_iter().chain(of_copies.flatten());
+        found.extend(of_volume.map(|finding| {
+            finding
+                .objects([Object::named(ObjectKind::Volume, &copies[0].name)])
+                .objects(users.iter().copied().map(objects::service))
+        }));
     }
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
@@ -82,8 +85,14 @@ fn split(copies: &[LocalVolume], users: &[&Service]) -> Option<Finding> {
     let advice = "A task that changes its node starts with the volume there. Find out which one has the right data, \
                   pin that one with 'skep volume pin', and remove the others with 'skep volume rm':";
     Some(
-        Finding::new("volume-split", Severity::Warning, what, advice)
-            .commands([command(["skep", "volume", "ls", name])]),
+        Finding::new(
+            Id::VolumeSplit,
+            Severity::Warning,
+            title!("the data may be split across nodes"),
+            what,
+            advice,
+        )
+        .actions([Action::skep(ActionKind::ListVolumes, ["volume", "ls", name])]),
     )
 }
 
@@ -92,19 +101,25 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     let LocalVolume { name, hostname, service_names, pin: None, .. } = volume else { return None };
     let user = service_names
         .iter()
-        .find(|user| service(tables, user).is_some_and(|user| !is_global(user)))?;
+        .find_map(|user| service(tables, user).filter(|user| !is_global(user)))?;
     skep_resources::volumes::is_pinned(tables, name).then(|| {
-        let what =
-            format!("{user} uses volume {name} on {hostname}, which is pinned on another node");
+        let what = format!(
+            "{} uses volume {name} on {hostname}, which is pinned on another node",
+            names::service(user)
+        );
         Finding::new(
-            "volume-split",
+            Id::VolumeSplit,
             Severity::Warning,
+            title!("a task uses a copy that is not pinned"),
             what,
             "Restart it to follow the pin, or pin this copy too to keep it with this data:",
         )
-        .commands([
-            command(["skep", "service", "update", "--force", user]),
-            command(["skep", "volume", "pin", "--add", "--node", &volume.node_id, name]),
+        .actions([
+            actions::on_service(ActionKind::RestartService, &["update", "--force"], user),
+            Action::skep(
+                ActionKind::PinVolume,
+                ["volume", "pin", "--add", "--node", &volume.node_id, name],
+            ),
         ])
     })
 }
@@ -114,8 +129,9 @@ fn missing(volume: &LocalVolume) -> Option<Finding> {
     (volume.state() == State::Missing && !volume.service_names.is_empty()).then(|| {
         let what = format!("volume {name} is pinned on {hostname}, but does not exist there");
         Finding::new(
-            "volume-missing",
+            Id::VolumeMissing,
             Severity::Warning,
+            title!("the pinned volume does not exist"),
             what,
             "The next task gets an empty volume. If it had data, restore that first.",
         )
@@ -140,33 +156,40 @@ fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
         None => format!("volume {name} on {hostname} has no backup yet"),
     };
     if volume.backup_names.iter().filter_map(second_due_time).min().is_some_and(|due| due >= now) {
-        return Some(Finding::fine("volume-backup", what));
+        return Some(Finding::fine(Id::VolumeBackup, what));
     }
     let finding = Finding::new(
-        "volume-backup",
+        Id::VolumeBackup,
         Severity::Problem,
+        title!("the backup is overdue"),
         what,
         "Its job fails, waits or is suspended:",
     );
-    Some(finding.commands([command(["skep", "service", "runs", first_job])]))
+    let runs = Action::skep(ActionKind::ShowService, ["service", "runs", first_job]);
+    Some(finding.actions([runs.on(Object::named(ObjectKind::Service, first_job))]))
 }
 
 fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
     let (operation, name) = (volume.operation.as_ref()?, &volume.name);
-    let finding = |what: String, advice: String| {
-        Finding::new("volume-operation", Severity::Warning, what, advice)
+    let finding = |title, what: String, advice: String| {
+        Finding::new(Id::VolumeOperation, Severity::Warning, title, what, advice)
     };
     if let Some(lock) = &volume.pin.as_ref()?.lock {
         let what = format!("the tasks of volume {name} are stopped for {}", lock.purpose);
         return Some(
-            finding(what, "They start again by themselves. To start them now:".into())
-                .commands([command(["skep", "volume", "cancel", name])]),
+            finding(
+                title!("tasks are stopped for an operation"),
+                what,
+                "They start again by themselves. To start them now:".into(),
+            )
+            .actions([Action::skep(ActionKind::CancelVolumeOperation, ["volume", "cancel", name])]),
         );
     }
     let is_recent = now.saturating_sub(operation.created_at?.seconds) < FAILURE_SECONDS;
     let is_first = operation.volumes.first() == Some(name);
     (operation.phase() == Phase::Failed && is_recent && is_first).then(|| {
         finding(
+            title!("an operation has failed"),
             format!("volume {}: {} has failed", operation.volumes.join(", "), operation.purpose()),
             format!("The cause: {}.", operation.message),
         )

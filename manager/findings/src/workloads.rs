@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use skep_cron::Policy;
-use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
 use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
     names,
     service::is_job,
     task::{created_at, has_failed, is_alive},
+    warnings::MAY_LOSE_DATA,
 };
 use skep_proto::{
     canary::step_message,
@@ -22,7 +23,7 @@ use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX};
+use super::{Facts, LISTED_MAX, actions, objects};
 
 fn of_services<F: IntoIterator<Item = Finding>>(
     facts: &Facts<'_>,
@@ -30,7 +31,9 @@ fn of_services<F: IntoIterator<Item = Finding>>(
 ) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let findings = tables.all::<Service>().flat_map(|service| {
-        check(tables, service).into_iter().map(|finding| finding.objects([&service.id]))
+        check(tables, service)
+            .into_iter()
+            .map(|finding| finding.objects([objects::service(service)]))
     });
     findings.take(LISTED_MAX).collect()
 }
@@ -44,8 +47,14 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
         let advice = format!("Bring the node back; or {}.", hints.join("; or "));
         let what = format!("task {}: {why}", names::task(task));
         Some(
-            Finding::new("sticky-slots", Severity::Warning, what, advice)
-                .objects([&task.service_id]),
+            Finding::new(
+                Id::StickySlots,
+                Severity::Warning,
+                title!("a task waits for the node that has its data"),
+                what,
+                advice,
+            )
+            .objects([objects::service_of(task)]),
         )
     };
     tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
@@ -60,14 +69,17 @@ pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
             .filter(|canary| canary.is_holding)?;
         let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
         let finding = Finding::new(
-            "service-canary",
+            Id::ServiceCanary,
             Severity::Warning,
+            title!("the canary waits for a decision"),
             format!("service {name}: {message}"),
             "Continue, or go back:",
         );
         (!is_automatic).then(|| {
-            finding
-                .commands(["promote", "abort"].map(|verb| command(["skep", "service", verb, name])))
+            finding.actions([
+                actions::on_service(ActionKind::PromoteCanary, &["promote"], service),
+                actions::on_service(ActionKind::AbortCanary, &["abort"], service),
+            ])
         })
     })
 }
@@ -83,7 +95,13 @@ pub fn last_run(tables: &Tables, service: &Service) -> Option<Finding> {
         Err(error) => {
             let what = format!("job {} starts no runs", names::service(service));
             let why = format!("Its record {error}.");
-            return Some(Finding::new("scheduled-jobs", Severity::Problem, what, why));
+            return Some(Finding::new(
+                Id::ScheduledJobs,
+                Severity::Problem,
+                title!("the job starts no runs"),
+                what,
+                why,
+            ));
         }
     };
     let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
@@ -94,8 +112,17 @@ pub fn last_run(tables: &Tables, service: &Service) -> Option<Finding> {
     };
     let name = names::service(service);
     let what = format!("job {name}: {}", notes::describe_run(last));
-    let finding = Finding::new("scheduled-jobs", severity, what, "See its runs and logs:");
-    Some(finding.commands(["runs", "logs"].map(|verb| command(["skep", "service", verb, name]))))
+    let finding = Finding::new(
+        Id::ScheduledJobs,
+        severity,
+        title!("the last run did not succeed"),
+        what,
+        "See its runs and logs:",
+    );
+    Some(finding.actions([
+        actions::on_service(ActionKind::ShowService, &["runs"], service),
+        actions::on_service(ActionKind::ShowLogs, &["logs"], service),
+    ]))
 }
 
 /// Jobs without a schedule that have stopped retrying.
@@ -117,8 +144,14 @@ pub fn failed_job(tables: &Tables, service: &Service) -> Option<Finding> {
     let last = tasks.iter().filter(|task| has_failed(task)).max_by_key(|task| created_at(task))?;
     let name = names::service(service);
     let what = format!("job {name} has failed: {}", last.status.as_ref()?.err);
-    let finding = Finding::new("job-failed", Severity::Warning, what, "Read its logs:");
-    Some(finding.commands([command(["skep", "service", "logs", name])]))
+    let finding = Finding::new(
+        Id::JobFailed,
+        Severity::Warning,
+        title!("the job has failed"),
+        what,
+        "Read its logs:",
+    );
+    Some(finding.actions([actions::on_service(ActionKind::ShowLogs, &["logs"], service)]))
 }
 
 /// Autoscaled services without data.
@@ -126,8 +159,15 @@ pub fn autoscaling(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let what =
             format!("service {} is not autoscaled for lack of data", names::service(service));
-        notes::autoscale_hold(tables, service)
-            .map(|why| Finding::new("autoscale-hold", Severity::Warning, what, capitalized(&why)))
+        notes::autoscale_hold(tables, service).map(|why| {
+            Finding::new(
+                Id::AutoscaleHold,
+                Severity::Warning,
+                title!("autoscaling has no data"),
+                what,
+                capitalized(&why),
+            )
+        })
     })
 }
 
@@ -147,9 +187,20 @@ pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
             warnings.push(format!("it is not scheduled: {invalid}"));
         }
         let finding = |warning: String| {
+            let (title, action) = if warning == MAY_LOSE_DATA {
+                let sticky = actions::on_service(
+                    ActionKind::MakeSticky,
+                    &["update", "--sticky=true"],
+                    service,
+                );
+                (title!("a task may lose its local data"), Some(sticky))
+            } else {
+                (title!("a setting may not work as intended"), None)
+            };
             let (what, advice) = warning.split_once("; ").unwrap_or((&warning, ""));
             let what = format!("service {}: {what}", names::service(service));
-            Finding::new("service-spec", Severity::Warning, what, capitalized(advice))
+            Finding::new(Id::ServiceSpec, Severity::Warning, title, what, capitalized(advice))
+                .actions(action)
         };
         warnings.into_iter().map(finding).collect()
     })

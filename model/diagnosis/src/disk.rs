@@ -9,7 +9,7 @@ use std::{
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::{Finding, Severity, finding::command};
+use crate::{Action, Finding, Id, Severity, title};
 
 /// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when
 /// it cannot write.
@@ -39,22 +39,34 @@ pub fn space(dir: &Path) -> io::Result<Space> {
 
 /// Returns a finding unless `dir` has enough space for the state of skepd.
 pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> {
-    const ID: &str = "disk-space";
+    const ID: Id = Id::DiskSpace;
     let shown = dir.display();
     let finding = match free_bytes {
         Err(error) => {
             let what = format!("cannot read the free space of {shown}: {error}");
-            Finding::new(ID, Severity::Unchecked, what, "Make sure that 2 GiB are free.")
+            Finding::new(
+                ID,
+                Severity::Unchecked,
+                title!("the free disk space is unknown"),
+                what,
+                "Make sure that 2 GiB are free.",
+            )
         }
         Ok(free) if free < FREE_BYTES_ENOUGH => {
             let severity =
                 if free < FREE_BYTES_MIN { Severity::Problem } else { Severity::Warning };
             let what = format!("only {} MiB free for the state of skepd in {shown}", free >> 20);
-            Finding::new(ID, severity, what, "Free disk space: 2 GiB are enough for a large swarm.")
+            Finding::new(
+                ID,
+                severity,
+                title!("the disk of the state folder is nearly full"),
+                what,
+                "Free disk space: 2 GiB are enough for a large swarm.",
+            )
         }
         Ok(_) => return None,
     };
-    Some(finding.commands([command(["df", "-h", &existing(dir).display().to_string()])]))
+    Some(finding.actions([Action::run(["df", "-h", &existing(dir).display().to_string()])]))
 }
 
 /// How long a small write takes until it is on the disk. The file has no name, so nothing is left

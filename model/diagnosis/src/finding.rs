@@ -1,8 +1,6 @@
 //! One thing that a check found.
 
-use std::borrow::Cow;
-
-use skep_proto::skep::{DiagnosisFinding, DiagnosisSeverity};
+use crate::{Action, Id, Object, Remedy, Title, title};
 
 /// Names in one sentence; more are counted.
 const NAMES_SHOWN_MAX: usize = 10;
@@ -25,54 +23,49 @@ pub enum Severity {
 /// One thing that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Its kind: lower case with dashes, the same in all releases.
-    pub id: Cow<'static, str>,
+    /// Its kind.
+    pub id: Id,
     /// The severity of this finding.
     pub severity: Severity,
-    /// What was found, in one sentence.
-    pub what: String,
-    /// What to do about it, in one sentence. Empty if there is nothing to do.
-    pub advice: String,
-    /// The commands for that, ready for a shell.
-    pub commands: Vec<String>,
-    /// The ids of the objects that it is about.
-    pub objects: Vec<String>,
+    /// One short line.
+    pub title: Title,
+    /// What was found, in one sentence that can be read without the title.
+    pub detail: String,
+    /// What it is about, the main object first.
+    pub objects: Vec<Object>,
+    /// What to do about it.
+    pub remedy: Remedy,
 }
 
 impl Finding {
-    /// A finding without commands and objects.
+    /// A finding without actions and objects. `advice` is the text of its remedy.
     pub fn new(
-        id: &'static str,
+        id: Id,
         severity: Severity,
-        what: impl Into<String>,
+        title: Title,
+        detail: impl Into<String>,
         advice: impl Into<String>,
     ) -> Finding {
-        Finding {
-            id: id.into(),
-            severity,
-            what: what.into(),
-            advice: advice.into(),
-            commands: Vec::new(),
-            objects: Vec::new(),
-        }
+        let remedy = Remedy { text: advice.into(), actions: Vec::new() };
+        Finding { id, severity, title, detail: detail.into(), objects: Vec::new(), remedy }
     }
 
     /// Creates the finding of a check that found nothing wrong.
-    pub fn fine(id: &'static str, what: impl Into<String>) -> Finding {
-        Finding::new(id, Severity::Fine, what, "")
+    pub fn fine(id: Id, detail: impl Into<String>) -> Finding {
+        Finding::new(id, Severity::Fine, title!("nothing is wrong"), detail, "")
     }
 
-    /// Adds commands.
+    /// Adds actions to the remedy.
     #[must_use]
-    pub fn commands(mut self, commands: impl IntoIterator<Item = String>) -> Finding {
-        self.commands.extend(commands);
+    pub fn actions(mut self, actions: impl IntoIterator<Item = Action>) -> Finding {
+        self.remedy.actions.extend(actions);
         self
     }
 
-    /// Adds ids of objects.
+    /// Adds objects.
     #[must_use]
-    pub fn objects<'a>(mut self, ids: impl IntoIterator<Item = &'a String>) -> Finding {
-        self.objects.extend(ids.into_iter().cloned());
+    pub fn objects(mut self, objects: impl IntoIterator<Item = Object>) -> Finding {
+        self.objects.extend(objects);
         self
     }
 
@@ -80,45 +73,16 @@ impl Finding {
     pub fn is_problem(&self) -> bool {
         self.severity == Severity::Problem
     }
-}
 
-impl From<Finding> for DiagnosisFinding {
-    fn from(finding: Finding) -> DiagnosisFinding {
-        let severity = match finding.severity {
-            Severity::Problem => DiagnosisSeverity::Problem,
-            Severity::Warning => DiagnosisSeverity::Warning,
-            Severity::Unchecked => DiagnosisSeverity::Unchecked,
-            Severity::Note | Severity::Fine => DiagnosisSeverity::Fine,
-        };
-        DiagnosisFinding {
-            id: finding.id.into_owned(),
-            severity: severity.into(),
-            what: finding.what,
-            advice: finding.advice,
-            commands: finding.commands,
-            object_ids: finding.objects,
-            ..Default::default()
-        }
+    /// The actions, ready for a shell.
+    pub fn command_lines(&self) -> Vec<String> {
+        self.remedy.actions.iter().map(Action::line).collect()
     }
-}
 
-impl From<DiagnosisFinding> for Finding {
-    fn from(finding: DiagnosisFinding) -> Finding {
-        let severity = match finding.severity() {
-            DiagnosisSeverity::Problem => Severity::Problem,
-            DiagnosisSeverity::Warning => Severity::Warning,
-            // A newer daemon may know others.
-            DiagnosisSeverity::Unchecked | DiagnosisSeverity::Unspecified => Severity::Unchecked,
-            DiagnosisSeverity::Fine => Severity::Fine,
-        };
-        Finding {
-            id: finding.id.into(),
-            severity,
-            what: finding.what,
-            advice: finding.advice,
-            commands: finding.commands,
-            objects: finding.object_ids,
-        }
+    /// The IDs of the objects that have one. Notifications tell findings apart by them.
+    pub fn object_ids(&self) -> Vec<String> {
+        let ids = self.objects.iter().map(|object| &object.id);
+        ids.filter(|id| !id.is_empty()).cloned().collect()
     }
 }
 
@@ -153,16 +117,5 @@ mod tests {
         assert_eq!(line, r#"skep service update '$(reboot)' "it's; rm -rf ~" web-1"#);
         let words = shlex::split(&line).unwrap();
         assert_eq!(words[3..], ["$(reboot)", "it's; rm -rf ~", "web-1"]);
-    }
-
-    #[test]
-    fn a_finding_survives_the_wire() {
-        let finding =
-            Finding::new("node-down", Severity::Warning, "1 node is down: a", "Start it.")
-                .commands(["skep node rm a".to_owned()])
-                .objects(&["a".to_owned()]);
-        assert_eq!(Finding::from(DiagnosisFinding::from(finding.clone())), finding);
-        let of_a_newer_daemon = DiagnosisFinding { severity: 99, ..Default::default() };
-        assert_eq!(Finding::from(of_a_newer_daemon).severity, Severity::Unchecked);
     }
 }

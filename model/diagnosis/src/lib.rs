@@ -11,8 +11,18 @@ pub mod certificates;
 pub mod clocks;
 pub mod disk;
 pub mod finding;
+mod id;
 pub mod machine;
+mod object;
 pub mod quorum;
+mod remedy;
 pub mod socket_mounts;
+mod string_enum;
+mod title;
+mod wire;
 
 pub use finding::{Finding, Severity};
+pub use id::Id;
+pub use object::{Object, ObjectKind};
+pub use remedy::{Action, ActionKind, Command, Remedy};
+pub use title::Title;

@@ -1,27 +1,28 @@
 //! Containers whose Docker socket the daemon cannot replace.
 
-use std::collections::BTreeSet;
-
 use skep_proto::skep::SocketMount;
 
 use crate::{
-    Finding, Severity,
-    finding::{command, shortened},
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title,
 };
 
 /// The ID of the finding.
-pub const ID: &str = "socket-mount";
+pub const ID: Id = Id::SocketMount;
 
 /// A warning that starts with `what`, names the containers, and has the commands that restart them.
-pub fn finding(what: &str, advice: &str, mounts: &[&SocketMount]) -> Option<Finding> {
+pub fn finding(title: Title, what: &str, advice: &str, mounts: &[&SocketMount]) -> Option<Finding> {
     if mounts.is_empty() {
         return None;
     }
     let names: Vec<_> = mounts.iter().map(|mount| describe(mount)).collect();
-    let commands: BTreeSet<_> = mounts.iter().map(|mount| restart_command(mount)).collect();
-    let tasks = mounts.iter().map(|mount| &mount.task_id).filter(|id| !id.is_empty());
+    let mut restarts: Vec<_> = mounts.iter().map(|mount| restart(mount)).collect();
+    restarts.sort_by_cached_key(Action::line);
+    restarts.dedup();
+    let tasks = mounts.iter().filter(|mount| !mount.task_id.is_empty());
+    let tasks =
+        tasks.map(|mount| Object::new(ObjectKind::Task, &mount.task_id, &mount.container_name));
     let what = format!("{what}: {}", shortened(&names));
-    Some(Finding::new(ID, Severity::Warning, what, advice).commands(commands).objects(tasks))
+    Some(Finding::new(ID, Severity::Warning, title, what, advice).actions(restarts).objects(tasks))
 }
 
 /// Names the containers that still have a connection to the engine. The daemon closes no stream,
@@ -33,7 +34,7 @@ pub fn old_connections(machine: &str, mounts: &[SocketMount]) -> Option<Finding>
     );
     let advice = "If they follow the events of services or nodes, restart them. A container that \
                   is not a task must also mount Skep's socket.";
-    let mut found = finding(&what, advice, &connected)?;
+    let mut found = finding(title!("containers get no swarm events"), &what, advice, &connected)?;
     // Most other containers follow only the events of containers.
     if connected.iter().all(|mount| mount.task_id.is_empty()) {
         found.severity = Severity::Note;
@@ -48,10 +49,13 @@ fn describe(mount: &SocketMount) -> String {
     format!("{} ({})", mount.container_name, mount.obstacle)
 }
 
-fn restart_command(mount: &SocketMount) -> String {
+fn restart(mount: &SocketMount) -> Action {
     match mount.service_name.as_str() {
-        "" => command(["docker", "restart", &mount.container_name]),
-        service => command(["skep", "service", "update", "--force", service]),
+        "" => Action::run(["docker", "restart", &mount.container_name]),
+        service => {
+            Action::skep(ActionKind::RestartService, ["service", "update", "--force", service])
+                .on(Object::named(ObjectKind::Service, service))
+        }
     }
 }
 
@@ -67,9 +71,9 @@ mod tests {
             obstacle: "why".into(),
             ..Default::default()
         });
-        let found = finding("wrong", "", &mounts.each_ref()).unwrap();
-        assert_eq!(found.what, "wrong: a.1 (why), a.2 (why), b (why)");
-        assert_eq!(found.commands, ["docker restart b", "skep service update --force a"]);
-        assert_eq!(finding("wrong", "", &[]), None);
+        let found = finding(title!("wrong"), "wrong", "", &mounts.each_ref()).unwrap();
+        assert_eq!(found.detail, "wrong: a.1 (why), a.2 (why), b (why)");
+        assert_eq!(found.command_lines(), ["docker restart b", "skep service update --force a"]);
+        assert_eq!(finding(title!("wrong"), "wrong", "", &[]), None);
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 use skep_client::channel::Channel;
+use skep_diagnosis::{Action, Finding, Object, Severity};
 use skep_proto::skep::{
-    DiagnoseRequest, DiagnosisFinding, DiagnosisManager, DiagnosisSeverity,
-    diagnosis_client::DiagnosisClient,
+    DiagnoseRequest, DiagnosisFinding, DiagnosisManager, diagnosis_client::DiagnosisClient,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,16 +23,52 @@ const DELAY_FACTOR: u32 = 20;
 const DELAY_MIN: Duration = Duration::from_secs(3);
 const DELAY_MAX: Duration = Duration::from_secs(15);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The actions of a finding that a page offers.
+const ACTIONS_MAX: usize = 3;
+/// Enough objects to tell whether a finding is about a single one.
+const OBJECTS_MAX: usize = 2;
 
 #[derive(Serialize)]
 struct Row<'f> {
     kind: &'f str,
     is_problem: bool,
-    what: &'f str,
+    title: &'f str,
+    detail: &'f str,
     advice: &'f str,
-    /// The words of each.
-    commands: Vec<Vec<String>>,
-    objects: Vec<String>,
+    objects: Vec<ObjectRow<'f>>,
+    actions: Vec<ActionRow<'f>>,
+}
+
+#[derive(Serialize)]
+struct ObjectRow<'f> {
+    kind: &'f str,
+    id: String,
+    name: &'f str,
+}
+
+#[derive(Serialize)]
+struct ActionRow<'f> {
+    kind: &'f str,
+    object: Option<ObjectRow<'f>>,
+    skep_args: Option<&'f [String]>,
+    line: String,
+}
+
+impl<'f> From<&'f Object> for ObjectRow<'f> {
+    fn from(object: &'f Object) -> ObjectRow<'f> {
+        ObjectRow { kind: object.kind.as_str(), id: object.id.clone(), name: &object.name }
+    }
+}
+
+impl<'f> From<&'f Action> for ActionRow<'f> {
+    fn from(action: &'f Action) -> ActionRow<'f> {
+        ActionRow {
+            kind: action.kind.as_str(),
+            object: action.object.as_ref().map(ObjectRow::from),
+            skep_args: action.command.skep_args(),
+            line: action.line(),
+        }
+    }
 }
 
 /// Never returns. While no current findings are known, there is no row.
@@ -47,8 +83,9 @@ pub async fn run(live: Live, channel: Channel) {
         let began = Instant::now();
         match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
             Ok(Ok(answer)) => {
-                set(&live, &answer.get_ref().findings);
-                set_backups(&live, &answer.get_ref().managers);
+                let answer = answer.into_inner();
+                set(&live, answer.findings);
+                set_backups(&live, &answer.managers);
             }
             Ok(Err(_)) | Err(_) => live.change(|tables| tables.remove(Kind::Finding, "all")),
         }
@@ -70,31 +107,24 @@ fn set_backups(live: &Live, managers: &[DiagnosisManager]) {
     live.change(|tables| tables.set(Kind::Backup, "all", 0, Phase::default(), &rows));
 }
 
-fn set(live: &Live, findings: &[DiagnosisFinding]) {
-    use DiagnosisSeverity::{Problem, Warning};
+fn set(live: &Live, findings: Vec<DiagnosisFinding>) {
+    let findings = findings.into_iter().map(Finding::from);
+    let wrong = Vec::from_iter(findings.filter(|finding| finding.severity <= Severity::Warning));
     live.change(|tables| {
-        let wrong =
-            findings.iter().filter(|finding| matches!(finding.severity(), Problem | Warning));
-        let rows: Vec<Row<'_>> = wrong
-            .map(|finding| Row {
-                kind: &finding.id,
-                is_problem: finding.severity() == Problem,
-                what: &finding.what,
-                advice: &finding.advice,
-                commands: finding
-                    .commands
-                    .iter()
-                    .take(3)
-                    .filter_map(|line| shlex::split(line))
-                    .collect(),
-                objects: finding
-                    .object_ids
-                    .iter()
-                    .take(2)
-                    .map(|id| tables.paired.row_id(id))
-                    .collect(),
-            })
-            .collect();
+        // A daemon and its engine share a row. An action still applies to only one of them.
+        let object_row = |object| {
+            let row = ObjectRow::from(object);
+            ObjectRow { id: tables.paired.row_id(&row.id), ..row }
+        };
+        let rows = Vec::from_iter(wrong.iter().map(|finding| Row {
+            kind: finding.id.as_str(),
+            is_problem: finding.is_problem(),
+            title: finding.title.as_str(),
+            detail: &finding.detail,
+            advice: &finding.remedy.text,
+            objects: finding.objects.iter().take(OBJECTS_MAX).map(object_row).collect(),
+            actions: finding.remedy.actions.iter().take(ACTIONS_MAX).map(ActionRow::from).collect(),
+        }));
         tables.set(Kind::Finding, "all", 0, Phase::default(), &rows);
     });
 }

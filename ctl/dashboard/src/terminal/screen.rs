@@ -119,7 +119,7 @@ fn css(colour: Color) -> String {
         Color::Indexed(index @ ..16) => return format!("var(--ansi-{index})"),
         Color::Indexed(index @ 232..) => [8 + 10 * (index - 232); 3],
         Color::Indexed(index) => [36, 6, 1].map(|unit| level((index - 16) / unit % 6)),
-        Color::RGB(own) => [own.r, own.g, own.b],
+        Color::RGB(rgb) => [rgb.r, rgb.g, rgb.b],
     };
     format!("#{red:02x}{green:02x}{blue:02x}")
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use skep_ctl_base::connect::Connection;
-use skep_diagnosis::{Finding, Severity, disk, finding::command};
+use skep_diagnosis::{Action, Finding, Id, Severity, disk, title};
 use skep_proto::skep::GetStatusRequest;
 
 use self::engine::{Engine, EngineError};
@@ -125,13 +125,20 @@ impl MachineState {
 
 /// skepd needs a port of its own for the other nodes.
 fn swarm_port(state: &MachineState) -> Vec<Finding> {
-    const ID: &str = "swarm-port";
+    const ID: Id = Id::SwarmPort;
     let port = state.listen.port();
     if let Err(error) = &state.listening {
         let what = format!("cannot read the ports in use on this machine: {error}");
         let advice = "Make sure that the ports of skepd are free.";
         return vec![
-            Finding::new(ID, Severity::Unchecked, what, advice).commands(["ss -ltnp".to_owned()]),
+            Finding::new(
+                ID,
+                Severity::Unchecked,
+                title!("the ports in use are unknown"),
+                what,
+                advice,
+            )
+            .actions([Action::shell("ss -ltnp")]),
         ];
     }
     if !state.is_taken(port) {
@@ -144,13 +151,19 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
         let advice = format!(
             "Without --listen, skepd uses port {OTHER_PORT}. Open it in the firewall for all nodes."
         );
-        return vec![Finding::new(ID, Severity::Warning, what, advice)];
+        return vec![Finding::new(
+            ID,
+            Severity::Warning,
+            title!("the swarm port is in use"),
+            what,
+            advice,
+        )];
     }
     let advice = "Set another listen port for skepd, or run it on another machine.";
     let other = SocketAddr::new(state.listen.ip(), OTHER_PORT).to_string();
     vec![
-        Finding::new(ID, Severity::Warning, what, advice)
-            .commands([command(["skepd", "--listen", &other])]),
+        Finding::new(ID, Severity::Warning, title!("the swarm port is in use"), what, advice)
+            .actions([Action::run(["skepd", "--listen", &other])]),
     ]
 }
 
@@ -166,8 +179,17 @@ fn gossip_port(state: &MachineState) -> Vec<Finding> {
         "another program uses TCP port {GOSSIP_PORT}, which Docker Engines need for discovery"
     );
     let advice = "Stop it, or run skepd on another machine.";
-    let who = format!("ss -ltnp 'sport = :{GOSSIP_PORT}'");
-    vec![Finding::new("gossip-port", Severity::Warning, what, advice).commands([who])]
+    let who = Action::shell(format!("ss -ltnp 'sport = :{GOSSIP_PORT}'"));
+    vec![
+        Finding::new(
+            Id::GossipPort,
+            Severity::Warning,
+            title!("another program uses the gossip port"),
+            what,
+            advice,
+        )
+        .actions([who]),
+    ]
 }
 
 fn disk_space(state: &MachineState) -> Vec<Finding> {
@@ -178,14 +200,20 @@ fn disk_space(state: &MachineState) -> Vec<Finding> {
 
 /// Engines whose firewall is nftables refuse swarm mode, unless a feature is on.
 fn firewall(state: &MachineState) -> Vec<Finding> {
-    const ID: &str = "nftables-firewall";
+    const ID: Id = Id::NftablesFirewall;
     if let Err(error) = &state.engine {
         let socket = state.docker_socket.display();
         let what =
             format!("cannot read the firewall backend of the Docker Engine at {socket}: {error}");
         let advice =
             "Start Docker if it is stopped. Else run the check as root, or set --docker-socket.";
-        return vec![Finding::new(ID, Severity::Unchecked, what, advice)];
+        return vec![Finding::new(
+            ID,
+            Severity::Unchecked,
+            title!("the firewall backend is unknown"),
+            what,
+            advice,
+        )];
     }
     // An engine that is in a swarm has that feature.
     let outside = state.engine().filter(|engine| engine.swarm.local_node_state != "active");
@@ -197,8 +225,14 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
     let advice =
         "Set \"firewall-backend\": \"iptables\" in /etc/docker/daemon.json and restart the engine.";
     vec![
-        Finding::new(ID, Severity::Warning, what, advice)
-            .commands(["systemctl restart docker".to_owned()]),
+        Finding::new(
+            ID,
+            Severity::Warning,
+            title!("the engine uses the nftables firewall backend"),
+            what,
+            advice,
+        )
+        .actions([Action::shell("systemctl restart docker")]),
     ]
 }
 

@@ -1,30 +1,30 @@
 //! The state of a daemon that answers.
 
 use skep_ctl_base::errors::{advice, one_line};
-use skep_diagnosis::{Finding, Severity};
+use skep_diagnosis::{Finding, Id, Severity, title};
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 use skep_shapes::words::capitalized;
 
 /// What is wrong with the daemon's state, if anything is.
 pub fn finding(status: &GetStatusResponse) -> Option<Finding> {
     let advice = advice(status)?;
-    let (severity, what) = match status.state() {
-        DaemonState::Error => (Severity::Problem, "the daemon stopped with an error"),
-        DaemonState::Locked => (Severity::Problem, "the daemon is locked"),
-        DaemonState::Inactive => (Severity::Warning, "the daemon is not part of a swarm"),
-        DaemonState::Pending => (Severity::Warning, "the daemon is still joining"),
+    let (severity, title) = match status.state() {
+        DaemonState::Error => (Severity::Problem, title!("the daemon stopped with an error")),
+        DaemonState::Locked => (Severity::Problem, title!("the daemon is locked")),
+        DaemonState::Inactive => (Severity::Warning, title!("the daemon is not part of a swarm")),
+        DaemonState::Pending => (Severity::Warning, title!("the daemon is still joining")),
         DaemonState::Active if status.error.is_empty() => {
-            (Severity::Note, "a worker sees only its own machine")
+            (Severity::Note, title!("a worker sees only its own machine"))
         }
         DaemonState::Active | DaemonState::Unspecified => {
-            (Severity::Problem, "the daemon is in trouble")
+            (Severity::Problem, title!("the daemon is in trouble"))
         }
     };
     let what = match status.error.as_str() {
-        "" => what.to_owned(),
-        error => format!("{what}: {}", one_line(error)),
+        "" => title.as_str().to_owned(),
+        error => format!("{}: {}", title.as_str(), one_line(error)),
     };
-    Some(Finding::new("daemon-state", severity, what, format!("{}.", capitalized(&advice))))
+    Some(Finding::new(Id::DaemonState, severity, title, what, format!("{}.", capitalized(&advice))))
 }
 
 #[cfg(test)]
@@ -54,7 +54,7 @@ mod tests {
             assert_eq!(finding(&status).map(|f| f.severity), expected, "{status:?}");
         }
         let full = finding(&status(DaemonState::Error, "", "No space left")).unwrap();
-        assert_eq!(full.what, "the daemon stopped with an error: No space left");
-        assert_eq!(full.advice, "Free disk space, then restart skepd.");
+        assert_eq!(full.detail, "the daemon stopped with an error: No space left");
+        assert_eq!(full.remedy.text, "Free disk space, then restart skepd.");
     }
 }

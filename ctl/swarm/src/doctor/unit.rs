@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, process::Command};
 
-use skep_diagnosis::{Finding, Severity};
+use skep_diagnosis::{Action, Finding, Id, Severity, title};
 
 /// Seconds that systemd may take. It answers from memory.
 const ANSWER_SECONDS_MAX: &str = "2";
 
-const ID: &str = "systemd-unit";
+const ID: Id = Id::SystemdUnit;
 
 /// What systemd says about the unit. Nothing on a machine without systemd.
 pub fn finding() -> Option<Finding> {
@@ -23,10 +23,13 @@ fn check_properties(text: &str) -> Option<Finding> {
     let values: BTreeMap<&str, &str> =
         text.lines().filter_map(|line| line.trim().split_once('=')).collect();
     let value = |name: &str| values.get(name).copied().unwrap_or_default();
-    let commands = |all: &[&str]| all.iter().map(|&line| line.to_owned()).collect::<Vec<_>>();
+    let title = title!("the systemd unit skepd is not working");
     let log = "journalctl -u skepd -n 50 --no-pager";
     let finding = |severity, what: String, advice: &str, todo: &[&str]| {
-        Some(Finding::new(ID, severity, what, advice).commands(commands(todo)))
+        Some(
+            Finding::new(ID, severity, title, what, advice)
+                .actions(todo.iter().copied().map(Action::shell)),
+        )
     };
     match (value("LoadState"), value("ActiveState")) {
         ("" | "not-found", _) => None,
@@ -64,7 +67,7 @@ mod tests {
 
     #[test]
     fn the_state_of_the_unit_is_read() {
-        let shown = |text: &str| check_properties(text).map(|finding| finding.what);
+        let shown = |text: &str| check_properties(text).map(|finding| finding.detail);
         assert_eq!(shown(""), None);
         assert_eq!(shown("LoadState=not-found\nActiveState=inactive\n"), None);
         let failed = "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainStatus=1\n";
@@ -73,7 +76,7 @@ mod tests {
             Some("the systemd unit skepd has failed (exit-code, exit code 1)")
         );
         let stopped = check_properties("LoadState=loaded\nActiveState=inactive\n").unwrap();
-        assert_eq!(stopped.commands, ["systemctl enable --now skepd"]);
+        assert_eq!(stopped.command_lines(), ["systemctl enable --now skepd"]);
         let starting = "LoadState=loaded\nActiveState=activating\nSubState=auto-restart\n";
         assert_eq!(
             shown(starting).as_deref(),

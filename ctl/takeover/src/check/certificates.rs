@@ -5,12 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use skep_ca::certificate::Certificate;
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
+    Action, Finding, Id, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
-    finding::{command, counted, shortened},
+    finding::{counted, shortened},
+    title,
 };
 use skep_shapes::time::timestamp;
 
+use super::objects;
 use crate::inventory::Inventory;
 
 /// During a rotation every node changes its certificate, and a manager that joins or leaves holds
@@ -21,26 +23,47 @@ pub fn root_rotation(inventory: &Inventory) -> Vec<Finding> {
     }
     let what = "the swarm's root certificate is being rotated";
     let advice = "Wait until the TLS status of all nodes is Ready. Remove nodes that are down, because the rotation waits for them.";
-    let show = command([
+    let show = Action::run([
         inventory.program,
         "node",
         "ls",
         "--format",
         "{{.Hostname}} {{.Status}} {{.TLSStatus}}",
     ]);
-    vec![Finding::new("root-rotation", Severity::Problem, what, advice).commands([show])]
+    vec![
+        Finding::new(
+            Id::RootRotation,
+            Severity::Problem,
+            title!("the root certificate is being rotated"),
+            what,
+            advice,
+        )
+        .actions([show]),
+    ]
 }
 
 /// No certificate lives longer than the root that signs it.
 pub fn root(inventory: &Inventory) -> Vec<Finding> {
-    const ID: &str = "root-certificate";
+    const ID: Id = Id::RootCertificate;
     let ends = match root_end(&inventory.cluster) {
         Ok(ends) => ends,
         Err(error) => {
             let what = format!("cannot read the expiry of the root certificate: {error}");
             let advice = "Check it with openssl.";
-            let show = format!("{} swarm ca | openssl x509 -noout -dates", inventory.program);
-            return vec![Finding::new(ID, Severity::Unchecked, what, advice).commands([show])];
+            let show = Action::shell(format!(
+                "{} swarm ca | openssl x509 -noout -dates",
+                inventory.program
+            ));
+            return vec![
+                Finding::new(
+                    ID,
+                    Severity::Unchecked,
+                    title!("the root certificate is unreadable"),
+                    what,
+                    advice,
+                )
+                .actions([show]),
+            ];
         }
     };
     let Some(severity) = root_severity(&inventory.cluster, ends, inventory.now) else {
@@ -48,13 +71,22 @@ pub fn root(inventory: &Inventory) -> Vec<Finding> {
     };
     let what = format!("the root certificate expires at {}", shown(ends));
     let advice = "Rotate it before the takeover.";
-    let rotate = command([inventory.program, "swarm", "ca", "--rotate"]);
-    vec![Finding::new(ID, severity, what, advice).commands([rotate])]
+    let rotate = Action::run([inventory.program, "swarm", "ca", "--rotate"]);
+    vec![
+        Finding::new(
+            ID,
+            severity,
+            title!("the root certificate expires soon or has expired"),
+            what,
+            advice,
+        )
+        .actions([rotate]),
+    ]
 }
 
 /// A node whose certificate has ended is refused by every manager.
 pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
-    const ID: &str = "node-certificate";
+    const ID: Id = Id::NodeCertificate;
     let (mut overdue, mut unknown) = (Vec::new(), Vec::new());
     for node in &inventory.nodes {
         match of_node(node) {
@@ -80,8 +112,14 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
         );
         let advice = "Check the log of these engines. A node whose certificate has expired has to leave and join again.";
         found.push(
-            Finding::new(ID, Severity::Warning, what, advice)
-                .objects(overdue.iter().map(|(node, _)| &node.id)),
+            Finding::new(
+                ID,
+                Severity::Warning,
+                title!("a node certificate was not renewed in time"),
+                what,
+                advice,
+            )
+            .objects(overdue.iter().map(|(node, _)| objects::node(node))),
         );
     }
     if !unknown.is_empty() {
@@ -95,9 +133,15 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
         let show =
             "openssl x509 -noout -dates -in /var/lib/docker/swarm/certificates/swarm-node.crt";
         found.push(
-            Finding::new(ID, Severity::Unchecked, what, advice)
-                .commands([show.to_owned()])
-                .objects(unknown.iter().map(|node| &node.id)),
+            Finding::new(
+                ID,
+                Severity::Unchecked,
+                title!("a node certificate is unknown"),
+                what,
+                advice,
+            )
+            .actions([Action::shell(show)])
+            .objects(objects::nodes(&unknown)),
         );
     }
     found

@@ -13,20 +13,23 @@ use std::{
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity, clocks,
+    Action, Finding, Id, Severity, clocks,
     finding::{counted, shortened},
+    title,
 };
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Node, Task, TaskState},
 };
 
+use super::objects;
 use crate::inventory::{Inventory, is_skep, managers as members};
 
-const ID: &str = "clock-difference";
+const ID: Id = Id::ClockDifference;
 
 fn finding(severity: Severity, what: String) -> Finding {
-    Finding::new(ID, severity, what, clocks::ADVICE).commands([clocks::COMMAND.to_owned()])
+    Finding::new(ID, severity, title!("the clock differs from the leader's"), what, clocks::ADVICE)
+        .actions([Action::shell(clocks::COMMAND)])
 }
 
 /// Managers whose clock is not that of the leader.
@@ -56,7 +59,9 @@ pub fn managers(inventory: &Inventory) -> Vec<Finding> {
             counted(apart.len(), "manager"),
             shortened(&names)
         );
-        found.push(finding(severity, what).objects(apart.iter().map(|(node, _)| &node.id)));
+        found.push(
+            finding(severity, what).objects(apart.iter().map(|(node, _)| objects::node(node))),
+        );
     }
     if !unknown.is_empty() {
         found.push(unchecked(&unknown));
@@ -72,9 +77,9 @@ fn unchecked(nodes: &[&Node]) -> Finding {
         shortened(&names)
     );
     let advice = "Compare them manually.";
-    Finding::new(ID, Severity::Unchecked, what, advice)
-        .commands(["date --utc".to_owned()])
-        .objects(nodes.iter().map(|node| &node.id))
+    Finding::new(ID, Severity::Unchecked, title!("the clock cannot be compared"), what, advice)
+        .actions([Action::shell("date --utc")])
+        .objects(objects::nodes(nodes))
 }
 
 /// What the leader wrote lies in the past, unless this machine's clock is slow.

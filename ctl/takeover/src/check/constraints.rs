@@ -6,14 +6,16 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
+    Action, Finding, Id, Severity,
     finding::{command, counted, shortened},
+    title,
 };
 use skep_proto::{
     role_constraint::required_role,
     swarmkit::{Node, NodeRole, Service},
 };
 
+use super::objects;
 use crate::inventory::Inventory;
 
 /// The label of engines that were managers.
@@ -42,7 +44,13 @@ pub fn managers_only(inventory: &Inventory) -> Vec<Finding> {
     };
     let count = counted(services.len(), "service");
     let what = format!("{count} constrained to managers {effect}: {}", names(&services));
-    let finding = Finding::new("manager-constraint", severity, what, advice);
+    let finding = Finding::new(
+        Id::ManagerConstraint,
+        severity,
+        title!("services are constrained to managers"),
+        what,
+        advice,
+    );
     vec![with_commands(finding, inventory, &services, "==")]
 }
 
@@ -59,7 +67,13 @@ pub fn workers_only(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice = "To prevent this, label the managers, then constrain the services to nodes without the label.";
     let severity = if inventory.is_dedicated { Severity::Warning } else { Severity::Note };
-    let finding = Finding::new("worker-constraint", severity, what, advice);
+    let finding = Finding::new(
+        Id::WorkerConstraint,
+        severity,
+        title!("services are constrained to workers"),
+        what,
+        advice,
+    );
     vec![with_commands(finding, inventory, &services, "!=")]
 }
 
@@ -113,16 +127,18 @@ fn with_commands(
     let label = format!("{LABEL}=true");
     let unlabelled = inventory.stock_managers().filter(|node| !has_label(node));
     let labels = unlabelled.map(|node| {
-        command([inventory.program, "node", "update", "--label-add", &label, &node.id])
+        Action::run([inventory.program, "node", "update", "--label-add", &label, &node.id])
     });
     let constraint = format!("node.labels.{LABEL}{operator}true");
     let updates = services.iter().map(|Constrained { service, constraints }| {
         let mut words = vec![inventory.program, "service", "update"];
         words.extend(constraints.iter().flat_map(|text| ["--constraint-rm", text]));
         words.extend(["--constraint-add", &constraint, service.name()]);
-        command(words)
+        Action::run(words)
     });
-    finding.commands(labels.chain(updates)).objects(services.iter().map(|found| &found.service.id))
+    finding
+        .actions(labels.chain(updates))
+        .objects(services.iter().map(|found| objects::service(found.service)))
 }
 
 fn has_label(node: &Node) -> bool {
@@ -153,9 +169,9 @@ mod tests {
         let found = managers_only(&inventory);
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].severity, Severity::Note);
-        assert_eq!(found[0].objects, ["id-web"]);
+        assert_eq!(found[0].object_ids(), ["id-web"]);
         assert_eq!(
-            found[0].commands,
+            found[0].command_lines(),
             [
                 "docker node update --label-add 'former-manager=true' id-m1",
                 "docker node update --label-add 'former-manager=true' id-m2",
@@ -173,6 +189,9 @@ mod tests {
         assert!(managers_only(&inventory).is_empty());
         let found = workers_only(&inventory);
         assert_eq!(found[0].severity, Severity::Note);
-        assert!(found[0].commands[1].contains("'node.labels.former-manager!=true'"), "{found:?}");
+        assert!(
+            found[0].command_lines()[1].contains("'node.labels.former-manager!=true'"),
+            "{found:?}"
+        );
     }
 }

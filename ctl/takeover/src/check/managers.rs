@@ -3,12 +3,14 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, Finding, Id, Severity,
+    finding::{counted, shortened},
     quorum::quorum,
+    title,
 };
 use skep_proto::swarmkit::{Node, raft_member_status::Reachability};
 
+use super::objects;
 use crate::inventory::{Inventory, managers};
 
 fn is_reachable(node: &Node) -> bool {
@@ -26,13 +28,19 @@ pub fn unreachable(inventory: &Inventory) -> Vec<Finding> {
     let what = format!("{} unreachable: {}", counted(lost.len(), "manager"), shortened(&names));
     let advice = "Restart them, or remove them from the swarm.";
     let remove = lost.iter().flat_map(|node| {
-        let demote = command([inventory.program, "node", "demote", &node.id]);
-        [demote, command([inventory.program, "node", "rm", "--force", &node.id])]
+        let demote = Action::run([inventory.program, "node", "demote", &node.id]);
+        [demote, Action::run([inventory.program, "node", "rm", "--force", &node.id])]
     });
     vec![
-        Finding::new("manager-unreachable", Severity::Problem, what, advice)
-            .commands(remove)
-            .objects(lost.iter().map(|node| &node.id)),
+        Finding::new(
+            Id::ManagerUnreachable,
+            Severity::Problem,
+            title!("a manager is unreachable"),
+            what,
+            advice,
+        )
+        .actions(remove)
+        .objects(objects::nodes(&lost)),
     ]
 }
 
@@ -50,7 +58,13 @@ pub fn without_margin(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice = "Join the Skep managers before you demote a stock manager, and back up /var/lib/docker/swarm while its \
                   engine is stopped.";
-    vec![Finding::new("quorum-margin", Severity::Warning, what, advice)]
+    vec![Finding::new(
+        Id::QuorumMargin,
+        Severity::Warning,
+        title!("no further manager may fail"),
+        what,
+        advice,
+    )]
 }
 
 /// An even number of managers survives no more losses than one manager less.
@@ -63,7 +77,13 @@ pub fn even(inventory: &Inventory) -> Vec<Finding> {
         "the swarm has an even number of managers ({members}), which adds no fault tolerance"
     );
     let advice = "Use an odd number of Skep managers: 3 tolerate the loss of one, 5 of two.";
-    vec![Finding::new("even-managers", Severity::Note, what, advice)]
+    vec![Finding::new(
+        Id::EvenManagers,
+        Severity::Note,
+        title!("the number of managers is even"),
+        what,
+        advice,
+    )]
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod clocks;
 pub mod constraints;
 mod managers;
 mod nodes;
+mod objects;
 mod plugins;
 #[cfg(test)]
 pub(super) mod samples;

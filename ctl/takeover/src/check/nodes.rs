@@ -5,11 +5,13 @@ use std::ops::RangeInclusive;
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, Finding, Id, Severity,
+    finding::{counted, shortened},
+    title,
 };
 use skep_proto::swarmkit::{Node, node_status::State};
 
+use super::objects;
 use crate::inventory::{Inventory, engine_version, is_skep};
 
 /// The oldest engine that joins Skep in its tests.
@@ -41,17 +43,17 @@ pub fn down(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice =
         "Start them before the last stock manager is demoted, or remove them and join them again.";
-    let remove = down.iter().map(|node| command([inventory.program, "node", "rm", &node.id]));
+    let remove = down.iter().map(|node| Action::run([inventory.program, "node", "rm", &node.id]));
     vec![
-        Finding::new("node-down", Severity::Warning, what, advice)
-            .commands(remove)
-            .objects(down.iter().map(|node| &node.id)),
+        Finding::new(Id::NodeDown, Severity::Warning, title!("a node is not ready"), what, advice)
+            .actions(remove)
+            .objects(objects::nodes(&down)),
     ]
 }
 
 /// Engines older than those that Skep is tested with.
 pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
-    const ID: &str = "engine-version";
+    const ID: Id = Id::EngineVersion;
     let (mut old, mut unknown) = (Vec::new(), Vec::new());
     for node in inventory.nodes.iter().filter(|node| !is_skep(node)) {
         match version(engine_version(node)) {
@@ -60,20 +62,22 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
             None => unknown.push(node),
         }
     }
-    let finding = |nodes: &[&Node], severity, what: &str, advice: &str| {
+    let finding = |nodes: &[&Node], severity, title, what: &str, advice: &str| {
         let what = format!("{} {what}: {}", counted(nodes.len(), "node"), names(nodes));
-        let finding = Finding::new(ID, severity, what, advice);
-        (!nodes.is_empty()).then(|| finding.objects(nodes.iter().map(|node| &node.id)))
+        let finding = Finding::new(ID, severity, title, what, advice);
+        (!nodes.is_empty()).then(|| finding.objects(objects::nodes(nodes)))
     };
     let old = finding(
         &old,
         Severity::Warning,
+        title!("the Docker Engine is too old"),
         "with a Docker Engine older than 20.10, which is not tested with Skep",
         "Upgrade these engines first.",
     );
     let unknown = finding(
         &unknown,
         Severity::Unchecked,
+        title!("the version of the Docker Engine is unknown"),
         "with an unknown Docker Engine version",
         "Make sure that these engines have version 20.10 or later: docker version",
     );
@@ -83,7 +87,7 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
 /// Managers that can crash when they send the swarm's state to a new manager.
 pub fn snapshot_crash(inventory: &Inventory) -> Vec<Finding> {
     let is_affected = |node: &&Node| {
-        version(engine_version(node)).is_some_and(|own| SNAPSHOT_CRASH.contains(&own))
+        version(engine_version(node)).is_some_and(|release| SNAPSHOT_CRASH.contains(&release))
     };
     let managers: Vec<&Node> = inventory.stock_managers().filter(is_affected).collect();
     if managers.is_empty() {
@@ -96,9 +100,15 @@ pub fn snapshot_crash(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice = "Upgrade these engines first, unless the snapshots there are smaller:";
     vec![
-        Finding::new("snapshot-crash", Severity::Warning, what, advice)
-            .commands([command(["ls", "-lh", "/var/lib/docker/swarm/raft/snap-v3-encrypted"])])
-            .objects(managers.iter().map(|node| &node.id)),
+        Finding::new(
+            Id::SnapshotCrash,
+            Severity::Warning,
+            title!("the engine can crash when a manager joins"),
+            what,
+            advice,
+        )
+        .actions([Action::run(["ls", "-lh", "/var/lib/docker/swarm/raft/snap-v3-encrypted"])])
+        .objects(objects::nodes(&managers)),
     ]
 }
 
@@ -121,7 +131,7 @@ mod tests {
         let sample = sample.worker("w2").last_node(down_node).manager("m2").last_node(down_node);
         let found = down(&sample.inventory());
         assert_eq!(brief(&found), ["node-down Warning: id-w2"]);
-        assert_eq!(found[0].commands, ["docker node rm id-w2"]);
+        assert_eq!(found[0].command_lines(), ["docker node rm id-w2"]);
     }
 
     #[test]

@@ -101,6 +101,7 @@ pub fn named(name: &str) -> Option<Annotations> {
 
 /// "id severity: objects" of each finding.
 pub fn brief(found: &[super::Finding]) -> Vec<String> {
-    let brief = |f: &super::Finding| format!("{} {:?}: {}", f.id, f.severity, f.objects.join(" "));
+    let brief =
+        |f: &super::Finding| format!("{} {:?}: {}", f.id, f.severity, f.object_ids().join(" "));
     found.iter().map(brief).collect()
 }

@@ -2,11 +2,13 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, Finding, Id, Severity,
+    finding::{counted, shortened},
+    title,
 };
 use skep_proto::swarmkit::{Service, update_status::UpdateState};
 
+use super::objects;
 use crate::inventory::Inventory;
 
 /// An update continues under another leader, but a stock leader's count of failures may be lost.
@@ -26,11 +28,17 @@ pub fn updates(inventory: &Inventory) -> Vec<Finding> {
         shortened(&names)
     );
     let advice = "Wait until the updates have finished.";
-    let show = names.iter().map(|name| command([inventory.program, "service", "ps", name]));
+    let show = names.iter().map(|name| Action::run([inventory.program, "service", "ps", name]));
     vec![
-        Finding::new("service-update", Severity::Warning, what, advice)
-            .commands(show)
-            .objects(changing.iter().map(|service| &service.id)),
+        Finding::new(
+            Id::ServiceUpdate,
+            Severity::Warning,
+            title!("an update is in progress"),
+            what,
+            advice,
+        )
+        .actions(show)
+        .objects(changing.iter().copied().map(objects::service)),
     ]
 }
 

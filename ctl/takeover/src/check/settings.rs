@@ -1,8 +1,9 @@
 //! Settings of the swarm that ask something of whoever runs the new managers.
 
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, Finding, Id, Severity,
+    finding::{counted, shortened},
+    title,
 };
 
 use crate::inventory::Inventory;
@@ -21,8 +22,17 @@ pub fn external_cas(inventory: &Inventory) -> Vec<Finding> {
         shortened(&urls)
     );
     let advice = "Make sure that the machine of each Skep manager can connect to them.";
-    let reach = urls.iter().map(|url| command(["curl", "--insecure", "--head", url]));
-    vec![Finding::new("external-ca", Severity::Warning, what, advice).commands(reach)]
+    let reach = urls.iter().map(|url| Action::run(["curl", "--insecure", "--head", url]));
+    vec![
+        Finding::new(
+            Id::ExternalCa,
+            Severity::Warning,
+            title!("an external CA signs node certificates"),
+            what,
+            advice,
+        )
+        .actions(reach),
+    ]
 }
 
 /// Managers of a locked swarm ask for its key after each start.
@@ -34,8 +44,11 @@ pub fn autolock(inventory: &Inventory) -> Vec<Finding> {
     let what = "autolock is enabled: Skep managers require the unlock key after a restart";
     let advice =
         "Store the key for 'skep swarm unlock', or for the option --unlock-key-file of skepd.";
-    let show = command([inventory.program, "swarm", "unlock-key"]);
-    vec![Finding::new("autolock", Severity::Warning, what, advice).commands([show])]
+    let show = Action::run([inventory.program, "swarm", "unlock-key"]);
+    vec![
+        Finding::new(Id::Autolock, Severity::Warning, title!("autolock is enabled"), what, advice)
+            .actions([show]),
+    ]
 }
 
 #[cfg(test)]
@@ -53,8 +66,8 @@ mod tests {
         spec.encryption_config = Some(EncryptionConfig { auto_lock_managers: true });
         let ca = ExternalCa { url: "https://ca/sign?a=1&b=2".into(), ..Default::default() };
         spec.ca_config = Some(CaConfig { external_cas: vec![ca], ..Default::default() });
-        assert_eq!(autolock(&inventory)[0].commands, ["docker swarm unlock-key"]);
+        assert_eq!(autolock(&inventory)[0].command_lines(), ["docker swarm unlock-key"]);
         let reach = "curl --insecure --head 'https://ca/sign?a=1&b=2'";
-        assert_eq!(external_cas(&inventory)[0].commands, [reach]);
+        assert_eq!(external_cas(&inventory)[0].command_lines(), [reach]);
     }
 }

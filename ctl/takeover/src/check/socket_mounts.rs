@@ -1,7 +1,7 @@
 //! Containers that would keep the engine's socket, which answers no swarm calls after the takeover.
 
 use skep_ctl_base::connect::Connection;
-use skep_diagnosis::{Finding, Severity, socket_mounts as rule};
+use skep_diagnosis::{Finding, Severity, socket_mounts as rule, title};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager};
 
 const ADVICE: &str = "If they need swarm calls, remove the cause now, or restart them after the takeover. \
@@ -15,7 +15,13 @@ pub async fn obstacles(skepd: &Connection) -> Vec<Finding> {
         Err(status) => {
             let what =
                 format!("cannot check the Docker sockets of containers: {}", status.message());
-            vec![Finding::new(rule::ID, Severity::Unchecked, what, "Run the check again.")]
+            vec![Finding::new(
+                rule::ID,
+                Severity::Unchecked,
+                title!("the containers' sockets cannot be checked"),
+                what,
+                "Run the check again.",
+            )]
         }
     }
 }
@@ -25,5 +31,5 @@ fn on_machine(manager: &DiagnosisManager) -> Option<Finding> {
     let blocked: Vec<_> = mounts.filter(|mount| !mount.obstacle.is_empty()).collect();
     let machine = if manager.hostname.is_empty() { "this machine" } else { &manager.hostname };
     let what = format!("skepd cannot replace the Docker socket of running containers on {machine}");
-    rule::finding(&what, ADVICE, &blocked)
+    rule::finding(title!("containers would get no swarm answers"), &what, ADVICE, &blocked)
 }

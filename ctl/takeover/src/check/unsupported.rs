@@ -3,14 +3,16 @@
 use skep_ca::JoinToken;
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
+    Action, Finding, Id, Severity,
+    finding::{counted, shortened},
+    title,
 };
 use skep_proto::{
     network::PREDEFINED_LABEL,
     swarmkit::{Driver, Network},
 };
 
+use super::objects;
 use crate::inventory::Inventory;
 
 /// Network drivers that Skep knows; no name means the first.
@@ -29,7 +31,13 @@ pub fn fips(inventory: &Inventory) -> Vec<Finding> {
     }
     let what = "the swarm requires FIPS mode, which skepd does not support";
     let advice = "Create a new swarm, and move the services to it.";
-    vec![Finding::new("fips", Severity::Problem, what, advice)]
+    vec![Finding::new(
+        Id::Fips,
+        Severity::Problem,
+        title!("FIPS mode is not supported"),
+        what,
+        advice,
+    )]
 }
 
 /// Networks of plugins with global scope: new tasks on them would wait.
@@ -46,7 +54,7 @@ pub fn network_drivers(inventory: &Inventory) -> Vec<Finding> {
             && !labels.is_some_and(|labels| labels.contains_key(PREDEFINED_LABEL))
     };
     let what = "with a plugin driver, which is not supported: new tasks would stay pending";
-    networks(inventory, "network-driver", what, is_unknown)
+    networks(inventory, Id::NetworkDriver, what, is_unknown)
 }
 
 /// Networks whose addresses a plugin gives out.
@@ -56,7 +64,7 @@ pub fn ipam_drivers(inventory: &Inventory) -> Vec<Finding> {
         !matches!(driver(ipam.and_then(|ipam| ipam.driver.as_ref())), "" | IPAM_DRIVER)
     };
     let what = "with an IPAM plugin, which is not supported: new tasks would stay pending";
-    networks(inventory, "ipam-driver", what, is_unknown)
+    networks(inventory, Id::IpamDriver, what, is_unknown)
 }
 
 fn driver(driver: Option<&Driver>) -> &str {
@@ -65,7 +73,7 @@ fn driver(driver: Option<&Driver>) -> &str {
 
 fn networks(
     inventory: &Inventory,
-    id: &'static str,
+    id: Id,
     what: &str,
     is_concerned: impl Fn(&&Network) -> bool,
 ) -> Vec<Finding> {
@@ -78,11 +86,17 @@ fn networks(
     let advice = "Move the services to overlay networks, and remove these networks.";
     let show = names
         .iter()
-        .map(|name| command([inventory.program, "network", "inspect", "--verbose", name]));
+        .map(|name| Action::run([inventory.program, "network", "inspect", "--verbose", name]));
     vec![
-        Finding::new(id, Severity::Problem, what, advice)
-            .commands(show)
-            .objects(networks.iter().map(|network| &network.id)),
+        Finding::new(
+            id,
+            Severity::Problem,
+            title!("the network's plugin is not supported"),
+            what,
+            advice,
+        )
+        .actions(show)
+        .objects(networks.iter().copied().map(objects::network)),
     ]
 }
 

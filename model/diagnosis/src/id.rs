@@ -1,0 +1,101 @@
+//! The IDs of findings. Scripts rely on them, so a released one never changes.
+
+use crate::string_enum::string_enum;
+
+string_enum! {
+    /// The kind of a finding. A background activity that keeps failing has the ID of that activity,
+    /// which is not in this table.
+    Id {
+        AdminSockets = "admin-sockets",
+        Autolock = "autolock",
+        AutoscaleHold = "autoscale-hold",
+        Background = "background",
+        ClockDifference = "clock-difference",
+        ClusterVolume = "cluster-volume",
+        DaemonDown = "daemon-down",
+        DaemonState = "daemon-state",
+        Diagnosis = "diagnosis",
+        DiskHangs = "disk-hangs",
+        DiskSlow = "disk-slow",
+        DiskSpace = "disk-space",
+        Disks = "disks",
+        Engine = "engine",
+        EngineStillManager = "engine-still-manager",
+        EngineStopped = "engine-stopped",
+        EngineVersion = "engine-version",
+        EvenManagers = "even-managers",
+        ExternalCa = "external-ca",
+        Fips = "fips",
+        GossipPort = "gossip-port",
+        Https = "https",
+        IpamDriver = "ipam-driver",
+        JobFailed = "job-failed",
+        ManagerConstraint = "manager-constraint",
+        ManagerStalled = "manager-stalled",
+        ManagerUnreachable = "manager-unreachable",
+        ManagerUnsupported = "manager-unsupported",
+        ManagerVersions = "manager-versions",
+        Memory = "memory",
+        MixedManagers = "mixed-managers",
+        NetworkAddresses = "network-addresses",
+        NetworkDriver = "network-driver",
+        NftablesFirewall = "nftables-firewall",
+        NoDaemon = "no-daemon",
+        NoLeader = "no-leader",
+        NodeCertificate = "node-certificate",
+        NodeDisk = "node-disk",
+        NodeDown = "node-down",
+        Nodes = "nodes",
+        NodesHeld = "nodes-held",
+        OpenFiles = "open-files",
+        PlacedAsWorker = "placed-as-worker",
+        PluginMissing = "plugin-missing",
+        Ports = "ports",
+        QuorumLost = "quorum-lost",
+        QuorumMargin = "quorum-margin",
+        RootCertificate = "root-certificate",
+        RootRotation = "root-rotation",
+        ScheduledJobs = "scheduled-jobs",
+        SecretDriver = "secret-driver",
+        ServiceCanary = "service-canary",
+        ServiceFailures = "service-failures",
+        ServiceReplicas = "service-replicas",
+        ServiceSpec = "service-spec",
+        ServiceUpdate = "service-update",
+        SnapshotCrash = "snapshot-crash",
+        SocketMount = "socket-mount",
+        StickySlots = "sticky-slots",
+        SwarmPort = "swarm-port",
+        SystemdUnit = "systemd-unit",
+        UserCredentials = "user-credentials",
+        VolumeBackup = "volume-backup",
+        VolumeMissing = "volume-missing",
+        VolumeOperation = "volume-operation",
+        VolumeSplit = "volume-split",
+        WithdrawnException = "withdrawn-exception",
+        WorkerConstraint = "worker-constraint",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The IDs in the first column of the tables that have the heading `finding`.
+    fn documented() -> BTreeSet<&'static str> {
+        let page = include_str!("../../../docs/reference/findings.md");
+        let tables = page.split("\n\n").filter(|block| block.starts_with("| finding |"));
+        let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
+        cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
+    }
+
+    #[test]
+    fn the_reference_lists_exactly_these_ids() {
+        let known: BTreeSet<&str> = Id::KNOWN.iter().copied().collect();
+        let documented = documented();
+        let differing: Vec<_> = known.symmetric_difference(&documented).collect();
+        assert!(differing.is_empty(), "only in Id or in the reference: {differing:?}");
+    }
+}

@@ -1,0 +1,134 @@
+//! Findings as messages of `skep.v1`, to and from any release.
+
+use skep_proto::skep::{DiagnosisAction, DiagnosisFinding, DiagnosisObject, DiagnosisSeverity};
+
+use crate::{Action, Command, Finding, Id, Object, ObjectKind, Remedy, Severity, Title};
+
+impl From<Finding> for DiagnosisFinding {
+    fn from(finding: Finding) -> DiagnosisFinding {
+        let severity = match finding.severity {
+            Severity::Problem => DiagnosisSeverity::Problem,
+            Severity::Warning => DiagnosisSeverity::Warning,
+            Severity::Unchecked => DiagnosisSeverity::Unchecked,
+            Severity::Note | Severity::Fine => DiagnosisSeverity::Fine,
+        };
+        DiagnosisFinding {
+            id: finding.id.to_string(),
+            severity: severity.into(),
+            commands: finding.command_lines(),
+            object_ids: finding.object_ids(),
+            title: finding.title.as_str().to_owned(),
+            what: finding.detail,
+            advice: finding.remedy.text,
+            objects: finding.objects.into_iter().map(Into::into).collect(),
+            actions: finding.remedy.actions.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<DiagnosisFinding> for Finding {
+    fn from(finding: DiagnosisFinding) -> Finding {
+        let severity = match finding.severity() {
+            DiagnosisSeverity::Problem => Severity::Problem,
+            DiagnosisSeverity::Warning => Severity::Warning,
+            // A newer daemon may know others.
+            DiagnosisSeverity::Unchecked | DiagnosisSeverity::Unspecified => Severity::Unchecked,
+            DiagnosisSeverity::Fine => Severity::Fine,
+        };
+        let id = Id::from(finding.id.as_str());
+        let is_of_older_release = finding.title.is_empty();
+        let (title, objects, actions) = if is_of_older_release {
+            let object = |id: &String| Object::new(ObjectKind::Unknown, id, "");
+            (
+                Title::from_id(&id),
+                finding.object_ids.iter().map(object).collect(),
+                finding.commands.into_iter().map(Action::shell).collect(),
+            )
+        } else {
+            (
+                Title::from_text(&finding.title),
+                finding.objects.into_iter().map(Into::into).collect(),
+                finding.actions.into_iter().map(Into::into).collect(),
+            )
+        };
+        let remedy = Remedy { text: finding.advice, actions };
+        Finding { id, severity, title, detail: finding.what, objects, remedy }
+    }
+}
+
+impl From<Object> for DiagnosisObject {
+    fn from(Object { kind, id, name }: Object) -> DiagnosisObject {
+        DiagnosisObject { kind: kind.to_string(), id, name }
+    }
+}
+
+impl From<DiagnosisObject> for Object {
+    fn from(DiagnosisObject { kind, id, name }: DiagnosisObject) -> Object {
+        Object { kind: kind.as_str().into(), id, name }
+    }
+}
+
+impl From<Action> for DiagnosisAction {
+    fn from(Action { kind, object, command }: Action) -> DiagnosisAction {
+        let (skep_args, shell_line) = match command {
+            Command::Skep(args) => (args, String::new()),
+            Command::Shell(line) => (Vec::new(), line),
+        };
+        let object = object.map(Into::into);
+        DiagnosisAction { kind: kind.to_string(), object, skep_args, shell_line }
+    }
+}
+
+impl From<DiagnosisAction> for Action {
+    fn from(DiagnosisAction { kind, object, skep_args, shell_line }: DiagnosisAction) -> Action {
+        let command = if skep_args.is_empty() {
+            Command::Shell(shell_line)
+        } else {
+            Command::Skep(skep_args)
+        };
+        Action { kind: kind.as_str().into(), object: object.map(Into::into), command }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ActionKind, title};
+
+    fn node_down() -> Finding {
+        let node = Object::new(ObjectKind::Node, "n1", "a");
+        let remove = Action::skep(ActionKind::RemoveNode, ["node", "rm", "n 1"]).on(node.clone());
+        Finding::new(Id::NodeDown, Severity::Warning, title!("down"), "a is down", "Start it.")
+            .actions([remove, Action::shell("free -m")])
+            .objects([Object::named(ObjectKind::Volume, "data"), node])
+    }
+
+    #[test]
+    fn a_finding_survives_the_wire_and_has_the_fields_of_older_releases() {
+        let message = DiagnosisFinding::from(node_down());
+        assert_eq!(message.commands, ["skep node rm 'n 1'", "free -m"]);
+        assert_eq!(message.object_ids, ["n1"]);
+        assert_eq!(Finding::from(message), node_down());
+    }
+
+    #[test]
+    fn a_finding_of_an_older_release_keeps_its_commands_and_objects() {
+        let mut message = DiagnosisFinding::from(node_down());
+        (message.title, message.objects, message.actions) = Default::default();
+        let finding = Finding::from(message);
+        assert_eq!(finding.title.as_str(), "node down");
+        assert_eq!(finding.command_lines(), node_down().command_lines());
+        assert_eq!(finding.object_ids(), node_down().object_ids());
+    }
+
+    #[test]
+    fn what_a_newer_release_has_added_is_kept() {
+        let mut message = DiagnosisFinding::from(node_down());
+        message.id = "new-check".into();
+        message.objects[0].kind = "new-object".into();
+        message.actions[0].kind = "new-action".into();
+        assert_eq!(DiagnosisFinding::from(Finding::from(message.clone())), message);
+        message.severity = 99;
+        assert_eq!(Finding::from(message).severity, Severity::Unchecked);
+    }
+}

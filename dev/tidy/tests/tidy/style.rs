@@ -29,6 +29,16 @@ fn comments_are_no_wider_than_code() {
 }
 
 #[test]
+fn closure_arguments_are_named_for_what_they_are() {
+    // A list of arguments has no space inside its bars, unlike the operators `|` and `||`.
+    let vague = Regex::new(r"\|([^|\s][^|]*[ (&\[]|[(&\[]*)own([,:)\]][^|]*)?\|").unwrap();
+    let sources = crates().into_iter().flat_map(|one| sources(&root().join(one.folder)));
+    let found: BTreeSet<String> =
+        sources.flat_map(|source| source.find(|line| vague.is_match(line))).collect();
+    assert!(found.is_empty(), "rename the argument `own`: {found:#?}");
+}
+
+#[test]
 fn errors_have_a_type() {
     let string_error =
         Regex::new(r"Result<.*, String>($|[^>,]|,$)|type (Err|Error) = String").unwrap();

@@ -133,9 +133,9 @@ async fn inspect_shows_the_same_as_docker_inspect() {
     let found = objects::create(&control, &image).await;
 
     let (mut theirs, mut ours) = (Described::default(), Described::default());
-    let mut add = |path: &str, [stock, own]: [Value; 2]| {
+    let mut add = |path: &str, [stock, skep]: [Value; 2]| {
         theirs.add_json(path, &stock);
-        ours.add_json(path, &own);
+        ours.add_json(path, &skep);
     };
     for (kind, name) in &found {
         let docker_inspect: &[&str] = match *kind {

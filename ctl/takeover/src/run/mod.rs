@@ -393,7 +393,7 @@ impl Runner {
             file.update(|| record.clone(), |record| record.phase = Phase::Finish)?;
             let managers = view.managers(Kind::Skep).count();
             output.line(describe::quorum(managers))?;
-            if view.node(&view.own).is_some_and(|own| own.partner.is_some()) {
+            if view.node(&view.own).is_some_and(|node| node.partner.is_some()) {
                 output.line("For 'docker service' and 'docker stack', run 'skep docker-context enable' on each manager.")?;
             }
             return output.line(

@@ -7,7 +7,6 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::Mutex,
 };
 
 use serde_json::Value;
@@ -62,8 +61,6 @@ fn states_in(folder: &Path) -> Vec<ReleasedState> {
 impl Release {
     /// Unpacks the programs once for all runs, beside the running test.
     fn unpack(folder: &Path, state: ReleasedState) -> Release {
-        static UNPACKING: Mutex<()> = Mutex::new(());
-        let _one_at_a_time = UNPACKING.lock();
         let all = std::env::current_exe().unwrap().with_file_name("released");
         let programs = packages::installed(&all, state.name(), |programs| {
             for name in ["skepd", "skep"] {
@@ -112,6 +109,11 @@ impl ReleasedState {
     /// Whether the release has users, and enforces their rights.
     pub fn has_users(&self) -> bool {
         self.file("open", "users.json").exists()
+    }
+
+    /// Whether the release has pinned volumes, certificates and receivers.
+    pub fn has_volumes(&self) -> bool {
+        self.file("open", "volumes.json").exists()
     }
 
     /// Replaces `state` by one of its state folders.

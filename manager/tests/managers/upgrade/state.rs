@@ -154,29 +154,51 @@ async fn a_released_command_line_unlocks_and_reads_its_state_as_before() {
     }
 }
 
+/// Each row that the release recorded of these lists is still there, apart from changing fields.
+async fn check_rows(release: &ReleasedState, lists: &[(&str, &str)], changing: &[&str]) {
+    let manager = open(release, "open").await;
+    manager.wait_until_active().await.unwrap();
+    for (file, command) in lists {
+        let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
+        let printed = json_values(&Client::Current.run(&manager, &words, ""));
+        let described = |row: &serde_json::Value| {
+            let mut described = Described::default();
+            described.add_json(file, row);
+            described.without(changing)
+        };
+        let recorded = json_values(&release.recorded("open", file));
+        assert!(!recorded.is_empty(), "{file} is empty");
+        // A schedule may have added runs since.
+        for recorded in recorded.iter().map(described) {
+            let is_kept = printed.iter().any(|row| described(row).within(&recorded) == recorded);
+            assert!(is_kept, "{command}: {recorded:?} is not in {printed:?}");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn released_users_revisions_and_runs_are_kept() {
+    let lists = [
+        ("users.json", "user ls"),
+        ("service-history.json", "service history held"),
+        ("runs.json", "service runs nightly"),
+    ];
     for release in states().into_iter().filter(ReleasedState::has_users) {
-        let manager = open(&release, "open").await;
-        manager.wait_until_active().await.unwrap();
-        for (file, command) in [
-            ("users.json", "user ls"),
-            ("service-history.json", "service history held"),
-            ("runs.json", "service runs nightly"),
-        ] {
-            let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
-            let printed = json_values(&Client::Current.run(&manager, &words, ""));
-            let described = |row: &serde_json::Value| {
-                let mut described = Described::default();
-                described.add_json(file, row);
-                described.without(&["CreatedAt", "Started"])
-            };
-            // The schedule may have added runs since.
-            for recorded in json_values(&release.recorded("open", file)).iter().map(described) {
-                let is_kept =
-                    printed.iter().any(|row| described(row).within(&recorded) == recorded);
-                assert!(is_kept, "{command}: {recorded:?} is not in {printed:?}");
-            }
-        }
+        check_rows(&release, &lists, &["CreatedAt", "Started"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_pins_certificates_and_receivers_are_kept() {
+    let lists = [
+        ("volumes.json", "volume ls"),
+        ("certificates.json", "certificate ls"),
+        ("receivers.json", "notify ls"),
+    ];
+    let releases = Vec::from_iter(states().into_iter().filter(ReleasedState::has_volumes));
+    assert!(!releases.is_empty());
+    for release in releases {
+        // The manager may already have found something to tell the receiver, which is not there.
+        check_rows(&release, &lists, &["Queued", "Error"]).await;
     }
 }

@@ -5,6 +5,7 @@
 
 use std::{
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -19,6 +20,7 @@ use hyper::{
     client::conn::{http1, http2},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use skep_client::identity::Identity;
 use tokio::{net::UnixStream, time::timeout};
@@ -31,7 +33,10 @@ use super::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a response that the server reads instead of forwarding it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum size of such a response.
+/// Timeout for the version if the last one is known. Traefik asks for it in each poll, and a slow
+/// poll sends requests to tasks that have stopped.
+const KNOWN_VERSION_TIMEOUT: Duration = Duration::from_millis(250);
+/// Maximum size of a response that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The headers of the engine that are passed on for the container of a task on another node.
@@ -41,12 +46,14 @@ pub const CONTAINER_HEADERS: [&str; 2] = ["content-type", "x-docker-container-pa
 #[derive(Clone, Debug)]
 pub struct Engine {
     socket: PathBuf,
+    /// Its last answer to `/version`.
+    version: Arc<Mutex<Option<Map<String, Value>>>>,
 }
 
 impl Engine {
     /// The engine behind a socket. It may be down for a while.
     pub fn new(socket: &Path) -> Engine {
-        Engine { socket: socket.to_owned() }
+        Engine { socket: socket.to_owned(), version: Arc::default() }
     }
 
     /// The socket of its API.
@@ -101,6 +108,21 @@ impl Engine {
             Value::Object(fields) => Ok(fields),
             _ => Err(self.failed("its response is not a JSON object")),
         }
+    }
+
+    /// The engine's answer to `/version`, or its last one while it is slow or down.
+    pub async fn version(&self) -> Option<Map<String, Value>> {
+        let engine = self.clone();
+        // The task also records an answer that comes after the timeout.
+        let asked = tokio::spawn(async move {
+            if let Ok(version) = engine.get_json("/version").await {
+                *engine.version.lock() = Some(version);
+            }
+        });
+        let is_known = self.version.lock().is_some();
+        let _ =
+            timeout(if is_known { KNOWN_VERSION_TIMEOUT } else { RESPONSE_TIMEOUT }, asked).await;
+        self.version.lock().clone()
     }
 
     /// Forwards a request and parses the response. Errors of the engine are returned unchanged.

@@ -67,11 +67,15 @@ async fn list(
     request: Request,
 ) -> Result<Response, ApiError> {
     deploy.before_list(&context, &parameters).await?;
-    let local = match &context.engine {
+    let swarm = lookup(&context).await;
+    // Traefik asks for the swarm's networks in each poll, which must not wait for a slow engine.
+    let is_swarm_only = swarm.is_ok()
+        && parameters.any_filters().is_ok_and(|filters| filters.values("scope") == ["swarm"]);
+    let local = match context.engine.as_ref().filter(|_| !is_swarm_only) {
         Some(engine) => Some(engine.ask(request).await?),
         None => None,
     };
-    let found = match lookup(&context).await {
+    let found = match swarm {
         Ok(mut swarm) => swarm_networks::list(&mut swarm, &parameters.filters(&FILTERS)?).await?,
         // An engine has networks without a swarm too.
         Err(_) if local.is_some() => Vec::new(),

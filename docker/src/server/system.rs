@@ -50,7 +50,7 @@ pub async fn ping(State(context): State<Arc<Context>>) -> Response {
 /// `docker version`. Clients negotiate with it, so it also answers while the engine is down.
 pub async fn version(State(context): State<Arc<Context>>) -> Json<Value> {
     if let Some(engine) = &context.engine
-        && let Ok(version) = engine.get_json("/version").await
+        && let Some(version) = engine.version().await
     {
         let mut version = Value::Object(version);
         set_accepted_range(&mut version);

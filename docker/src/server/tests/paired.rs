@@ -53,6 +53,7 @@ async fn engine(request: Request) -> Response {
 struct Pair {
     server: Server,
     socket: PathBuf,
+    engine_socket: PathBuf,
     _dir: TempDir,
 }
 
@@ -73,7 +74,7 @@ impl Pair {
         let server = Server::new(Manager::default().backend(), Some(&engine_socket));
         let listener = UnixListener::bind(&socket).unwrap();
         tokio::spawn(serve(server.clone(), listener, CancellationToken::new()));
-        Pair { server, socket, _dir: dir }
+        Pair { server, socket, engine_socket, _dir: dir }
     }
 
     /// Sends the text, closes the sending side as `nc` does, and reads the response.
@@ -119,6 +120,18 @@ async fn clients_can_negotiate_while_the_engine_is_down() {
     for path in ["/_ping", "/version"] {
         assert_eq!(ask(&server, Method::GET, path, "").await.0, 200, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_poll_of_traefik_is_answered_while_the_engine_stalls() {
+    let pair = Pair::start();
+    let version = ask(&pair.server, Method::GET, "/version", "").await;
+    // From now on, connections are neither refused nor answered.
+    std::fs::remove_file(&pair.engine_socket).unwrap();
+    let _stalled = UnixListener::bind(&pair.engine_socket).unwrap();
+    assert_eq!(ask(&pair.server, Method::GET, "/version", "").await, version);
+    let networks = "/networks?filters=%7B%22scope%22:%7B%22swarm%22:true%7D%7D";
+    assert_eq!(ask(&pair.server, Method::GET, networks, "").await, (200, "[]\n".to_owned()));
 }
 
 #[tokio::test]

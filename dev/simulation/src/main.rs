@@ -28,8 +28,8 @@ use tracing_subscriber::filter::Targets;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Real time after which a seed counts as hung. One takes seconds, also without optimizations.
-const SEED_TIMEOUT: Duration = Duration::from_secs(300);
+/// Real time in which virtual time must advance. A seed as a whole may take any time.
+const STANDSTILL_TIMEOUT: Duration = Duration::from_secs(120);
 
 const BATCH_OPTIONS: [&str; 6] = ["fail_fast", "first", "seeds", "twice", "cpu_time", "jobs"];
 
@@ -154,7 +154,13 @@ fn scratch_folder() -> io::Result<TempDir> {
 
 fn abort_if_hung(folder: PathBuf) {
     thread::spawn(move || {
-        thread::sleep(SEED_TIMEOUT);
+        loop {
+            let before = timeline::now();
+            thread::sleep(STANDSTILL_TIMEOUT);
+            if timeline::now() == before {
+                break;
+            }
+        }
         eprintln!(
             "virtual time stands still at {:?}: a task blocks or never sleeps",
             timeline::now()

@@ -1,5 +1,10 @@
 //! `skep` with real daemons and engines.
 
-mod daemon;
-mod docker;
-mod stack_files;
+#[path = "."]
+mod slow {
+    pub mod daemon;
+    pub mod docker;
+    pub mod stack_files;
+}
+
+use slow::{daemon, docker};

@@ -1,9 +1,12 @@
-//! Tests with real `skepd` processes. They mostly wait, and share one program so that they can do
-//! so at the same time.
-//!
-//! Tests start in the order of their names. The short ones of `managers` come last, and run while
-//! the long ones of `docker` end.
+//! Tests with real `skepd` processes. They share one program, which is quicker to build than many.
 
-mod clients;
-mod docker;
-mod managers;
+mod journeys;
+
+#[path = "."]
+mod slow {
+    pub mod clients;
+    pub mod docker;
+    pub mod managers;
+}
+
+use slow::{clients, docker, managers};

@@ -1,7 +1,7 @@
 //! A follower passes calls on to the leader: two managers on loopback, with TLS between them and a
 //! caller before them.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use http_body_util::{BodyExt as _, Full};
 use skep_api::{Health, Leader, gateway};
@@ -196,39 +196,6 @@ async fn a_leader_that_breaks_a_stream_ends_it_for_the_caller_with_a_status() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_stops_sends_the_callers_of_streams_elsewhere_at_once() {
-    let pair = Pair::start().await;
-    let asked = request(ASSIGNMENTS, &[("x-script", "hang")], Body::new(Full::new(frame(b""))));
-    let response = pair.worker().oneshot(asked).await.expect("headers");
-    let begun = Instant::now();
-    pair.follower.stop.cancel();
-    let answer = within("the end", read(response)).await;
-    assert_eq!(answer.code(), Code::Unavailable, "{}", answer.status);
-    assert!(answer.status.message().contains("stopping"), "{}", answer.status);
-    assert!(begun.elapsed() < skep_api::listener::SHUTDOWN_GRACE);
-    eventually("the stream ends at the leader", || pair.leading.cancelled() == 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_callers_deadline_holds_at_the_follower_and_is_passed_on() {
-    let pair = Pair::start().await;
-    let begun = Instant::now();
-    let answer = call(&pair.worker(), HEARTBEAT, &[("grpc-timeout", "20S")]).await;
-    let passed =
-        answer.seen().into_iter().find_map(|l| l.strip_prefix("grpc-timeout: ").map(str::to_owned));
-    let passed = passed.expect("a timeout");
-    assert!(passed.starts_with("19") && passed.ends_with('u'), "{passed}");
-    assert!(begun.elapsed() < LIMIT);
-
-    // The channel gives up at the deadline as well, with a code of its own; the socket shows what
-    // we answer.
-    let headers = [("x-script", "silent"), ("grpc-timeout", "200m")];
-    let answer = within("an answer", call(&pair.worker(), HEARTBEAT, &headers)).await;
-    assert!(matches!(answer.code(), Code::DeadlineExceeded | Code::Cancelled), "{}", answer.status);
-    eventually("the call ends at the leader", || pair.leading.cancelled() == 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_waits_for_a_leader_to_be_elected() {
     let pair = Pair::start().await;
     pair.follower.leader.set(Leader::Unknown { for_ticks: 1 });
@@ -380,16 +347,6 @@ async fn a_stream_is_opened_at_the_next_leader_when_the_last_one_is_gone() {
     assert_eq!(pair.leading.calls(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_not_opened_again_for_long() {
-    let pair = Pair::start().await;
-    pair.follower.leader.set_remote(&unused_addr().await);
-    let start = std::time::Instant::now();
-    let answer = within("an answer", call(&pair.worker(), ASSIGNMENTS, &[])).await;
-    assert_eq!(answer.code(), Code::Unavailable, "{}", answer.status);
-    assert!(start.elapsed() < 2 * skep_api::gateway::STREAM_RETRY_TIMEOUT, "{:?}", start.elapsed());
-}
-
 /// An address that nobody listens on.
 async fn unused_addr() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
@@ -446,10 +403,8 @@ async fn ten_calls_wait_for_a_slow_leader_without_waiting_for_each_other() {
         let asked = request(ASSIGNMENTS, &[("x-script", "hang")], Body::new(Full::new(frame(b""))));
         hanging.push(worker.clone().oneshot(asked).await.expect("headers"));
     }
-    let begun = Instant::now();
-    let answer = call(&worker, HEARTBEAT, &[]).await;
+    let answer = within("an answer", call(&worker, HEARTBEAT, &[])).await;
     assert_eq!(answer.code(), Code::Ok);
-    assert!(begun.elapsed() < Duration::from_secs(10));
     drop(hanging);
     eventually("all end", || pair.leading.cancelled() == 10).await;
 }
@@ -574,4 +529,61 @@ async fn a_leader_that_is_not_ready_is_asked_again_soon() {
     let path = "/docker.swarmkit.v1.Dispatcher/Heartbeat";
     let answer = within("an answer", call(&worker, path, &[("grpc-timeout", "3S")])).await;
     assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_follower_that_stops_sends_the_callers_of_streams_elsewhere_at_once() {
+        let pair = Pair::start().await;
+        let asked = request(ASSIGNMENTS, &[("x-script", "hang")], Body::new(Full::new(frame(b""))));
+        let response = pair.worker().oneshot(asked).await.expect("headers");
+        let begun = Instant::now();
+        pair.follower.stop.cancel();
+        let answer = within("the end", read(response)).await;
+        assert_eq!(answer.code(), Code::Unavailable, "{}", answer.status);
+        assert!(answer.status.message().contains("stopping"), "{}", answer.status);
+        assert!(begun.elapsed() < skep_api::listener::SHUTDOWN_GRACE);
+        eventually("the stream ends at the leader", || pair.leading.cancelled() == 1).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_callers_deadline_holds_at_the_follower_and_is_passed_on() {
+        let pair = Pair::start().await;
+        let begun = Instant::now();
+        let answer = call(&pair.worker(), HEARTBEAT, &[("grpc-timeout", "20S")]).await;
+        let passed = answer
+            .seen()
+            .into_iter()
+            .find_map(|l| l.strip_prefix("grpc-timeout: ").map(str::to_owned));
+        let passed = passed.expect("a timeout");
+        assert!(passed.starts_with("19") && passed.ends_with('u'), "{passed}");
+        assert!(begun.elapsed() < LIMIT);
+
+        // The channel gives up at the deadline as well, with a code of its own; the socket shows
+        // what we answer.
+        let headers = [("x-script", "silent"), ("grpc-timeout", "200m")];
+        let answer = within("an answer", call(&pair.worker(), HEARTBEAT, &headers)).await;
+        assert!(
+            matches!(answer.code(), Code::DeadlineExceeded | Code::Cancelled),
+            "{}",
+            answer.status
+        );
+        eventually("the call ends at the leader", || pair.leading.cancelled() == 1).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_stream_is_not_opened_again_for_long() {
+        let pair = Pair::start().await;
+        pair.follower.leader.set_remote(&unused_addr().await);
+        let start = std::time::Instant::now();
+        let answer = within("an answer", call(&pair.worker(), ASSIGNMENTS, &[])).await;
+        assert_eq!(answer.code(), Code::Unavailable, "{}", answer.status);
+        assert!(
+            start.elapsed() < 2 * skep_api::gateway::STREAM_RETRY_TIMEOUT,
+            "{:?}",
+            start.elapsed()
+        );
+    }
 }

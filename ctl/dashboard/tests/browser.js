@@ -86,7 +86,7 @@ export async function confirm(dialog) {
 export function launch() {
   const isRoot = process.getuid?.() === 0;
   return chromium.launch({
-    executablePath: '/usr/bin/chromium',
+    executablePath: '/usr/bin/chromium-headless-shell',
     args: [
       '--disable-gpu',
       '--disable-quic',

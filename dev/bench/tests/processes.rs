@@ -4,8 +4,13 @@ use std::process::Command;
 
 use skep_testkit::command::run;
 
-/// Only a build of packages with `--pgo` runs it otherwise.
-#[test]
-fn the_training_load_completes() {
-    run(Command::new(env!("CARGO_BIN_EXE_skep-bench")).args(["train", "--workers", "2"])).unwrap();
+mod slow {
+    use super::*;
+
+    /// Only a build of packages with `--pgo` runs it otherwise.
+    #[test]
+    fn the_training_load_completes() {
+        run(Command::new(env!("CARGO_BIN_EXE_skep-bench")).args(["train", "--workers", "2"]))
+            .unwrap();
+    }
 }

@@ -94,47 +94,56 @@ fn found_a_swarm(root: &Path, bin: &str) {
     await_answer(&["node", "ls", "--format", "{{.Hostname}}"], "first\n");
 }
 
-#[test]
-fn each_package_founds_a_swarm_on_a_bare_system() {
-    let programs = ["dpkg", "dpkg-query", "chroot", "tar", "strip", "busybox"];
-    if skipped(missing("tests of packages", &programs)) {
-        return;
-    }
-    let (_folder, [deb, archive]) = packages(["deb", "tar"]);
+mod slow {
+    use super::*;
 
-    let root = bare_root();
-    let root = root.path();
-    let dpkg = |arguments: &[&str]| {
-        run(Command::new("dpkg").arg("--log=/dev/null").arg("--root").arg(root).args(arguments))
-            .unwrap()
-    };
-    dpkg(&["--install", deb.to_str().unwrap()]);
-    let options = root.join("etc/default/skepd");
-    assert_eq!(fs::metadata(&options).unwrap().permissions().mode() & 0o777, 0o600);
-    let unit = fs::read_to_string(root.join("usr/lib/systemd/system/skepd.service")).unwrap();
-    assert!(unit.contains("ExecStart=/usr/bin/skepd\n"), "{unit}");
-    let unit = root.join("usr/lib/systemd/system/skep-dashboard.service");
-    assert!(fs::read_to_string(unit).unwrap().contains("ExecStart=/usr/bin/skep dashboard "));
-    assert!(root.join("usr/lib/systemd/system/skepd.socket").exists());
-    let licence = fs::read_to_string(root.join("usr/share/doc/skep/copyright")).unwrap();
-    assert!(licence.contains("Apache License"));
-    found_a_swarm(root, "/usr/bin");
-    fs::write(&options, "SKEP_LOG_FORMAT=json\n").unwrap();
-    dpkg(&["--remove", "skep"]);
-    assert!(!root.join("usr/bin/skepd").exists() && options.exists());
-    let said = dpkg(&["--purge", "skep"]);
-    assert!(said.contains("is kept in /var/lib/skep"), "{said}");
-    assert!(!options.exists() && root.join("var/lib/skep/raft/log").exists());
+    #[test]
+    fn each_package_founds_a_swarm_on_a_bare_system() {
+        let programs = ["dpkg", "dpkg-query", "chroot", "tar", "strip", "busybox"];
+        if skipped(missing("tests of packages", &programs)) {
+            return;
+        }
+        let (_folder, [deb, archive]) = packages(["deb", "tar"]);
 
-    let root = bare_root();
-    let name = archive.file_name().unwrap().to_str().unwrap();
-    assert!(name.contains("-glibc2."), "{name}");
-    run(Command::new("tar").arg("-C").arg(root.path()).arg("-xzf").arg(&archive)).unwrap();
-    let examples = root.path().join("usr/local/share/doc/skep");
-    for name in ["LICENSE", "skepd.default", "skep-dashboard.default", "docs/start/tutorial.md"] {
-        assert!(examples.join(name).is_file(), "{name}");
+        let root = bare_root();
+        let root = root.path();
+        let dpkg = |arguments: &[&str]| {
+            run(Command::new("dpkg").arg("--log=/dev/null").arg("--root").arg(root).args(arguments))
+                .unwrap()
+        };
+        dpkg(&["--install", deb.to_str().unwrap()]);
+        let options = root.join("etc/default/skepd");
+        assert_eq!(fs::metadata(&options).unwrap().permissions().mode() & 0o777, 0o600);
+        let unit = fs::read_to_string(root.join("usr/lib/systemd/system/skepd.service")).unwrap();
+        assert!(unit.contains("ExecStart=/usr/bin/skepd\n"), "{unit}");
+        let unit = root.join("usr/lib/systemd/system/skep-dashboard.service");
+        assert!(fs::read_to_string(unit).unwrap().contains("ExecStart=/usr/bin/skep dashboard "));
+        assert!(root.join("usr/lib/systemd/system/skepd.socket").exists());
+        let licence = fs::read_to_string(root.join("usr/share/doc/skep/copyright")).unwrap();
+        assert!(licence.contains("Apache License"));
+        found_a_swarm(root, "/usr/bin");
+        fs::write(&options, "SKEP_LOG_FORMAT=json\n").unwrap();
+        dpkg(&["--remove", "skep"]);
+        assert!(!root.join("usr/bin/skepd").exists() && options.exists());
+        let said = dpkg(&["--purge", "skep"]);
+        assert!(said.contains("is kept in /var/lib/skep"), "{said}");
+        assert!(!options.exists() && root.join("var/lib/skep/raft/log").exists());
+
+        let root = bare_root();
+        let name = archive.file_name().unwrap().to_str().unwrap();
+        assert!(name.contains("-glibc2."), "{name}");
+        run(Command::new("tar").arg("-C").arg(root.path()).arg("-xzf").arg(&archive)).unwrap();
+        let examples = root.path().join("usr/local/share/doc/skep");
+        for name in ["LICENSE", "skepd.default", "skep-dashboard.default", "docs/start/tutorial.md"]
+        {
+            assert!(examples.join(name).is_file(), "{name}");
+        }
+        let man =
+            fs::read_to_string(root.path().join("usr/local/share/man/man1/skep-node.1")).unwrap();
+        assert!(
+            man.contains(r".SH \&skep node drain") && man.contains(r"\-\-move\-volumes"),
+            "{man}"
+        );
+        found_a_swarm(root.path(), "/usr/local/bin");
     }
-    let man = fs::read_to_string(root.path().join("usr/local/share/man/man1/skep-node.1")).unwrap();
-    assert!(man.contains(r".SH \&skep node drain") && man.contains(r"\-\-move\-volumes"), "{man}");
-    found_a_swarm(root.path(), "/usr/local/bin");
 }

@@ -1,4 +1,4 @@
-//! A minute of seeds, each in its own process of `skep-sim`.
+//! Runs seeds, each in its own process of `skep-sim`.
 
 use std::process::Command;
 
@@ -12,30 +12,9 @@ fn run(args: &[&str]) -> String {
 }
 
 #[test]
-fn random_histories_keep_all_invariants() {
-    let text = run(&["--first", "101", "--seeds", "1000", "--cpu-time", "45"]);
-    assert!(text.contains(" 0 failed"), "{text}");
-}
-
-#[test]
-fn a_noisy_load_scales_a_service_up_and_down_without_flapping() {
-    let text = run(&["--seed", "50"]);
-    assert!(text.contains("up from 1 to") && text.contains(" to 2\n"), "{text}");
-}
-
-#[test]
-fn a_seed_has_one_timeline_whatever_is_logged() {
-    let changes = |args: &[&str]| -> Vec<String> {
-        let text = run(args);
-        text.lines().filter(|line| line.contains(" store ")).map(str::to_owned).collect()
-    };
-    let quiet = changes(&["--seed", "4"]);
-    assert!(quiet.len() > 20, "{quiet:?}");
-    assert_eq!(quiet, changes(&["--seed", "4", "--log", "debug"]));
-    assert!(
-        run(&["--first", "3", "--seeds", "2", "--twice", "--jobs", "1"])
-            .contains("2 seeds, 0 failed")
-    );
+fn a_few_random_histories_keep_all_invariants() {
+    assert!(run(&["--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
+    assert!(run(&["--volumes", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
 }
 
 #[test]
@@ -50,4 +29,35 @@ fn a_run_that_would_check_nothing_or_ignore_an_option_is_refused() {
 fn a_restarted_task_and_its_successor_that_are_prepared_together_do_not_both_start() {
     let text = run(&["--plugins", "--first", "1239", "--seeds", "1"]);
     assert!(text.contains("1 seeds, 0 failed"), "{text}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn random_histories_keep_all_invariants() {
+        let text = run(&["--first", "101", "--seeds", "1000", "--cpu-time", "45"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
+    fn a_noisy_load_scales_a_service_up_and_down_without_flapping() {
+        let text = run(&["--seed", "50"]);
+        assert!(text.contains("up from 1 to") && text.contains(" to 2\n"), "{text}");
+    }
+
+    #[test]
+    fn a_seed_has_one_timeline_whatever_is_logged() {
+        let changes = |args: &[&str]| -> Vec<String> {
+            let text = run(args);
+            text.lines().filter(|line| line.contains(" store ")).map(str::to_owned).collect()
+        };
+        let quiet = changes(&["--seed", "4"]);
+        assert!(quiet.len() > 20, "{quiet:?}");
+        assert_eq!(quiet, changes(&["--seed", "4", "--log", "debug"]));
+        assert!(
+            run(&["--first", "3", "--seeds", "2", "--twice", "--jobs", "1"])
+                .contains("2 seeds, 0 failed")
+        );
+    }
 }

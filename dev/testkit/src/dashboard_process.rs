@@ -62,7 +62,10 @@ impl Dashboard {
         cache: &Path,
         script: &str,
     ) -> io::Result<Option<(Dashboard, Command)>> {
-        if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
+        if skipped(missing_programs(
+            "tests in a browser",
+            &["chromium-headless-shell", "node", "npm"],
+        )) {
             return Ok(None);
         }
         let Some(packages) = node_packages(cache, "browser", &PACKAGES) else { return Ok(None) };

@@ -1,7 +1,7 @@
 //! Installs packages from registries for tests, once for all runs.
 
 use std::{
-    fs, io,
+    fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -18,22 +18,22 @@ pub fn installed(
     name: &str,
     install: impl FnOnce(&Path) -> Result<(), CommandError>,
 ) -> Option<PathBuf> {
+    fs::create_dir_all(all).unwrap();
+    // Other tests, also in other processes, wait for this installation.
+    let lock = File::create(all.join(format!("{name}.lock"))).unwrap();
+    lock.lock().unwrap();
     let dir = all.join(name);
     if dir.exists() {
         return Some(dir);
     }
-    fs::create_dir_all(all).unwrap();
     // An installation that was interrupted is not taken for a whole one.
     let fresh = tempfile::tempdir_in(all).unwrap();
     if let Err(error) = install(fresh.path()) {
         assert!(skipped(Some(format!("skipped: {name} cannot be installed: {error}"))));
         return None;
     }
-    match fs::rename(fresh.keep(), &dir) {
-        // Another test was faster.
-        Err(error) if error.kind() != io::ErrorKind::DirectoryNotEmpty => panic!("{error}"),
-        _ => Some(dir),
-    }
+    fs::rename(fresh.keep(), &dir).unwrap();
+    Some(dir)
 }
 
 /// The folder in which Node.js packages can be required.

@@ -22,13 +22,15 @@ pub fn assert_current(name: &str, text: &str) {
 
 /// The commands below this one that its help lists.
 pub fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|own| !own.is_hide_set() && own.get_name() != "help")
+    command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help")
 }
 
 /// The help of a built command and of all below it. The packages make man pages of this form.
 pub fn with_subcommands(command: &Command, level: usize) -> String {
     section(command, level)
-        + &String::from_iter(subcommands(command).map(|own| with_subcommands(own, 2)))
+        + &String::from_iter(subcommands(command).map(|subcommand| with_subcommands(subcommand, 2)))
 }
 
 /// The help of a built command, under a heading of this level.
@@ -45,8 +47,10 @@ pub fn section(command: &Command, level: usize) -> String {
     text += "```\n\n";
     let is_inherited = |argument: &Arg| argument.is_global_set() && name.contains(' ');
     let mut arguments = Vec::from_iter(command.get_arguments());
-    arguments.retain(|own| !own.is_hide_set() && !is_inherited(own) && own.get_id() != "help");
-    arguments.sort_by_key(|own| (own.get_help_heading(), own.get_long()));
+    arguments.retain(|argument| {
+        !argument.is_hide_set() && !is_inherited(argument) && argument.get_id() != "help"
+    });
+    arguments.sort_by_key(|argument| (argument.get_help_heading(), argument.get_long()));
     for group in arguments.chunk_by(|one, next| one.get_help_heading() == next.get_help_heading()) {
         text.extend(group[0].get_help_heading().map(|heading| format!("### {heading}\n\n")));
         text.extend(group.iter().map(|argument| item(argument)));

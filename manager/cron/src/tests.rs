@@ -93,55 +93,6 @@ fn expected(zone: &TimeZone, matches: fn(DateTime) -> bool, repeats: bool) -> Ve
     due.into_iter().collect()
 }
 
-/// A leader keeps nothing but the store, so a change of leader is a step that comes late, or twice.
-#[tokio::test]
-async fn a_year_in_three_time_zones_has_no_missed_or_double_run() {
-    type Matches = fn(DateTime) -> bool;
-    let schedules: [(&str, Matches, bool); 4] = [
-        ("30 2 * * *", |at| (at.hour(), at.minute()) == (2, 30), false),
-        ("15 1,2,14 * * *", |at| [1, 2, 14].contains(&at.hour()) && at.minute() == 15, false),
-        (
-            "*/30 1-3 * * SUN",
-            |at| {
-                (1..=3).contains(&at.hour())
-                    && at.minute() % 30 == 0
-                    && at.weekday().to_sunday_zero_offset() == 0
-            },
-            false,
-        ),
-        ("45 * * * 0", |at| at.minute() == 45 && at.weekday().to_sunday_zero_offset() == 0, true),
-    ];
-    let mut rng = StdRng::seed_from_u64(1);
-    // Lord Howe Island moves its clocks by half an hour.
-    for zone in ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe"] {
-        for (text, matches, repeats) in schedules {
-            let job = Job::new(&[
-                ("skep.cron", text),
-                ("skep.cron.time-zone", zone),
-                ("skep.cron.overlap", "replace"),
-            ])
-            .await;
-            job.step_at(START).await;
-            for (number, due) in
-                (1..).zip(expected(&TimeZone::get(zone).unwrap(), matches, repeats))
-            {
-                job.step_at(due - 1).await;
-                let late = due + rng.random_range(0..600);
-                job.step_at(late).await;
-                job.step_at(late + 1).await;
-                let last = job.runs().pop().unwrap();
-                let at = Timestamp::from_second(due).unwrap();
-                assert_eq!(
-                    (last.number, last.due_at.unwrap().seconds),
-                    (number, due),
-                    "{text} in {zone} at {at}"
-                );
-                assert!(last.started_at.unwrap().seconds >= due);
-            }
-        }
-    }
-}
-
 #[tokio::test]
 async fn after_an_outage_only_the_last_due_time_runs_and_only_if_it_is_not_too_late() {
     let job = Job::new(&[("skep.cron", "0 3 * * *"), ("skep.cron.overlap", "replace")]).await;
@@ -218,5 +169,62 @@ async fn a_job_with_an_unreadable_record_does_not_run_again() {
         assert!(job.store.update(|tx| start_now(tx, &before)).await.is_err());
         assert_eq!(service(), before);
         assert!(job_schedule::get(&job.store.view(), "job").is_err());
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// A leader keeps nothing but the store, so a change of leader is a step that comes late, or twice.
+    #[tokio::test]
+    async fn a_year_in_three_time_zones_has_no_missed_or_double_run() {
+        type Matches = fn(DateTime) -> bool;
+        let schedules: [(&str, Matches, bool); 4] = [
+            ("30 2 * * *", |at| (at.hour(), at.minute()) == (2, 30), false),
+            ("15 1,2,14 * * *", |at| [1, 2, 14].contains(&at.hour()) && at.minute() == 15, false),
+            (
+                "*/30 1-3 * * SUN",
+                |at| {
+                    (1..=3).contains(&at.hour())
+                        && at.minute() % 30 == 0
+                        && at.weekday().to_sunday_zero_offset() == 0
+                },
+                false,
+            ),
+            (
+                "45 * * * 0",
+                |at| at.minute() == 45 && at.weekday().to_sunday_zero_offset() == 0,
+                true,
+            ),
+        ];
+        let mut rng = StdRng::seed_from_u64(1);
+        // Lord Howe Island moves its clocks by half an hour.
+        for zone in ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe"] {
+            for (text, matches, repeats) in schedules {
+                let job = Job::new(&[
+                    ("skep.cron", text),
+                    ("skep.cron.time-zone", zone),
+                    ("skep.cron.overlap", "replace"),
+                ])
+                .await;
+                job.step_at(START).await;
+                for (number, due) in
+                    (1..).zip(expected(&TimeZone::get(zone).unwrap(), matches, repeats))
+                {
+                    job.step_at(due - 1).await;
+                    let late = due + rng.random_range(0..600);
+                    job.step_at(late).await;
+                    job.step_at(late + 1).await;
+                    let last = job.runs().pop().unwrap();
+                    let at = Timestamp::from_second(due).unwrap();
+                    assert_eq!(
+                        (last.number, last.due_at.unwrap().seconds),
+                        (number, due),
+                        "{text} in {zone} at {at}"
+                    );
+                    assert!(last.started_at.unwrap().seconds >= due);
+                }
+            }
+        }
     }
 }

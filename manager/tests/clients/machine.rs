@@ -9,9 +9,9 @@ use skep_testkit::{
     skepd_process::{Skepd, SkepdOptions},
     wait,
 };
-use tokio::{sync::SemaphorePermit, task::block_in_place};
+use tokio::task::block_in_place;
 
-use crate::docker::support::Load;
+use crate::docker::permit::{self, Permit};
 
 /// Timeout for what an engine does in the background: joining, and starting tasks.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ pub struct Machine {
     pub skepd: Skepd,
     // Dropped after the manager, which runs in its namespace.
     engines: DockerHosts,
-    _room: SemaphorePermit<'static>,
+    _permit: Permit,
 }
 
 impl Machine {
@@ -30,13 +30,13 @@ impl Machine {
         if docker_hosts::skipped() || skipped(missing("clients of Docker's API", programs)) {
             return None;
         }
-        let room = Load::Waits.enter().await;
+        let permit = permit::acquire().await;
         let engines = block_in_place(|| DockerHosts::start(1)).unwrap();
         let mut options = paired(&engines.hosts()[0]);
         // The clients choose the listen address.
         options.default_addresses = true;
         let skepd = Skepd::start(options).await.unwrap();
-        Some(Machine { skepd, engines, _room: room })
+        Some(Machine { skepd, engines, _permit: permit })
     }
 
     pub fn engine(&self) -> &DockerHost {

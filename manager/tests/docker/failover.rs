@@ -27,57 +27,7 @@ fn sessions(engine: &DockerHost) -> usize {
     String::from_utf8_lossy(&log).matches("agent: registered").count()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_engine_of_the_leader_stays_ready_when_the_leader_is_killed() {
-    let Some(mut swarm) = swarm(1).await else { return };
-    let (leader, survivor) = swarm.leader_and_follower().await;
-    let joined = swarm.join(swarm.engine(0), &swarm.cluster.managers[leader]).await;
-    let before = sessions(swarm.engine(0));
-    let dead = swarm.cluster.managers[leader].status().await.unwrap().node_id;
-    swarm.cluster.managers[leader].kill();
-    let killed = Instant::now();
-
-    // Watch until the new leader has marked the dead manager as down. By then it would have marked
-    // the engine too.
-    let (engine, survivor) = (swarm.engine(0), &swarm.cluster.managers[survivor]);
-    let mut in_session = None;
-    let mut not_ready_since = None;
-    let mut longest = Duration::ZERO;
-    loop {
-        assert!(killed.elapsed() < JUDGED_LIMIT, "the dead manager is not down");
-        if in_session.is_none() && sessions(engine) > before {
-            in_session = Some(killed.elapsed());
-        }
-        assert!(in_session.is_some() || killed.elapsed() < SESSION_LIMIT, "no session");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        // Without a leader there is no answer.
-        let Ok(nodes) = survivor.nodes().await else { continue };
-        let find = |id: &str| nodes.iter().find(|node| node.id == id).expect("it is listed");
-        match state(find(&joined.id)) {
-            State::Ready => not_ready_since = None,
-            State::Unknown => {
-                let since = *not_ready_since.get_or_insert_with(Instant::now);
-                longest = longest.max(since.elapsed());
-            }
-            other => panic!("the engine is {other:?}"),
-        }
-        if in_session.is_some() && state(find(&dead)) == State::Down {
-            break;
-        }
-    }
-    println!(
-        "in session with the new leader {in_session:?} after the kill; not ready for {longest:?}"
-    );
-    assert!(longest < GRACE, "not ready for {longest:?}");
-    assert_eq!(state(&node_of(survivor, engine).await.unwrap()), State::Ready);
-
-    let info = swarm_info(engine);
-    assert_eq!(info["LocalNodeState"], "active", "{info}");
-    assert_eq!(info["Error"], "", "{info}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
+pub async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
     let Some(mut scene) = Scene::new(1).await else { return };
     let talk = |replicas| replicated("talk", replicas).script("echo hello; sleep 3600");
     let service = scene.create(&talk(1)).await;
@@ -98,4 +48,57 @@ async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
     scene.wait("the logs of all tasks", all_lines).await;
     assert!(scene.containers(scene.engine(0), &service).unwrap().contains(&first));
     assert_eq!(sessions(scene.engine(0)), before);
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_engine_of_the_leader_stays_ready_when_the_leader_is_killed() {
+        let Some(mut swarm) = swarm(1).await else { return };
+        let (leader, survivor) = swarm.leader_and_follower().await;
+        let joined = swarm.join(swarm.engine(0), &swarm.cluster.managers[leader]).await;
+        let before = sessions(swarm.engine(0));
+        let dead = swarm.cluster.managers[leader].status().await.unwrap().node_id;
+        swarm.cluster.managers[leader].kill();
+        let killed = Instant::now();
+
+        // Watch until the new leader has marked the dead manager as down. By then it would have
+        // marked the engine too.
+        let (engine, survivor) = (swarm.engine(0), &swarm.cluster.managers[survivor]);
+        let mut in_session = None;
+        let mut not_ready_since = None;
+        let mut longest = Duration::ZERO;
+        loop {
+            assert!(killed.elapsed() < JUDGED_LIMIT, "the dead manager is not down");
+            if in_session.is_none() && sessions(engine) > before {
+                in_session = Some(killed.elapsed());
+            }
+            assert!(in_session.is_some() || killed.elapsed() < SESSION_LIMIT, "no session");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            // Without a leader there is no answer.
+            let Ok(nodes) = survivor.nodes().await else { continue };
+            let find = |id: &str| nodes.iter().find(|node| node.id == id).expect("it is listed");
+            match state(find(&joined.id)) {
+                State::Ready => not_ready_since = None,
+                State::Unknown => {
+                    let since = *not_ready_since.get_or_insert_with(Instant::now);
+                    longest = longest.max(since.elapsed());
+                }
+                other => panic!("the engine is {other:?}"),
+            }
+            if in_session.is_some() && state(find(&dead)) == State::Down {
+                break;
+            }
+        }
+        println!(
+            "in session with the new leader {in_session:?} after the kill; not ready for {longest:?}"
+        );
+        assert!(longest < GRACE, "not ready for {longest:?}");
+        assert_eq!(state(&node_of(survivor, engine).await.unwrap()), State::Ready);
+
+        let info = swarm_info(engine);
+        assert_eq!(info["LocalNodeState"], "active", "{info}");
+        assert_eq!(info["Error"], "", "{info}");
+    }
 }

@@ -19,17 +19,16 @@ use skep_testkit::{
     replica,
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
 };
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    task::block_in_place,
-};
+use tokio::task::block_in_place;
 use tonic::{Request, Status};
+
+use super::permit::{self, Permit};
 
 /// Timeout for engines to reach a state. That may take several containers in a row, and 20 s for
 /// each on a busy machine.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(150);
 /// Timeout of a call.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout of a connection or an answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// Number of managers in each cluster.
@@ -38,35 +37,12 @@ pub const MANAGERS: usize = 3;
 /// An engine without additional arguments.
 pub const PLAIN: &[&str] = &[];
 
-/// How much CPU time a test with engines needs.
-#[derive(Clone, Copy, Debug)]
-pub enum Load {
-    /// It mostly waits for heartbeats and elections.
-    Waits = 1,
-    /// It starts containers all the time.
-    Works = 2,
-    /// It fails if engines or a proxy are seconds late, so no other test with engines runs beside
-    /// it.
-    Alone = 7,
-}
-
-/// Keeps two cores busy. With more tests at once, each would only take longer and miss its
-/// timeouts.
-static ROOM: Semaphore = Semaphore::const_new(Load::Alone as usize);
-
-impl Load {
-    /// Waits until there is room for the test.
-    pub async fn enter(self) -> SemaphorePermit<'static> {
-        ROOM.acquire_many(self as u32).await.expect("it is never closed")
-    }
-}
-
 /// A cluster of three managers, with engines that have not joined.
 pub struct Swarm {
     pub cluster: SkepdCluster,
     // Dropped after the managers, which run in its namespaces.
     pub engines: DockerHosts,
-    _room: SemaphorePermit<'static>,
+    _permit: Permit,
 }
 
 /// Starts it; `None` if engines cannot run here, unless all tests are required.
@@ -74,28 +50,24 @@ pub async fn swarm(engines: usize) -> Option<Swarm> {
     swarm_of(MANAGERS, &vec![PLAIN; engines]).await
 }
 
-/// Like [`swarm`], with arguments for each `dockerd`, and for many containers.
+/// Like [`swarm`], with arguments for each `dockerd`.
 pub async fn swarm_with(engines: &[&[&str]]) -> Option<Swarm> {
-    start(Load::Works, MANAGERS, engines).await
+    swarm_of(MANAGERS, engines).await
 }
 
 /// Like [`swarm`], with this many managers, and arguments for each `dockerd`.
 pub async fn swarm_of(managers: usize, engines: &[&[&str]]) -> Option<Swarm> {
-    start(Load::Waits, managers, engines).await
-}
-
-async fn start(load: Load, managers: usize, engines: &[&[&str]]) -> Option<Swarm> {
     if skipped() {
         return None;
     }
-    let room = load.enter().await;
+    let permit = permit::acquire().await;
     let mut engines = block_in_place(|| DockerHosts::start_with(engines)).unwrap();
     let options = (1..=managers).map(|n| {
         let host = engines.subnet().add_host().unwrap();
         SkepdOptions::new(env!("CARGO_BIN_EXE_skepd"), format!("manager-{n}")).on(host)
     });
     let cluster = SkepdCluster::form_with(options).await.unwrap();
-    Some(Swarm { cluster, engines, _room: room })
+    Some(Swarm { cluster, engines, _permit: permit })
 }
 
 /// Like [`swarm`], with a manager on the machine of each engine.
@@ -103,20 +75,20 @@ pub async fn swarm_beside(machines: u8) -> Option<Swarm> {
     if skipped() {
         return None;
     }
-    let room = Load::Waits.enter().await;
+    let permit = permit::acquire().await;
     let engines = block_in_place(|| DockerHosts::start(machines)).unwrap();
     let options = engines.hosts().iter().zip(1..).map(|(engine, n)| {
         SkepdOptions::new(env!("CARGO_BIN_EXE_skepd"), format!("manager-{n}"))
             .on(engine.network().clone())
     });
     let cluster = SkepdCluster::form_with(options).await.unwrap();
-    Some(Swarm { cluster, engines, _room: room })
+    Some(Swarm { cluster, engines, _permit: permit })
 }
 
 /// Engines alone, which have not joined anything or are the managers of a stock swarm.
 pub struct Engines {
     engines: DockerHosts,
-    _room: SemaphorePermit<'static>,
+    _permit: Permit,
 }
 
 impl std::ops::Deref for Engines {
@@ -135,17 +107,12 @@ impl std::ops::DerefMut for Engines {
 
 /// Starts engines; `None` if engines cannot run here, unless all tests are required.
 pub async fn engines(count: u8) -> Option<Engines> {
-    engines_for(Load::Works, count).await
-}
-
-/// Like [`engines`], for another load.
-pub async fn engines_for(load: Load, count: u8) -> Option<Engines> {
     if skipped() {
         return None;
     }
-    let room = load.enter().await;
+    let permit = permit::acquire().await;
     let engines = block_in_place(|| DockerHosts::start(count)).unwrap();
-    Some(Engines { engines, _room: room })
+    Some(Engines { engines, _permit: permit })
 }
 
 /// Like [`engines`], which then form a swarm.

@@ -138,7 +138,8 @@ async fn failed_changes_are_reported_and_the_url_is_never_shown() {
         .list_resources(tonic::Request::new(Default::default()))
         .await
         .unwrap();
-    let stored = resources.get_ref().resources.iter().find(|own| own.kind.ends_with("receiver"));
+    let stored =
+        resources.get_ref().resources.iter().find(|resource| resource.kind.ends_with("receiver"));
     assert_eq!(stored.unwrap().payload, None);
     let shown =
         [refused, run(manager, "notify ls --format=json"), run(manager, "audit"), manager.log()]

@@ -127,7 +127,7 @@ async fn a_manager_with_a_new_address_can_lead() {
     }
     // Well below the minute after which an attempt to announce the address ends.
     let written = futures::future::join_all(
-        cluster.managers.iter().map(|own| create_surely(own, own.name())),
+        cluster.managers.iter().map(|manager| create_surely(manager, manager.name())),
     );
     tokio::time::timeout(SETTLE_LIMIT * 3 / 4, written).await.unwrap();
 }

@@ -15,13 +15,17 @@ use program::Objects;
 const TEST: &str = "cargo test -p skepd --test simulation -- --nocapture histories";
 
 #[test]
-fn every_invariant_holds_for_histories_of_the_store() {
-    runner::check(TEST, 100, &Scenario::default(), |_| Objects::default());
-}
-
-#[test]
 fn a_seed_always_gives_the_same_history() {
     let [first, second] = [0, 1].map(|_| run(5, Scenario::default(), Objects::default()));
     assert_eq!(first.trace, second.trace);
     assert_eq!(first.violation, None);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_invariant_holds_for_histories_of_the_store() {
+        runner::check(TEST, 100, &Scenario::default(), |_| Objects::default());
+    }
 }

@@ -16,7 +16,8 @@ const PROVIDER: &str = "oidc-provider@8.8.1";
 
 #[test]
 fn people_and_pipelines_sign_in_through_key_rotation_and_an_outage() {
-    if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
+    if skipped(missing_programs("tests in a browser", &["chromium-headless-shell", "node", "npm"]))
+    {
         return;
     }
     let all = Path::new(env!("CARGO_TARGET_TMPDIR"));

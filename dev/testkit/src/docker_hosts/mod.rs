@@ -9,7 +9,7 @@ mod engine;
 mod image;
 mod process;
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, process::Command, sync::LazyLock, time::Duration};
 
 use tempfile::TempDir;
 
@@ -18,7 +18,7 @@ pub use engine::DockerHost;
 pub use process::HostProcess;
 
 use crate::{
-    command::CommandError,
+    command::{CommandError, run},
     network::{NetworkError, Subnet},
     requirements,
     wait::NotInTime,
@@ -57,11 +57,15 @@ pub enum HostsError {
     },
 }
 
-/// Tests list their differences from Engine 20.10. A newer one lacks some, and has others.
-pub static IS_NEWER_ENGINE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
-    let version = crate::command::run(std::process::Command::new("dockerd").arg("--version"));
-    version.is_ok_and(|version| !version.contains("version 20.10"))
+/// The major and minor version of the `dockerd` in `PATH`.
+static ENGINE_VERSION: LazyLock<Option<(u32, u32)>> = LazyLock::new(|| {
+    let printed = run(Command::new("dockerd").arg("--version")).ok()?;
+    let mut numbers = printed.strip_prefix("Docker version ")?.split('.').map(str::parse);
+    numbers.next()?.ok().zip(numbers.next()?.ok())
 });
+
+/// Tests list their differences from Engine 20.10. A newer one lacks some, and has others.
+pub static IS_NEWER_ENGINE: LazyLock<bool> = LazyLock::new(|| *ENGINE_VERSION > Some((20, 10)));
 
 /// What is missing to run Docker hosts here; `None` if nothing is.
 pub fn missing() -> Option<String> {
@@ -71,6 +75,13 @@ pub fn missing() -> Option<String> {
 /// Whether to skip a test that needs Docker hosts; see [`requirements::skipped`].
 pub fn skipped() -> bool {
     requirements::skipped(missing())
+}
+
+/// Like [`skipped`], for a test that needs at least this version of the engine.
+pub fn skipped_before(major: u32, minor: u32) -> bool {
+    let is_too_old = *ENGINE_VERSION < Some((major, minor));
+    let too_old = || is_too_old.then(|| format!("skipped: needs Engine {major}.{minor} or later"));
+    requirements::skipped(missing().or_else(too_old))
 }
 
 /// Hosts on one bridge. They are stopped when this is dropped, and when this process ends in any

@@ -220,18 +220,6 @@ async fn invalid_responses_are_errors() {
 }
 
 #[tokio::test]
-async fn a_silent_registry_times_out() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let image = format!("{}/app", listener.local_addr().unwrap());
-    let image = ImageReference::parse(&image).unwrap();
-    let start = Instant::now();
-    let registry = Registry { timeout: Duration::from_millis(100), ..Registry::of(&image) };
-    let error = registry.inspect(&image, None).await.unwrap_err();
-    assert!(matches!(error, RegistryError::TimedOut(..)), "{error}");
-    assert!(start.elapsed() < LOOKUP_TIMEOUT);
-}
-
-#[tokio::test]
 async fn a_user_logs_in_at_a_local_registry_only_if_it_is_allowed() {
     let server =
         Server::start("127.0.0.1", None, |path, authorization, own| match (path, authorization) {
@@ -264,5 +252,21 @@ async fn a_name_that_resolves_to_a_local_address_is_refused() {
         let resolved =
             dns::Resolver { refusal: refusal.clone() }.resolve("127.0.0.1".parse().unwrap()).await;
         assert_eq!(resolved.err().map(|error| error.to_string()), refusal);
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_registry_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let image = format!("{}/app", listener.local_addr().unwrap());
+        let image = ImageReference::parse(&image).unwrap();
+        let start = Instant::now();
+        let registry = Registry { timeout: Duration::from_millis(100), ..Registry::of(&image) };
+        let error = registry.inspect(&image, None).await.unwrap_err();
+        assert!(matches!(error, RegistryError::TimedOut(..)), "{error}");
+        assert!(start.elapsed() < LOOKUP_TIMEOUT);
     }
 }

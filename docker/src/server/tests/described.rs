@@ -71,30 +71,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("GET /configs/{id} 200.Spec.Data.string", "described as a list in 1.30"),
 ];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_as_docker_describes_it() {
-    if skipped(description::missing()) {
-        return;
-    }
-    let newest = Arc::new(Description::read(*VERSIONS.end()));
-    let mut checks = JoinSet::new();
-    for minor in VERSIONS {
-        let newest = newest.clone();
-        checks.spawn(async move { (minor, differences(minor, &newest).await) });
-    }
-    let mut found: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
-    for (minor, differences) in checks.join_all().await {
-        for difference in differences {
-            found.entry(difference).or_default().insert(minor);
-        }
-    }
-    let all = found.keys().cloned().collect();
-    let unexplained = unexplained(&all, EXCEPTIONS);
-    let with_versions = |difference| (found.get(&difference).cloned(), difference);
-    let unexplained: Vec<_> = unexplained.into_iter().map(with_versions).collect();
-    assert!(unexplained.is_empty(), "{unexplained:#?}");
-}
-
 /// How the answers of version 1.`minor` differ.
 async fn differences(minor: u32, newest: &Description) -> BTreeSet<String> {
     let description = Description::read(minor);
@@ -192,4 +168,32 @@ fn change(kind: &str, object: &[u8]) -> Option<Event> {
         object: Some(swarmkit::Object { object: Some(object) }),
         old_object: None,
     })
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_answer_is_as_docker_describes_it() {
+        if skipped(description::missing()) {
+            return;
+        }
+        let newest = Arc::new(Description::read(*VERSIONS.end()));
+        let mut checks = JoinSet::new();
+        for minor in VERSIONS {
+            let newest = newest.clone();
+            checks.spawn(async move { (minor, differences(minor, &newest).await) });
+        }
+        let mut found: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
+        for (minor, differences) in checks.join_all().await {
+            for difference in differences {
+                found.entry(difference).or_default().insert(minor);
+            }
+        }
+        let all = found.keys().cloned().collect();
+        let unexplained = unexplained(&all, EXCEPTIONS);
+        let with_versions = |difference| (found.get(&difference).cloned(), difference);
+        let unexplained: Vec<_> = unexplained.into_iter().map(with_versions).collect();
+        assert!(unexplained.is_empty(), "{unexplained:#?}");
+    }
 }

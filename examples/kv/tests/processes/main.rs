@@ -4,9 +4,13 @@
 
 mod client;
 mod cluster;
-mod documented;
-mod faults;
-mod forming;
 mod proxies;
-mod serving;
-mod wrong;
+
+#[path = "."]
+mod slow {
+    mod documented;
+    mod faults;
+    mod forming;
+    mod serving;
+    mod wrong;
+}

@@ -6,8 +6,6 @@
 
 mod chain;
 mod cluster;
-mod documented;
-mod faults;
 mod load;
 #[allow(
     dead_code,
@@ -15,4 +13,10 @@ mod load;
 )]
 #[path = "../../../kv/tests/processes/proxies.rs"]
 mod proxies;
-mod wrong;
+
+#[path = "."]
+mod slow {
+    mod documented;
+    mod faults;
+    mod wrong;
+}

@@ -23,18 +23,6 @@ use replica::PULLED;
 const TEST: &str = "cargo test -p skep-orderer --test simulation -- --nocapture histories";
 
 #[test]
-fn every_invariant_holds_for_histories_of_the_chain() {
-    let fetched = PULLED.load(Ordering::Relaxed);
-    runner::check(TEST, 400, &Scenario::default(), |seed| Chain::new(seed, None));
-    // The tests must also cover snapshots ahead of a ledger.
-    if std::env::var_os(runner::SEED_VARIABLE).is_none() {
-        let fetched = PULLED.load(Ordering::Relaxed) - fetched;
-        println!("{fetched} times a ledger was behind a snapshot");
-        assert!(fetched > 0);
-    }
-}
-
-#[test]
 fn a_seed_always_gives_the_same_history() {
     let [first, second] = [0, 1].map(|_| run(5, Scenario::default(), Chain::new(5, None)));
     assert_eq!(first.violation, None);
@@ -53,5 +41,21 @@ fn every_bug_is_found() {
         let (seed, violation) = found.unwrap_or_else(|| panic!("{bug:?} is not found"));
         println!("{bug:?}: seed {seed}, {violation}");
         assert!(invariants.contains(&violation.invariant), "{bug:?}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_invariant_holds_for_histories_of_the_chain() {
+        let fetched = PULLED.load(Ordering::Relaxed);
+        runner::check(TEST, 400, &Scenario::default(), |seed| Chain::new(seed, None));
+        // The tests must also cover snapshots ahead of a ledger.
+        if std::env::var_os(runner::SEED_VARIABLE).is_none() {
+            let fetched = PULLED.load(Ordering::Relaxed) - fetched;
+            println!("{fetched} times a ledger was behind a snapshot");
+            assert!(fetched > 0);
+        }
     }
 }

@@ -39,11 +39,7 @@ async fn docker_commands_print_what_they_do_with_a_stock_manager() {
     let [manager, stock_worker, paired, our_worker] = engines.hosts() else {
         panic!("four were asked for")
     };
-    let options = SkepdOptions::new(SKEPD, paired.name())
-        .on(paired.network().clone())
-        .argument("--engine")
-        .argument(format!("unix://{}", paired.socket().display()));
-    let skepd = Skepd::start(options).await.unwrap();
+    let skepd = start_paired(paired).await;
     let clients = clients();
 
     // A drained manager and a worker.
@@ -57,10 +53,14 @@ async fn docker_commands_print_what_they_do_with_a_stock_manager() {
     let stock = side(&manager.socket(), manager, manager);
     let ours = side(&socket(&skepd), paired, paired);
     compare(PAIRED_COMMANDS, &stock, &ours, &clients);
+}
 
-    let second = SkepdOptions::new(SKEPD, "second").on(our_worker.network().clone());
-    let second = Skepd::start(second).await.unwrap();
-    no_quorum::local_commands_work(&skepd, second, &ours, &clients[0]).await;
+async fn start_paired(engine: &DockerHost) -> Skepd {
+    let options = SkepdOptions::new(SKEPD, engine.name())
+        .on(engine.network().clone())
+        .argument("--engine")
+        .argument(format!("unix://{}", engine.socket().display()));
+    Skepd::start(options).await.unwrap()
 }
 
 /// The manager behind `socket`, whose tasks run on `worker`.
@@ -94,16 +94,14 @@ fn compare(script: &str, stock: &Side, ours: &Side, clients: &[PathBuf]) {
     assert!(found.is_empty(), "{} commands differ:\n{}", found.len(), found.join("\n"));
 }
 
-/// Each `docker` of the machine, in the order in which shells find them.
+/// The first and the last `docker` in `PATH`: with several, two generations of the client.
 fn clients() -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = Vec::new();
-    for dir in std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()) {
-        let Ok(client) = dir.join("docker").canonicalize() else { continue };
-        if !found.contains(&client) {
-            found.push(client);
-        }
-    }
-    found
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).flat_map(|dir| dir.join("docker").canonicalize());
+    let found = Vec::from_iter(found);
+    let mut ends = Vec::from_iter(found.first().into_iter().chain(found.last()).cloned());
+    ends.dedup();
+    ends
 }
 
 /// Runs commands at the same time, and tells how the two sides differ.

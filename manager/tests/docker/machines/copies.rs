@@ -74,8 +74,10 @@ async fn copies_equal_those_of_dockers_client() {
         successes += u64::from(theirs.0 == 0);
         if ours != theirs && (ours.0 == 0 || theirs.0 == 0) {
             let only = |one: &str, other: &str| {
-                Vec::from_iter(one.lines().filter(|line| !other.lines().any(|own| own == *line)))
-                    .join("; ")
+                Vec::from_iter(
+                    one.lines().filter(|line| !other.lines().any(|other_line| other_line == *line)),
+                )
+                .join("; ")
             };
             different.push(format!(
                 "seed {seed}, {option} {paths}\n skep: {}\n docker: {}",

@@ -19,7 +19,7 @@ use tokio::task::block_in_place;
 
 use crate::docker::{
     services::command::program,
-    support::{ENGINE_LIMIT, Engines, Load, engines_for},
+    support::{ENGINE_LIMIT, Engines, engines},
 };
 
 /// The engine's socket on a machine.
@@ -42,12 +42,7 @@ impl Machine {
     /// Starts machines on one network, outside a swarm and without `skepd`. `None` if the test is
     /// skipped.
     pub async fn start(count: u8) -> Option<Vec<Machine>> {
-        Machine::start_for(Load::Works, count).await
-    }
-
-    /// Like [`start`](Self::start), for another load.
-    pub async fn start_for(load: Load, count: u8) -> Option<Vec<Machine>> {
-        let engines = Arc::new(engines_for(load, count).await?);
+        let engines = Arc::new(engines(count).await?);
         let machines = engines.hosts().iter().enumerate().map(|(number, host)| {
             block_in_place(|| host.import_busybox(IMAGE)).unwrap();
             Machine { skepd: Mutex::default(), number, engines: Arc::clone(&engines) }

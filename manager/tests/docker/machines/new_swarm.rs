@@ -38,8 +38,7 @@ async fn one_machine_behind_nat_runs_the_stack_after_a_restart_and_rotates_its_c
     shop::wait_for_routes(&machines, 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_machines_run_the_stack_and_only_managers_give_tasks_swarm_access() {
+pub async fn three_machines_run_the_stack_and_only_managers_give_tasks_swarm_access() {
     let Some(machines) = Machine::start(3).await.and_then(shop::install) else { return };
     let (manager, paired, plain) = (&machines[0], &machines[1], &machines[2]);
     manager.start_skepd(&[]);

@@ -129,8 +129,7 @@ async fn a_stock_leader_keeps_the_tasks_of_a_paired_manager() {
     runs(stock, &["managers"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_moves_no_container_until_the_operator_switches() {
+pub async fn an_upgrade_moves_no_container_until_the_operator_switches() {
     // The release in which a paired engine was a node of its own.
     let Some(release) = releases().into_iter().find(|r| r.name() == "2c7079a") else { return };
     let Some(machines) = Machine::start(1).await else { return };

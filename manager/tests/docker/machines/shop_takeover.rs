@@ -90,12 +90,16 @@ async fn take_over_and_undo(count: u8) {
     assert_eq!(traffic.failures(), [""; 0], "{}", machines.iter().map(log).collect::<String>());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_on_one_machine() {
-    take_over_and_undo(1).await;
-}
+mod timing {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_on_three_machines() {
-    take_over_and_undo(3).await;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_request_fails_on_one_machine() {
+        take_over_and_undo(1).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_request_fails_on_three_machines() {
+        take_over_and_undo(3).await;
+    }
 }

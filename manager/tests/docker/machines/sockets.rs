@@ -39,8 +39,7 @@ fn socket_mounts(mountinfo: &str) -> Vec<&str> {
     mountinfo.lines().filter(|line| line.contains("docker.sock")).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
+pub async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     let Some(machines) = Machine::start_stock_swarm(1).await else { return };
     let machine = &machines[0];
     let socket = format!("--volume={ENGINE_SOCKET}:{ENGINE_SOCKET}");

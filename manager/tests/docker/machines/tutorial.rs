@@ -7,7 +7,6 @@ use super::{
     https::lab::{Lab, TRAEFIK},
     machine::{IMAGE, Machine, eventually},
 };
-use crate::docker::support::Load;
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 const WEB_IMAGE: &str = "127.0.0.1:1/whoami";
@@ -73,9 +72,8 @@ impl Reader {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_tutorial_works() {
-    let Some(lab) = Lab::start(Load::Works, 3).await else { return };
+pub async fn the_tutorial_works() {
+    let Some(lab) = Lab::start(3).await else { return };
     let (page, machines) = (adapted(&lab), &lab.machines);
     for machine in machines {
         machine

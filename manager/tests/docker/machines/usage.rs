@@ -112,8 +112,10 @@ fn usage_agrees(manager: &Machine) {
             (own["NanoCPUs"].as_f64(), number("%"), 1e7),
             (own["MemoryBytes"].as_f64(), number("MiB"), 1048576.0),
         ];
-        let agrees = |(own, stock, unit): (Option<f64>, Option<f64>, f64)| {
-            own.zip(stock).is_some_and(|(own, stock)| (own / unit / stock - 1.0).abs() < 0.05)
+        let agrees = |(reported, stock, unit): (Option<f64>, Option<f64>, f64)| {
+            reported
+                .zip(stock)
+                .is_some_and(|(reported, stock)| (reported / unit / stock - 1.0).abs() < 0.05)
         };
         pairs.into_iter().all(agrees).then_some(()).ok_or_else(|| format!("{own} and {stock}"))
     });

@@ -22,26 +22,6 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// detection.
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn logs_come_from_all_engines_and_a_lost_one_is_reported() {
-    let Some(scene) = Scene::new(2).await else { return };
-    scene.set_heartbeat(HEARTBEAT).await;
-    let spec = global("talk").script("echo hello; echo trouble >&2; sleep 3600");
-    let talk = scene.create(&spec).await;
-    scene.wait_running(&talk, 2).await;
-    every_line_names_its_source(&scene).await;
-    one_stream_can_be_selected(&scene, &talk).await;
-    the_last_lines_can_be_selected(&scene, &talk).await;
-    logs_of_a_terminal_can_be_read(&scene).await;
-
-    let mut follower =
-        Running::start(scene.manager(), &["service", "logs", "-f", "--raw", "--tail", "1", "talk"]);
-    follower.print(ENGINE_LIMIT, &out(["last word", "last word"])).await;
-    followed_logs_include_all_engines(&scene, &talk, &mut follower).await;
-    followed_logs_report_a_lost_and_returned_node(&scene, &talk, &mut follower).await;
-    logs_of_a_killed_engine_are_reported_as_missing(&scene, &talk, &mut follower).await;
-}
-
 async fn every_line_names_its_source(scene: &Scene) {
     let [mut out, mut err] = [Vec::new(), Vec::new()];
     for engine in scene.engines() {
@@ -197,4 +177,30 @@ fn sorted(output: &[u8]) -> Vec<String> {
     let mut lines: Vec<_> = text(output).lines().map(str::to_owned).collect();
     lines.sort();
     lines
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn logs_come_from_all_engines_and_a_lost_one_is_reported() {
+        let Some(scene) = Scene::new(2).await else { return };
+        scene.set_heartbeat(HEARTBEAT).await;
+        let spec = global("talk").script("echo hello; echo trouble >&2; sleep 3600");
+        let talk = scene.create(&spec).await;
+        scene.wait_running(&talk, 2).await;
+        every_line_names_its_source(&scene).await;
+        one_stream_can_be_selected(&scene, &talk).await;
+        the_last_lines_can_be_selected(&scene, &talk).await;
+        logs_of_a_terminal_can_be_read(&scene).await;
+
+        let mut follower = Running::start(
+            scene.manager(),
+            &["service", "logs", "-f", "--raw", "--tail", "1", "talk"],
+        );
+        follower.print(ENGINE_LIMIT, &out(["last word", "last word"])).await;
+        followed_logs_include_all_engines(&scene, &talk, &mut follower).await;
+        followed_logs_report_a_lost_and_returned_node(&scene, &talk, &mut follower).await;
+        logs_of_a_killed_engine_are_reported_as_missing(&scene, &talk, &mut follower).await;
+    }
 }

@@ -59,27 +59,6 @@ async fn a_frozen_leader_is_replaced_and_returns_no_stale_data() {
     }
 }
 
-/// Each follower has forwarded a call when the leader stops, and has not noticed.
-#[tokio::test]
-async fn calls_that_a_frozen_leader_was_sent_end_when_another_one_leads() {
-    let cluster = cluster(3).await;
-    let before = full_agreement(&cluster).await;
-    let [one, other] = before.followers().map(|place| &cluster.managers[place]);
-    // Connections to the leader are open from now on.
-    tokio::join!(create_surely(one, "one"), create_surely(other, "other"));
-
-    cluster.managers[before.leader].freeze();
-    let (mut reads, mut clusters) = (one.control_client(), other.control_client());
-    let calls = tokio::join!(
-        timeout(CALL_ENDS_WITHIN, create(one, "written")),
-        timeout(CALL_ENDS_WITHIN, reads.list_configs(ListConfigsRequest::default())),
-        timeout(CALL_ENDS_WITHIN, clusters.list_clusters(ListClustersRequest::default())),
-    );
-    let hanging = [calls.0.is_err(), calls.1.is_err(), calls.2.is_err()];
-    assert_eq!(hanging, [false; 3], "a write, a list of configs, a list of clusters: {calls:?}");
-    assert!(calls.1.unwrap().is_ok() && calls.2.unwrap().is_ok(), "reads are made again");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_behind_a_follower_survive_a_frozen_leader() {
     let cluster = cluster(3).await;
@@ -98,4 +77,32 @@ async fn workers_behind_a_follower_survive_a_frozen_leader() {
     full_agreement(&cluster).await;
     fleet.wait_until_registered(SETTLE_LIMIT).await.unwrap();
     follower.wait_until_ready(WORKERS + 3, 3).await.unwrap();
+}
+
+mod timing {
+    use super::*;
+
+    /// Each follower has forwarded a call when the leader stops, and has not noticed.
+    #[tokio::test]
+    async fn calls_that_a_frozen_leader_was_sent_end_when_another_one_leads() {
+        let cluster = cluster(3).await;
+        let before = full_agreement(&cluster).await;
+        let [one, other] = before.followers().map(|place| &cluster.managers[place]);
+        // Connections to the leader are open from now on.
+        tokio::join!(create_surely(one, "one"), create_surely(other, "other"));
+
+        cluster.managers[before.leader].freeze();
+        let (mut reads, mut clusters) = (one.control_client(), other.control_client());
+        let calls = tokio::join!(
+            timeout(CALL_ENDS_WITHIN, create(one, "written")),
+            timeout(CALL_ENDS_WITHIN, reads.list_configs(ListConfigsRequest::default())),
+            timeout(CALL_ENDS_WITHIN, clusters.list_clusters(ListClustersRequest::default())),
+        );
+        let hanging = [calls.0.is_err(), calls.1.is_err(), calls.2.is_err()];
+        assert_eq!(
+            hanging, [false; 3],
+            "a write, a list of configs, a list of clusters: {calls:?}"
+        );
+        assert!(calls.1.unwrap().is_ok() && calls.2.unwrap().is_ok(), "reads are made again");
+    }
 }

@@ -58,38 +58,6 @@ fn constraints(count: usize) -> ServiceSpec {
 }
 
 #[tokio::test]
-async fn what_is_too_much_is_named() {
-    let h = Harness::new();
-    let table = [
-        (env(60_000), "the service's spec takes "),
-        (mounts(60_000), "the service's spec takes "),
-        (ports(20_000), "the list of the service's ports takes "),
-        (constraints(2_000), "2000 placement constraints are too many: at most 1000 are allowed"),
-        (but_container(|c| c.image = "x".repeat(1 << 20)), "the service's spec takes "),
-        (but_container(|c| c.image = "x".repeat(400 << 10)), "ContainerSpec: \"xxx"),
-        (but_container(|c| c.hostname = "{{".repeat(100 << 10)), "the hostname is not a template"),
-        (but_container(|c| c.env = vec!["{{".repeat(100 << 10)]), "the environment variable \"{{"),
-        (but(|s| s.annotations = named(&"x".repeat(1 << 20))), "service: the name has 1048576"),
-        (
-            but(|s| {
-                s.mode = Some(Mode::Replicated(ReplicatedService { replicas: u64::MAX }));
-            }),
-            "18446744073709551615 replicas are too many: at most 1000000 are allowed",
-        ),
-    ];
-    for (spec, text) in table {
-        let began = Instant::now();
-        let request = CreateServiceRequest { spec: Some(spec) };
-        let (code, said) = refused!(h, create_service, request);
-        assert!(said.starts_with(text), "expected {text:?}, but it says {said:?}");
-        assert_eq!(code, Code::InvalidArgument, "{said}");
-        assert!(said.len() < 400, "a text for people, not {} bytes of it", said.len());
-        // On a busy machine; what grows with the square of the size would take minutes.
-        assert!(began.elapsed() < Duration::from_secs(20), "{said}");
-    }
-}
-
-#[tokio::test]
 async fn the_largest_that_is_taken_is_stored_updated_and_rolled_back() {
     let h = Harness::new();
     for large in [env(20_000), mounts(20_000), ports(4_000), constraints(1_000)] {
@@ -122,5 +90,50 @@ async fn the_largest_that_is_taken_is_stored_updated_and_rolled_back() {
         }
         let stored = h.get::<Service>(&created.id).unwrap();
         assert_eq!(stored.spec, Some(filled(large, "b")));
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_too_much_is_named() {
+        let h = Harness::new();
+        let table = [
+            (env(60_000), "the service's spec takes "),
+            (mounts(60_000), "the service's spec takes "),
+            (ports(20_000), "the list of the service's ports takes "),
+            (
+                constraints(2_000),
+                "2000 placement constraints are too many: at most 1000 are allowed",
+            ),
+            (but_container(|c| c.image = "x".repeat(1 << 20)), "the service's spec takes "),
+            (but_container(|c| c.image = "x".repeat(400 << 10)), "ContainerSpec: \"xxx"),
+            (
+                but_container(|c| c.hostname = "{{".repeat(100 << 10)),
+                "the hostname is not a template",
+            ),
+            (
+                but_container(|c| c.env = vec!["{{".repeat(100 << 10)]),
+                "the environment variable \"{{",
+            ),
+            (but(|s| s.annotations = named(&"x".repeat(1 << 20))), "service: the name has 1048576"),
+            (
+                but(|s| {
+                    s.mode = Some(Mode::Replicated(ReplicatedService { replicas: u64::MAX }));
+                }),
+                "18446744073709551615 replicas are too many: at most 1000000 are allowed",
+            ),
+        ];
+        for (spec, text) in table {
+            let began = Instant::now();
+            let request = CreateServiceRequest { spec: Some(spec) };
+            let (code, said) = refused!(h, create_service, request);
+            assert!(said.starts_with(text), "expected {text:?}, but it says {said:?}");
+            assert_eq!(code, Code::InvalidArgument, "{said}");
+            assert!(said.len() < 400, "a text for people, not {} bytes of it", said.len());
+            // On a busy machine; what grows with the square of the size would take minutes.
+            assert!(began.elapsed() < Duration::from_secs(20), "{said}");
+        }
     }
 }

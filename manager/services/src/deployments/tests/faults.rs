@@ -97,20 +97,6 @@ async fn a_request_can_be_repeated_after_each_of_its_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overlapping_deployments_take_turns() {
-    let world = World::new().await;
-    for pair in 0..100 {
-        let first = world.submit(&release(2 * pair)).await.deployment.unwrap();
-        sleep(Duration::from_millis(u64::from(pair) * 70)).await;
-        let second = world.submit(&release(2 * pair + 1)).await.deployment.unwrap();
-        assert_eq!(world.outcome(first).await.error, "");
-        assert_eq!(world.outcome(second).await.error, "");
-        assert_eq!(world.images(), images(2 * pair + 1));
-    }
-    assert_eq!(world.starts("migrate"), 200);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_stuck_deployment_gives_way_to_the_next_and_to_a_rollback() {
     let world = World::new().await;
     let stuck = shop([service("a", "app:2").constraint("node.labels.disk==ssd")]);
@@ -182,4 +168,22 @@ async fn a_job_is_not_started_again_while_its_earlier_run_lasts() {
     let error = world.deploy(&shop([service("job", EXITS).job()])).await.error;
     assert!(error.contains("service job: waits for its earlier run"), "{error}");
     assert_eq!((world.images(), world.starts("job")), (vec!["endless".to_owned()], 1));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn overlapping_deployments_take_turns() {
+        let world = World::new().await;
+        for pair in 0..100 {
+            let first = world.submit(&release(2 * pair)).await.deployment.unwrap();
+            sleep(Duration::from_millis(u64::from(pair) * 70)).await;
+            let second = world.submit(&release(2 * pair + 1)).await.deployment.unwrap();
+            assert_eq!(world.outcome(first).await.error, "");
+            assert_eq!(world.outcome(second).await.error, "");
+            assert_eq!(world.images(), images(2 * pair + 1));
+        }
+        assert_eq!(world.starts("migrate"), 200);
+    }
 }

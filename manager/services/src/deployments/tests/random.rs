@@ -114,23 +114,28 @@ pub async fn deploy_as_predicted(world: &World, request: &DeploymentRequest) -> 
     plan
 }
 
-#[tokio::test(start_paused = true)]
-async fn any_stack_can_follow_any_other_as_predicted_and_rollback_returns() {
-    let seeds = std::env::var("SKEP_DEPLOYMENT_SEEDS").map_or(40, |count| count.parse().unwrap());
-    for seed in 0..seeds {
-        println!("seed {seed}");
-        let mut rng = StdRng::seed_from_u64(seed);
-        let (first, second) = (random_stack(&mut rng), random_stack(&mut rng));
-        let (both, alone) = (World::new().await, World::new().await);
-        deploy_as_predicted(&both, &first).await;
-        let first_state = state(&both);
-        deploy_as_predicted(&both, &second).await;
-        alone.succeed(&second).await;
-        assert_eq!(state(&both), state(&alone));
-        assert_eq!(deploy_as_predicted(&both, &second).await, BTreeSet::new());
-        if state(&both) != first_state {
-            deploy_as_predicted(&both, &rollback()).await;
-            assert_eq!(state(&both), first_state);
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn any_stack_can_follow_any_other_as_predicted_and_rollback_returns() {
+        let seeds =
+            std::env::var("SKEP_DEPLOYMENT_SEEDS").map_or(40, |count| count.parse().unwrap());
+        for seed in 0..seeds {
+            println!("seed {seed}");
+            let mut rng = StdRng::seed_from_u64(seed);
+            let (first, second) = (random_stack(&mut rng), random_stack(&mut rng));
+            let (both, alone) = (World::new().await, World::new().await);
+            deploy_as_predicted(&both, &first).await;
+            let first_state = state(&both);
+            deploy_as_predicted(&both, &second).await;
+            alone.succeed(&second).await;
+            assert_eq!(state(&both), state(&alone));
+            assert_eq!(deploy_as_predicted(&both, &second).await, BTreeSet::new());
+            if state(&both) != first_state {
+                deploy_as_predicted(&both, &rollback()).await;
+                assert_eq!(state(&both), first_state);
+            }
         }
     }
 }

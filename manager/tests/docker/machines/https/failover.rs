@@ -7,74 +7,12 @@ use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use super::lab::Lab;
-use crate::docker::support::{ENGINE_LIMIT, Load};
+use crate::docker::support::ENGINE_LIMIT;
 
 const SHOP: &str = "shop.example.org";
 /// Nobody asks for its renewal.
 const BLOG: &str = "blog.example.org";
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_through_renewals_killed_leaders_updates_and_restarts() {
-    let Some(lab) = Lab::start(Load::Alone, 3).await else { return };
-    let [first, second, third] = &lab.machines[..] else { unreachable!() };
-    first.init();
-    second.join(first, "manager");
-    third.join(first, "manager");
-    lab.enable();
-    let printed =
-        lab.serve(&format!("--name web --replicas 3 --network skep-proxy --https {SHOP}:8080"));
-    assert!(printed.contains("shop.example.org is valid"), "{printed}");
-    for machine in &lab.machines {
-        let addr = machine.host().addr();
-        let curl = format!("curl -sSL --noproxy '*' --cacert root.pem --connect-to ::{addr}:");
-        first.sh_until(
-            &format!("{curl} -w '%{{scheme}} %{{http_code}}' http://{SHOP}/hostname | tr A-Z a-z"),
-            "https 200",
-        );
-    }
-    assert_eq!(lab.orders(), 1);
-
-    first.sh(&format!("skep certificate account --profile short && skep service update --https {SHOP}:8080,{BLOG}:8080 web"));
-    let blog = Vec::from_iter(lab.machines.iter().map(|machine| lab.wait_for(machine, BLOG, 200)));
-    under_load(&lab, 3, || {
-        for step in ["/order-plz", "/authZ", "/chalZ", "/finalize-order", "/certZ"] {
-            kill_leader_at(&lab, step);
-        }
-        first.sh("skep service update --env-add A=1 --update-parallelism 2 web");
-        first.sh("skep service update --env-add A=2 --update-order start-first --canary 1 web");
-        first.sh("skep service promote web");
-        lab.wait_for_renewal(BLOG, &blog[0]);
-        first.sh("skep certificate account --profile long && skep certificate renew --all");
-        first.sh("skep certificate renew --all");
-
-        // No quorum, and then no daemon at all.
-        lab.machines.iter().for_each(|machine| machine.stop_skepd());
-        lab.machines.iter().for_each(|machine| machine.start_skepd(&[]));
-        first.sh_until("skep certificate ls", "valid");
-    });
-
-    third.kill_skepd();
-    third.host().kill().unwrap();
-    under_load(&lab, 2, || {
-        first.sh_until("skep node ls", "Down");
-        first.sh(&format!("skep certificate renew {SHOP}"));
-    });
-    let orders = lab.orders();
-    third.host().start().unwrap();
-    third.start_skepd(&[]);
-    assert_eq!(lab.wait_for(third, SHOP, 200), lab.wait_for(first, SHOP, 200));
-    assert_eq!(lab.orders(), orders);
-
-    // A proxy also starts and gets its file on a worker.
-    first.sh("SKEP_RESOLVE_IMAGE=never skep proxy enable --constraint node.platform.os==linux");
-    first.sh(&format!("skep node demote {}", third.host().name()));
-    third.sh_until("docker info -f '{{.Swarm.ControlAvailable}}'", "false");
-    third.sh(
-        "rm skep/proxy/skep.yaml; unset DOCKER_HOST; docker kill $(docker ps -qf name=traefik)",
-    );
-    lab.wait_for(third, SHOP, 200);
-}
 
 /// Kills the leader as soon as the CA has got this request of an order.
 fn kill_leader_at(lab: &Lab, step: &str) {
@@ -118,4 +56,73 @@ fn under_load(lab: &Lab, machines: usize, work: impl FnOnce()) {
     println!("{} requests to {machines} machines", outcomes.len());
     assert!(outcomes.len() >= 2 * machines);
     assert_eq!(Vec::from_iter(outcomes.into_iter().flatten()), [""; 0]);
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_request_fails_through_renewals_killed_leaders_updates_and_restarts() {
+        let Some(lab) = Lab::start(3).await else { return };
+        let [first, second, third] = &lab.machines[..] else { unreachable!() };
+        first.init();
+        second.join(first, "manager");
+        third.join(first, "manager");
+        lab.enable();
+        let printed =
+            lab.serve(&format!("--name web --replicas 3 --network skep-proxy --https {SHOP}:8080"));
+        assert!(printed.contains("shop.example.org is valid"), "{printed}");
+        for machine in &lab.machines {
+            let addr = machine.host().addr();
+            let curl = format!("curl -sSL --noproxy '*' --cacert root.pem --connect-to ::{addr}:");
+            first.sh_until(
+                &format!(
+                    "{curl} -w '%{{scheme}} %{{http_code}}' http://{SHOP}/hostname | tr A-Z a-z"
+                ),
+                "https 200",
+            );
+        }
+        assert_eq!(lab.orders(), 1);
+
+        first.sh(&format!("skep certificate account --profile short && skep service update --https {SHOP}:8080,{BLOG}:8080 web"));
+        let blog =
+            Vec::from_iter(lab.machines.iter().map(|machine| lab.wait_for(machine, BLOG, 200)));
+        under_load(&lab, 3, || {
+            for step in ["/order-plz", "/authZ", "/chalZ", "/finalize-order", "/certZ"] {
+                kill_leader_at(&lab, step);
+            }
+            first.sh("skep service update --env-add A=1 --update-parallelism 2 web");
+            first.sh("skep service update --env-add A=2 --update-order start-first --canary 1 web");
+            first.sh("skep service promote web");
+            lab.wait_for_renewal(BLOG, &blog[0]);
+            first.sh("skep certificate account --profile long && skep certificate renew --all");
+            first.sh("skep certificate renew --all");
+
+            // No quorum, and then no daemon at all.
+            lab.machines.iter().for_each(|machine| machine.stop_skepd());
+            lab.machines.iter().for_each(|machine| machine.start_skepd(&[]));
+            first.sh_until("skep certificate ls", "valid");
+        });
+
+        third.kill_skepd();
+        third.host().kill().unwrap();
+        under_load(&lab, 2, || {
+            first.sh_until("skep node ls", "Down");
+            first.sh(&format!("skep certificate renew {SHOP}"));
+        });
+        let orders = lab.orders();
+        third.host().start().unwrap();
+        third.start_skepd(&[]);
+        assert_eq!(lab.wait_for(third, SHOP, 200), lab.wait_for(first, SHOP, 200));
+        assert_eq!(lab.orders(), orders);
+
+        // A proxy also starts and gets its file on a worker.
+        first.sh("SKEP_RESOLVE_IMAGE=never skep proxy enable --constraint node.platform.os==linux");
+        first.sh(&format!("skep node demote {}", third.host().name()));
+        third.sh_until("docker info -f '{{.Swarm.ControlAvailable}}'", "false");
+        third.sh(
+            "rm skep/proxy/skep.yaml; unset DOCKER_HOST; docker kill $(docker ps -qf name=traefik)",
+        );
+        lab.wait_for(third, SHOP, 200);
+    }
 }

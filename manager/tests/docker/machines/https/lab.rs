@@ -19,10 +19,7 @@ use serde_json::json;
 use skep_testkit::packages;
 use tokio::task::block_in_place;
 
-use crate::docker::{
-    machines::machine::{IMAGE, Machine, eventually},
-    support::Load,
-};
+use crate::docker::machines::machine::{IMAGE, Machine, eventually};
 
 pub const TRAEFIK: &str = "127.0.0.1:1/traefik:latest";
 const BINDING_KEY: &str = "c2tlcC10ZXN0LWtleS1mb3ItZXh0ZXJuYWwtYWNjb3VudHM";
@@ -35,8 +32,8 @@ pub struct Lab {
 
 impl Lab {
     /// The daemons run, and are in no swarm. `/var/lib/root.pem` verifies issued certificates.
-    pub async fn start(load: Load, count: u8) -> Option<Lab> {
-        let machines = Machine::start_for(load, count).await?;
+    pub async fn start(count: u8) -> Option<Lab> {
+        let machines = Machine::start(count).await?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
         let (traefik, pebble) =
             block_in_place(|| packages::traefik(&folder).zip(packages::pebble(&folder)))?;

@@ -3,14 +3,11 @@
 use std::time::Instant;
 
 use super::lab::{Lab, TRAEFIK};
-use crate::docker::{
-    machines::machine::{IMAGE, Machine},
-    support::Load,
-};
+use crate::docker::machines::machine::{IMAGE, Machine};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_missing_is_explained_and_a_restore_orders_nothing() {
-    let Some(lab) = Lab::start(Load::Works, 1).await else { return };
+    let Some(lab) = Lab::start(1).await else { return };
     let machine = &lab.machines[0];
     machine.init();
     let printed = lab.serve("--name web --https shop.example.org");
@@ -111,7 +108,7 @@ fn check_dns_problems(machine: &Machine) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_existing_traefik_keeps_its_certificates_labels_and_middlewares() {
-    let Some(lab) = Lab::start(Load::Works, 1).await else { return };
+    let Some(lab) = Lab::start(1).await else { return };
     let (machine, addr) = (&lab.machines[0], lab.machines[0].host().addr());
     machine.init();
     machine.sh("skep network create front && mkdir old && cp ca.pem old/");
@@ -160,7 +157,7 @@ async fn an_existing_traefik_keeps_its_certificates_labels_and_middlewares() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: cargo test --workspace a_thousand_names -- --ignored --nocapture"]
 async fn a_thousand_names_are_issued_and_served() {
-    let Some(lab) = Lab::start(Load::Alone, 1).await else { return };
+    let Some(lab) = Lab::start(1).await else { return };
     let machine = &lab.machines[0];
     machine.init();
     lab.enable();

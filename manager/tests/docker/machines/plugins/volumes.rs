@@ -6,7 +6,10 @@ use std::{
 };
 
 use skep_test_storage::messages::{CREATE, DELETE, PUBLISH, UNPUBLISH};
-use skep_testkit::wait::{NotInTime, until_blocking};
+use skep_testkit::{
+    docker_hosts,
+    wait::{NotInTime, until_blocking},
+};
 use tokio::task::block_in_place;
 
 use super::*;
@@ -33,6 +36,9 @@ fn wait<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> Result<T, NotInT
 
 impl Swarm {
     async fn start(is_stock: bool) -> Option<Swarm> {
+        if docker_hosts::skipped_before(28, 2) {
+            return None;
+        }
         let (machines, storage) =
             start(5, &[("csi", plugin::CSI), ("vault", plugin::SECRETS)]).await?;
         let docker: Docker = if is_stock { Machine::engine_docker } else { Machine::docker };
@@ -153,9 +159,11 @@ impl Swarm {
     }
 }
 
-/// Skep must pass. What stock managers do is printed.
+/// Skep must pass. With `SKEP_TEST_STOCK_ENGINE`, what stock managers do is printed: they need
+/// minutes, because they do not recover from every step.
 async fn compare(script: fn(&mut Swarm) -> Result<(), NotInTime>) {
-    for is_stock in [false, true] {
+    let has_stock = std::env::var_os("SKEP_TEST_STOCK_ENGINE").is_some();
+    for is_stock in [false].into_iter().chain(has_stock.then_some(true)) {
         let Some(mut swarm) = Swarm::start(is_stock).await else { return };
         let (result, violations) = (script(&mut swarm), swarm.violations());
         println!(
@@ -167,19 +175,16 @@ async fn compare(script: fn(&mut Swarm) -> Result<(), NotInTime>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Engine 28.2 or later: `cargo test --workspace plugins::volumes -- --ignored`"]
 async fn data_survives_a_drain_and_a_lost_node() {
     compare(Swarm::lose_nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Engine 28.2 or later: `cargo test --workspace plugins::volumes -- --ignored`"]
 async fn data_survives_a_leader_that_is_killed_in_each_call() {
     compare(Swarm::lose_leaders).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Engine 28.2 or later: `cargo test --workspace plugins::volumes -- --ignored`"]
 async fn takeover_and_undo_keep_a_container_with_a_volume_and_a_secret() {
     let Some(mut swarm) = Swarm::start(true).await else { return };
     let managers = swarm.machines[..3].to_vec();

@@ -11,8 +11,7 @@ fn describe(machine: &Machine, volume: &str) -> String {
     machine.sh(&format!("cd docker/volumes/{volume}/_data && find . -printf '%p %M %U %G %n %b %T@ %l\\n' | sort && cat hard"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_volume_is_exported_imported_and_drained_whole() {
+pub async fn a_volume_is_exported_imported_and_drained_whole() {
     let Some(machines) = Machine::start(2).await else { return };
     let (manager, worker) = (&machines[0], &machines[1]);
     let [here, there] = [manager, worker].map(|machine| machine.host().name());

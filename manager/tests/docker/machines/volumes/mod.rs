@@ -1,6 +1,6 @@
 //! Volumes on real engines.
 
-mod archives;
+pub mod archives;
 mod postgres;
 mod restic;
 

@@ -14,7 +14,7 @@ use skep_proto::{
 use super::nodes::meets_constraints;
 
 /// Whether the task differs from what its service would create now. `node` is the task's node.
-pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
+pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     differs_from(TaskSource::current(service), task, node)
 }
 

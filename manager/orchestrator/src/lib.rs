@@ -47,6 +47,7 @@ use skep_store::Store;
 use self::run::{Orchestrator, RETRY_DELAY};
 pub use self::{
     blocked::predecessors,
+    dirty::is_dirty,
     job_run::{RunResult, run_result},
     moves::{
         MoveReport, MoveWait, MovingTask, cancel, is_rebalanced, mark, rebalance,

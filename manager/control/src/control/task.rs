@@ -5,9 +5,9 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use skep_proto::{
     ids::TaskId,
     swarmkit::{
-        GetTaskRequest, GetTaskResponse, ListTasksRequest, ListTasksResponse, RemoveTaskRequest,
-        RemoveTaskResponse, Service, Task, TaskSpec, list_tasks_request::Filters,
-        task_spec::Runtime,
+        GetTaskRequest, GetTaskResponse, ListTasksRequest, ListTasksResponse, Node,
+        RemoveTaskRequest, RemoveTaskResponse, Service, Task, TaskSpec,
+        list_tasks_request::Filters, task_spec::Runtime,
     },
 };
 use skep_store::{By, Tables};
@@ -110,25 +110,11 @@ pub(super) fn needs_runtime(spec: Option<&TaskSpec>, runtimes: &[String]) -> boo
     runtimes.is_empty() || runtimes.iter().any(|runtime| *runtime == needed)
 }
 
-/// The task is what its service asks for now. How an image is pulled does not count: the container
-/// is the same.
+/// Whether an update leaves the task alone. Docker's client waits until it has enough of these.
 fn up_to_date(tables: &Tables, task: &Task) -> bool {
-    let Some(service) = tables.get_text::<Service>(&task.service_id) else { return false };
-    if task.spec_version.is_some() && task.spec_version == service.spec_version {
-        return true;
-    }
-    let Some(spec) = &service.spec else { return false };
-    let endpoint = task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.as_ref());
-    without_pull_options(task.spec.as_deref()) == without_pull_options(spec.task.as_deref())
-        && endpoint == spec.endpoint.as_ref()
-}
-
-fn without_pull_options(spec: Option<&TaskSpec>) -> Option<TaskSpec> {
-    let mut spec = spec.cloned()?;
-    if let Some(Runtime::Container(container)) = &mut spec.runtime {
-        container.pull_options = None;
-    }
-    Some(spec)
+    let node = tables.get_text::<Node>(&task.node_id).map(AsRef::as_ref);
+    let service = tables.get_text::<Service>(&task.service_id);
+    service.is_some_and(|service| !skep_orchestrator::is_dirty(service, task, node))
 }
 
 /// Removes a task in any state. If its service still needs it, it is replaced.

@@ -1,8 +1,8 @@
 //! Tasks.
 
 use skep_proto::swarmkit::{
-    GetTaskRequest, ListTasksRequest, Meta, RemoveTaskRequest, Task, TaskState,
-    container_spec::PullOptions, list_tasks_request::Filters,
+    GetTaskRequest, ListTasksRequest, Meta, Node, Placement, RemoveTaskRequest, Task, TaskState,
+    TaskStatus, container_spec::PullOptions, list_tasks_request::Filters,
 };
 
 use super::*;
@@ -96,8 +96,9 @@ async fn a_task_is_up_to_date_when_it_is_what_its_service_asks_for() {
     })
     .await;
     h.put(Task { spec_version: version(6), ..task("b", "web", 2, "n") }).await;
-    h.put(Task { spec_version: version(6), spec: Some(pulled.into()), ..task("c", "web", 3, "n") })
-        .await;
+    let status = Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() });
+    let spec = Some(pulled.into());
+    h.put(Task { spec_version: version(6), spec, status, ..task("c", "web", 3, "n") }).await;
     h.put(Task {
         spec_version: version(6),
         spec: Some(container("old").into()),
@@ -105,13 +106,18 @@ async fn a_task_is_up_to_date_when_it_is_what_its_service_asks_for() {
     })
     .await;
     h.put(task("e", "gone", 1, "n")).await;
+    h.put(Node { id: "n".into(), ..Default::default() }).await;
+    // It was made under other constraints, and its node meets the new ones.
+    let placement = Placement { constraints: vec!["node.id==n".into()], ..Default::default() };
+    let spec = Some(TaskSpec { placement: Some(placement), ..container("nginx") }.into());
+    h.put(Task { spec_version: version(6), spec, ..task("f", "web", 5, "n") }).await;
     let filters = Some(Filters { up_to_date: true, ..Default::default() });
     let ids: Vec<_> = done!(h, list_tasks, ListTasksRequest { filters })
         .tasks
         .into_iter()
         .map(|t| t.id)
         .collect();
-    assert_eq!(ids, ["a", "b", "c"]);
+    assert_eq!(ids, ["a", "b", "c", "f"]);
 }
 
 #[tokio::test]

@@ -531,7 +531,7 @@ async fn a_leader_that_is_not_ready_is_asked_again_soon() {
     assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

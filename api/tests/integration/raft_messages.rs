@@ -588,7 +588,7 @@ async fn a_member_that_left_gets_what_was_sent_before_and_nothing_after() {
     assert_eq!(two.node.indexes(), [1]);
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -68,9 +68,7 @@ fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
         name.is_empty() || user.grants.iter().any(|grant| grant.has(Permission::Administer))
     };
     !revision::list(tables, &service.id).is_ok_and(|all| {
-        all.iter()
-            .flat_map(|deployment| [&deployment.author, &deployment.replaced_by])
-            .all(is_admin)
+        all.iter().flat_map(|revision| [&revision.author, &revision.replaced_by]).all(is_admin)
     })
 }
 

@@ -175,7 +175,8 @@ async fn a_job_with_an_unreadable_record_does_not_run_again() {
 mod slow {
     use super::*;
 
-    /// A leader keeps nothing but the store, so a change of leader is a step that comes late, or twice.
+    /// A leader keeps nothing but the store, so a change of leader is a step that comes late, or
+    /// twice.
     #[tokio::test]
     async fn a_year_in_three_time_zones_has_no_missed_or_double_run() {
         type Matches = fn(DateTime) -> bool;

@@ -50,7 +50,7 @@ pub async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed
     assert_eq!(sessions(scene.engine(0)), before);
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -13,9 +13,9 @@ static ENGINES: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*PERMITS))
 /// The right to run engines.
 pub type Permit = SemaphorePermit<'static>;
 
-/// Waits until the running test may start engines. One in a module `timing` takes all permits.
+/// Waits until the running test may start engines. One in a module `timed` takes all permits.
 pub async fn acquire() -> Permit {
-    let is_alone = thread::current().name().is_some_and(|test| test.contains("timing::"));
+    let is_alone = thread::current().name().is_some_and(|test| test.contains("timed::"));
     let count = if is_alone { *PERMITS } else { 1 };
     ENGINES.acquire_many(count.try_into().unwrap()).await.expect("it is never closed")
 }

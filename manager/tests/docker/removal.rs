@@ -11,7 +11,7 @@ use crate::docker::support::{MANAGERS, heartbeat, identity_of, node_of, swarm, w
 /// heartbeat.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -37,7 +37,7 @@ async fn write(manager: &Skepd, stop: &AtomicBool, written: &AtomicUsize) {
     }
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ const OPEN_FILES_MAX: u64 = 160;
 /// Fewer than the manager keeps for its own use.
 const OPERATORS: usize = 20;
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test]

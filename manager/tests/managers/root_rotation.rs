@@ -9,7 +9,7 @@ use crate::managers::support::{cluster, cluster_object, create, names, start, up
 /// Rounds are three seconds apart, and each node has to renew and report.
 const ROTATION_LIMIT: Duration = Duration::from_secs(90);
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! A manager that can be restarted, simulated workers with volumes, and shell scripts that use them.
+//! A manager that can be restarted, simulated workers with volumes, and scripts that use them.
 
 use std::{
     future::pending,

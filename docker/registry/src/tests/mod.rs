@@ -264,7 +264,7 @@ async fn a_name_that_resolves_to_a_local_address_is_refused() {
     }
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test]

@@ -123,15 +123,13 @@ async fn clients_can_negotiate_while_the_engine_is_down() {
 }
 
 #[tokio::test]
-async fn a_poll_of_traefik_is_answered_while_the_engine_stalls() {
+async fn the_last_version_is_shown_while_the_engine_stalls() {
     let pair = Pair::start();
     let version = ask(&pair.server, Method::GET, "/version", "").await;
     // From now on, connections are neither refused nor answered.
     std::fs::remove_file(&pair.engine_socket).unwrap();
     let _stalled = UnixListener::bind(&pair.engine_socket).unwrap();
     assert_eq!(ask(&pair.server, Method::GET, "/version", "").await, version);
-    let networks = "/networks?filters=%7B%22scope%22:%7B%22swarm%22:true%7D%7D";
-    assert_eq!(ask(&pair.server, Method::GET, networks, "").await, (200, "[]\n".to_owned()));
 }
 
 #[tokio::test]

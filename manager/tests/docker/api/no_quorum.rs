@@ -26,7 +26,7 @@ const COMMANDS: [(&str, &str); 9] = [
     ("docker network prune --force", "early"),
 ];
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -152,7 +152,7 @@ fn wait_for_containers(machine: &Machine, expected: usize) {
     });
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

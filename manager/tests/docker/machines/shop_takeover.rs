@@ -90,7 +90,7 @@ async fn take_over_and_undo(count: u8) {
     assert_eq!(traffic.failures(), [""; 0], "{}", machines.iter().map(log).collect::<String>());
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -179,7 +179,7 @@ fn sorted(output: &[u8]) -> Vec<String> {
     lines
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

@@ -79,7 +79,7 @@ async fn workers_behind_a_follower_survive_a_frozen_leader() {
     follower.wait_until_ready(WORKERS + 3, 3).await.unwrap();
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     /// Each follower has forwarded a call when the leader stops, and has not noticed.

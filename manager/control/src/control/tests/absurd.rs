@@ -93,7 +93,7 @@ async fn the_largest_that_is_taken_is_stored_updated_and_rolled_back() {
     }
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test]

@@ -58,7 +58,7 @@ fn under_load(lab: &Lab, machines: usize, work: impl FnOnce()) {
     assert_eq!(Vec::from_iter(outcomes.into_iter().flatten()), [""; 0]);
 }
 
-mod timing {
+mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]

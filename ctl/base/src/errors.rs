@@ -137,6 +137,20 @@ impl Failure {
         move |status| Failure::Call { doing, status: Box::new(status), hint: None }
     }
 
+    /// Rewords the failure of a call that a wait repeats by itself, and appends `outlook`.
+    pub(crate) fn in_outage(&self, outlook: &str) -> Failure {
+        let Failure::Call { doing, status, hint } = self else {
+            return Failure::Invalid(format!("{self}; {outlook}"));
+        };
+        let cause = if hint.is_none() && has_broken(status) {
+            "the daemon does not answer".to_owned()
+        } else {
+            Explained { status, hint: hint.as_deref() }.to_string()
+        };
+        let hint = Some(format!("{}; {outlook}", cause.trim_end_matches('.')));
+        Failure::Call { doing: doing.clone(), status: status.clone(), hint }
+    }
+
     /// What is left when it is no failure that an object is not there.
     pub fn without_missing(self) -> Result<(), Failure> {
         match self {

@@ -331,6 +331,19 @@ async fn one_ctrl_c_ends_the_waits_for_all_services() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_notices_that_its_manager_has_left_the_swarm() {
+    let swarm = Swarm::start().await;
+    swarm.disconnect_workers();
+    let mut command = swarm.spawn("skep service create --name web app:1");
+    command.until_printed("overall progress").await;
+    swarm.run("skep swarm leave --force").await;
+    command.until_printed("; retrying").await;
+    swarm.run("skep swarm init").await;
+    let printed = command.ended_with(3).await;
+    assert!(printed.ends_with("service web: the service was removed\n"), "{printed}");
+}
+
 /// Another test keeps the reference equal to the help.
 #[test]
 fn every_command_with_an_option_for_waiting_has_a_row() {

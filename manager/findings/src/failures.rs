@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_diagnosis::{Finding, Id, Object, ObjectKind, Severity, finding::shortened, title};
+use skep_diagnosis::{Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title};
 use skep_input::duration::duration_text;
 use skep_proto::skep::RepeatedFailure;
 use skep_work::Activity;
@@ -35,10 +35,10 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
             } else {
                 Severity::Problem
             };
-            let title = title!("a background activity keeps failing");
             let advice = Activity::advice_for(activity);
-            let mut finding = Finding::new(activity.into(), severity, title, what, advice)
-                .objects([objects::manager(manager)]);
+            let mut finding =
+                Finding::new(activity.into(), severity, title(activity), what, advice)
+                    .objects([objects::manager(manager)]);
             if activity == Activity::Notifications.id() {
                 let receivers =
                     subjects.iter().map(|name| Object::named(ObjectKind::Receiver, name));
@@ -51,4 +51,17 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(Finding::fine(Id::Background, "no background activity keeps failing"));
     }
     found
+}
+
+fn title(activity: &str) -> Title {
+    match Activity::from_id(activity) {
+        Some(Activity::Backup) => title!("scheduled backups keep failing"),
+        Some(Activity::ClusterVolumes) => title!("work on cluster volumes keeps failing"),
+        Some(Activity::HttpsCertificates) => title!("certificates cannot be stored"),
+        Some(Activity::ImageCleanup) => title!("the removal of old images keeps failing"),
+        Some(Activity::Notifications) => title!("notifications keep failing"),
+        Some(Activity::ProxyUpdates) => title!("updates of proxies keep failing"),
+        Some(Activity::VolumeOperations) => title!("an operation on volumes keeps failing"),
+        _ => title!("a background activity keeps failing"),
+    }
 }

@@ -15,10 +15,7 @@ use tonic::{Code, Status};
 
 pub use self::transient::is_transient;
 use self::transient::is_transient_in_poll;
-use crate::{
-    console::interrupted,
-    errors::{Failure, one_line},
-};
+use crate::{console::interrupted, errors::Failure};
 
 /// How long the daemon or the leader may be away. That is enough for a reboot.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(180);
@@ -181,7 +178,7 @@ impl Wait {
                 polled = poll() => polled,
                 timeout = self.expired(earliest_timeout) => return Err(Stop::TimedOut(timeout)),
                 () = sleep_until(silent_since + OUTAGE_TIMEOUT) => {
-                    return Err(Stop::Failed(outage.map_or_else(no_answer, |outage| outage.error)));
+                    return Err(give_up(&outage.map_or_else(no_answer, |outage| outage.error)));
                 }
             };
             earliest_timeout = began;
@@ -205,7 +202,7 @@ impl Wait {
                 }
                 Err(error) if error.code().is_some_and(is_retried) => {
                     if silent_since.elapsed() >= OUTAGE_TIMEOUT {
-                        return Err(Stop::Failed(error));
+                        return Err(give_up(&error));
                     }
                     outage = Some(self.record(outage, silent_since, error));
                     RETRY_DELAY
@@ -230,7 +227,7 @@ impl Wait {
         let is_noted = attempts >= OUTAGE_NOTE_ATTEMPTS && since.elapsed() >= OUTAGE_NOTE_DELAY;
         if is_noted && !was_noted {
             let limit = humantime::format_duration(OUTAGE_TIMEOUT);
-            self.show(one_line(&format!("{error}; retrying for up to {limit}")));
+            self.show(error.in_outage(&format!("retrying for up to {limit}")).to_string());
         }
         Outage { since, error, attempts, is_noted }
     }
@@ -254,8 +251,12 @@ struct Outage {
 }
 
 fn no_answer() -> Failure {
+    Failure::call("wait")(Status::unavailable("the daemon does not answer"))
+}
+
+fn give_up(error: &Failure) -> Stop {
     let limit = humantime::format_duration(OUTAGE_TIMEOUT);
-    Failure::call("wait")(Status::unavailable(format!("the daemon has not answered for {limit}")))
+    Stop::Failed(error.in_outage(&format!("gave up after {limit}, but the operation may continue")))
 }
 
 async fn unless<T>(

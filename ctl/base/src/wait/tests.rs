@@ -98,7 +98,10 @@ fn without_a_timeout_a_wait_survives_any_number_of_outages() {
 fn a_long_outage_ends_with_its_error() {
     let ended = follow(unlimited, |_| failing(Code::Unavailable));
     assert_eq!(ended.exit(), (EXIT_ERROR, 180));
-    assert!(ended.message().starts_with("cannot look: "));
+    assert_eq!(
+        ended.message(),
+        "cannot look: away; gave up after 3m, but the operation may continue"
+    );
 }
 
 #[test]

@@ -27,6 +27,9 @@ const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32
     | WatchActionKind::WatchActionRemove as i32;
 /// Changes that follow one another within this time are looked at together.
 const TOGETHER: Duration = Duration::from_millis(100);
+/// A stream stays open and silent when its manager hangs or leaves the swarm. So the service is
+/// also read at this interval.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The last known state of a service.
 #[derive(Debug, Default)]
@@ -49,6 +52,8 @@ pub struct ServiceWatcher {
     stream: Option<Streaming<WatchMessage>>,
     /// Whether the desired number of tasks may have changed.
     recount: bool,
+    /// When the service was last read.
+    read_at: Instant,
 }
 
 impl ServiceWatcher {
@@ -61,6 +66,7 @@ impl ServiceWatcher {
             nodes: HashMap::new(),
             stream: None,
             recount: false,
+            read_at: Instant::now(),
         }
     }
 
@@ -89,7 +95,9 @@ impl ServiceWatcher {
             None => self.open().await?,
             Some(mut stream) => {
                 self.read_changes(&mut stream, until).await?;
-                stream
+                let is_gone = self.read_at.elapsed() >= CHECK_INTERVAL
+                    && self.read_service().await?.is_none();
+                if is_gone { self.open().await? } else { stream }
             }
         };
         if self.recount {
@@ -149,6 +157,14 @@ impl ServiceWatcher {
         Ok(())
     }
 
+    async fn read_service(&mut self) -> Result<Option<Service>, Status> {
+        let id = &self.service_id;
+        let selection = Selection { id_prefixes: vec![id.clone()], ..Selection::default() };
+        let found = Service::list(&self.connection, selection).await?;
+        self.read_at = Instant::now();
+        Ok(found.into_iter().find(|service| service.id == *id))
+    }
+
     /// Opens the watch first and reads then, so that nothing falls between the two.
     async fn open(&mut self) -> Result<Streaming<WatchMessage>, Status> {
         let id = &self.service_id;
@@ -160,12 +176,8 @@ impl ServiceWatcher {
         let established = stream.message().await?;
         established.ok_or_else(|| Status::unavailable("the stream ended"))?;
 
-        let selection = Selection { id_prefixes: vec![id.clone()], ..Selection::default() };
-        let service = Service::list(&self.connection, selection)
-            .await?
-            .into_iter()
-            .find(|service| service.id == *id);
-        let filters = Filters { service_ids: vec![id.clone()], ..Filters::default() };
+        let service = self.read_service().await?;
+        let filters = Filters { service_ids: vec![self.service_id.clone()], ..Filters::default() };
         let tasks = task::list_raw(&self.connection, filters).await?;
         let nodes = Node::list(&self.connection, Selection::default()).await?;
         self.nodes = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();

@@ -109,6 +109,9 @@ impl WaitOptions {
             };
             let now = Instant::now();
             match (&progress.convergence, stability.left(&progress.convergence, now)) {
+                (Convergence::Failed(why), _) if watcher.service().is_none() => {
+                    return Err(Failure::Rollout(format!("service {name}: {why}")));
+                }
                 (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
                     display.show(&progress, None, now);
                     return Err(unfinished(why.clone()));

@@ -23,6 +23,7 @@ mod plan;
 mod record;
 mod run;
 mod status;
+mod undo_obstacles;
 
 use std::{path::Path, time::Duration};
 

@@ -14,6 +14,8 @@ use skep_proto::{
     swarmkit::{Cluster, Service},
 };
 
+use crate::undo_obstacles::written_while_suspended;
+
 /// A sentence about these users, if there are any.
 pub fn lost_access(users: &[User]) -> Option<String> {
     let names: Vec<&String> = users.iter().map(|user| &user.name).collect();
@@ -49,6 +51,10 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let others = [
         matches!(cleanup, Some(ImageCleanup::From(_)))
             .then(|| "stock managers do not remove old images".to_owned()),
+        sentence(
+            "are not suspended, and write to their data at each update or deployment; first remove them, also from their files",
+            &|service| written_while_suspended(service).is_some(),
+        ),
         sentence("need swarm-cronjob again", &|service| is_scheduled(service) && !is_job(service)),
         sentence("can be rolled back only to their previous spec, not to a revision", &|service| {
             service.previous_spec.is_some()

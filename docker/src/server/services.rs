@@ -10,9 +10,10 @@ use axum::{
 };
 use http::{HeaderMap, StatusCode};
 use serde_json::json;
-use skep_objects::autoscale;
+use skep_objects::{autoscale, writers::may_add_writer};
 use skep_proto::{
     interned::Interned,
+    skep::PlanWritersRequest,
     swarmkit::{
         self, CreateServiceRequest, GetServiceRequest, ListServiceStatusesRequest,
         ListServicesRequest, RemoveServiceRequest, UpdateServiceRequest, Version,
@@ -190,7 +191,10 @@ async fn create(
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
-    let warnings = warnings(of_image, &spec);
+    let mut warnings = warnings(of_image, &spec);
+    for warning in second_writers(&context, &deploy, None, &spec).await {
+        warnings.get_or_insert_default().push(warning);
+    }
     let service =
         if spec.annotations.as_ref().is_some_and(|annotations| annotations.name.is_empty()) {
             create_with_random_name(&mut swarm, spec).await?
@@ -210,6 +214,27 @@ fn warnings(of_image: Option<[String; 1]>, spec: &swarmkit::ServiceSpec) -> Opti
     let all: Vec<String> =
         of_image.into_iter().flatten().chain(skep_objects::warnings::of_spec(spec)).collect();
     (!all.is_empty()).then_some(all)
+}
+
+/// The warnings for a service that begins to write to a volume beside another one. A stock or older
+/// leader gives none.
+async fn second_writers(
+    context: &Context,
+    deploy: &StackDeploy,
+    service: Option<&swarmkit::Service>,
+    spec: &swarmkit::ServiceSpec,
+) -> Vec<String> {
+    let services_of_file = deploy.add_service(spec);
+    if !may_add_writer(service.and_then(|service| service.spec.as_ref()), spec) {
+        return Vec::new();
+    }
+    let request = PlanWritersRequest {
+        service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
+        spec: Some(spec.clone()),
+        services_of_file,
+    };
+    let reply = context.backend.workloads().plan_writers(request).await;
+    reply.map(|reply| reply.into_inner().warnings).unwrap_or_default()
 }
 
 async fn create_with_spec(
@@ -286,6 +311,12 @@ async fn update(
         if let Some(warning) = service.spec.as_ref().and_then(|stored| compare(stored, &spec)) {
             warnings.get_or_insert_default().push(warning);
         }
+    }
+    let previous = service.previous_spec.as_ref().filter(|_| rollback == Rollback::Previous);
+    for warning in
+        second_writers(&context, &deploy, Some(&service), previous.unwrap_or(&spec)).await
+    {
+        warnings.get_or_insert_default().push(warning);
     }
     let request = UpdateServiceRequest {
         service_id: service.id,

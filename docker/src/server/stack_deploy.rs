@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use axum::extract::Request;
 use http::{StatusCode, header::USER_AGENT};
 use parking_lot::Mutex;
-use skep_objects::{labels, quote::bare};
+use skep_objects::{labels, quote::bare, volumes::spec_name};
 use skep_proto::{
     skep::{CancelDeploymentsRequest, WaitDeploymentRequest},
     swarmkit::ServiceSpec,
@@ -22,6 +22,8 @@ use super::{Context, error::ApiError, parameters::Parameters};
 const TURN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long it waits for a new leader meanwhile.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most services of one command that are remembered.
+const SERVICES_MAX: usize = 1000;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// What the requests of one connection have shown. Cheap to clone.
@@ -37,6 +39,8 @@ enum State {
         stack: String,
         /// The number of a deployment that is stuck or holds, and must end with the first write.
         replaced: Option<u64>,
+        /// The names of the services that the command has sent so far.
+        services: Vec<String>,
     },
 }
 
@@ -64,7 +68,7 @@ impl StackDeploy {
         }
         if let Some(stack) = parameters.any_filters()?.labels("label").remove(labels::STACK) {
             let replaced = wait_for_turn(context, &stack).await?;
-            *self.0.lock() = State::Deploying { stack, replaced };
+            *self.0.lock() = State::Deploying { stack, replaced, services: Vec::new() };
         }
         Ok(())
     }
@@ -75,10 +79,25 @@ impl StackDeploy {
         matches!(&*self.0.lock(), State::Deploying { stack, .. } if of_spec == Some(stack))
     }
 
+    /// Records a spec of the command's file, and returns the names of all services that are known
+    /// to be in that file. Returns none for any other spec.
+    pub(super) fn add_service(&self, spec: &ServiceSpec) -> Vec<String> {
+        let of_spec = labels::text(spec, labels::STACK);
+        match &mut *self.0.lock() {
+            State::Deploying { stack, services, .. } if of_spec == Some(stack.as_str()) => {
+                if services.len() < SERVICES_MAX {
+                    services.push(spec_name(spec).to_owned());
+                }
+                services.clone()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Ends the deployment that the command replaces. A command that is refused ends none.
     pub(super) async fn after_write(&self, context: &Context) -> Result<(), ApiError> {
         let replaced = match &mut *self.0.lock() {
-            State::Deploying { stack, replaced } => {
+            State::Deploying { stack, replaced, .. } => {
                 replaced.take().map(|number| (stack.clone(), number))
             }
             State::Other | State::AskedForInfo => None,

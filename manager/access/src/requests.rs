@@ -1,7 +1,7 @@
 //! Checks the request of each rpc that names an object. The manager that a client calls does that,
 //! and the leader does it again in the transaction of a write.
 
-use skep_objects::{labels::STACK, quote::bare};
+use skep_objects::{labels::STACK, quote::bare, volumes::mounts};
 use skep_proto::{
     role_constraint::as_written,
     roles::Permission::{self, Deploy, Logs, Operate, View},
@@ -54,6 +54,7 @@ checks! {
     swarmkit::SubscribeLogsRequest: |request, scope| logs(scope, &request.selector.clone().unwrap_or_default());
     skep::ExplainRequest: |request, scope| explained(scope, request.subject.as_ref());
     skep::PlanRequest: |request, scope| planned(scope, request);
+    skep::PlanWritersRequest: |request, scope| planned_writers(scope, request);
     skep::RebalanceRequest: |request, scope| services(scope, if request.leave_data_behind { Deploy } else { Operate }, &request.service_ids);
     skep::CancelRebalanceRequest: |request, scope| services(scope, Operate, &request.service_ids);
     skep::ReleaseSlotsRequest: |request, scope| released(scope, request);
@@ -197,6 +198,25 @@ fn planned(scope: &Scope<'_>, request: &skep::PlanRequest) -> Result<(), Refusal
         return new_service(scope, &request.spec);
     }
     scope.object::<Service>(Deploy, &request.service_id)?;
+    swarmkit::UpdateServiceRequest {
+        service_id: request.service_id.clone(),
+        spec: request.spec.clone(),
+        ..Default::default()
+    }
+    .check(scope)
+}
+
+/// A user learns only about volumes that the service has, or may get from this user.
+fn planned_writers(scope: &Scope<'_>, request: &skep::PlanWritersRequest) -> Result<(), Refusal> {
+    if request.service_id.is_empty() {
+        return new_service(scope, &request.spec);
+    }
+    let service = scope.object::<Service>(Operate, &request.service_id)?;
+    let [stored, asked] = [&service.spec, &request.spec]
+        .map(|spec| mounts(spec.as_ref().and_then(|spec| spec.task.as_deref())));
+    if asked.iter().all(|mount| stored.iter().any(|kept| kept.source == mount.source)) {
+        return Ok(());
+    }
     swarmkit::UpdateServiceRequest {
         service_id: request.service_id.clone(),
         spec: request.spec.clone(),

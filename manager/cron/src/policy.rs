@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_objects::{
-    cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, has_cronjob_labels, is_cronjob, is_scheduled},
+    cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, is_cronjob, is_scheduled, is_suspended},
     labels::{self, CRON, CRON_SUSPEND, InvalidLabel},
     service::is_job_spec,
     settings::{Overlap, ServiceSettings},
@@ -70,8 +70,7 @@ impl Policy {
             CRONJOB_SCHEDULE,
             Some(if skips { Overlap::Skip } else { Overlap::Replace }),
         )?;
-        let policy = policy.ok_or_else(|| InvalidLabel::new(CRONJOB_SCHEDULE, "it is missing"))?;
-        Ok(Policy { is_suspended: policy.is_suspended || !has_cronjob_labels(spec), ..policy })
+        policy.ok_or_else(|| InvalidLabel::new(CRONJOB_SCHEDULE, "it is missing"))
     }
 
     /// Reads the schedule in `label`. `overlap` replaces the default of `skep.cron.overlap`.
@@ -89,14 +88,14 @@ impl Policy {
         };
         let max_lateness = settings.cron_max_lateness.or_default()?;
         let timeout = settings.cron_timeout.checked()?.filter(|timeout| !timeout.is_zero());
-        let is_suspended = settings.cron_suspend.checked()? == Some(true);
+        settings.cron_suspend.checked()?;
         let schedule = labels::read(spec, label, |text| Schedule::parse(text, zone))?;
         Ok(schedule.map(|schedule| Policy {
             schedule,
             overlap,
             max_lateness,
             timeout,
-            is_suspended,
+            is_suspended: is_suspended(spec),
         }))
     }
 }

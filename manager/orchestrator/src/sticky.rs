@@ -11,6 +11,7 @@ use skep_objects::{
     task::{has_ended, id, is_on_worker, is_wanted, state},
     task_source::TaskSource,
     volumes::{must_stop, of_slot, of_task, service_name},
+    writers::written_by_task,
 };
 use skep_proto::{
     ids::NodeId,
@@ -139,17 +140,21 @@ pub(super) fn unpin_if_turned_off(
 /// Whether an earlier task of the slot may still write to the data of this new one: on a node that
 /// is down, or of a removed service with the same name or volume.
 pub(super) fn has_earlier_writer(tables: &Tables, new: &Task) -> bool {
-    let Some(node) = pinned_node(new) else { return false };
+    // A task of a global service has its node without a pin.
+    let Some(node) = label::required_node(new) else { return false };
+    let (is_pinned, written) = (pinned_node(new).is_some(), written_by_task(new));
+    if !is_pinned && written.is_empty() {
+        return false;
+    }
     let is_of_slot = |old: &Task| {
-        old.slot == new.slot
+        is_pinned
+            && old.slot == new.slot
             && (!is_wanted(old) || old.service_id != new.service_id)
             && service_name(old).eq_ignore_ascii_case(service_name(new))
     };
     let had_volume = |old: &Task| {
         tables.get_text::<Service>(&old.service_id).is_none()
-            && of_task(old)
-                .iter()
-                .any(|volume| !volume.is_read_only && of_task(new).contains(volume))
+            && !written_by_task(old).is_disjoint(&written)
     };
     tables
         .find::<Task>(By::Node(node))

@@ -15,6 +15,7 @@ use crate::{
     cluster::{self, SWARM_CRONJOB_LABEL},
     labels,
     service::{is_job, is_job_spec},
+    settings::ServiceSettings,
 };
 
 /// swarm-cronjob's label that turns the others on.
@@ -37,6 +38,12 @@ pub fn is_scheduled(service: &Service) -> bool {
         } else {
             service.spec.as_ref().is_some_and(is_cronjob)
         }
+}
+
+/// Whether a scheduled job with this spec ignores its due times.
+pub fn is_suspended(spec: &ServiceSpec) -> bool {
+    ServiceSettings::of(spec).cron_suspend.get() == Some(true)
+        || !is_job_spec(spec) && !has_cronjob_labels(spec)
 }
 
 /// Whether the spec has swarm-cronjob's labels turned on.

@@ -32,7 +32,7 @@ pub use fingerprint::FINGERPRINT_LABEL;
 pub use maintain::{
     Cancellation, cancel, cancel_one, clear, migrate, remove_stale, remove_unused_parts,
 };
-pub use plan::{Author, Plan, plan, plan_for, plan_submitted};
+pub use plan::{Author, Plan, plan, plan_for, plan_submitted, spec_change};
 pub use rollout::describe;
 pub use swarm::{Swarm, stack_of};
 pub use write::Write;

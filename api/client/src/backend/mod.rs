@@ -13,7 +13,7 @@ use skep_proto::{
     skep::{
         authentication_client::AuthenticationClient, containers_client::ContainersClient,
         daemon_client::DaemonClient, deployments_client::DeploymentsClient,
-        networks_client::NetworksClient,
+        networks_client::NetworksClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{
         control_client::ControlClient, control_server::Control, logs_client::LogsClient,
@@ -150,6 +150,11 @@ impl Backend {
     /// The deployments of stacks.
     pub fn deployments(&self) -> DeploymentsClient<InterceptedService<Services, Deadline>> {
         DeploymentsClient::with_interceptor(self.services.clone(), Deadline)
+    }
+
+    /// Sticky slots, canaries, revisions and scheduled jobs.
+    pub fn workloads(&self) -> WorkloadsClient<InterceptedService<Services, Deadline>> {
+        WorkloadsClient::with_interceptor(self.services.clone(), Deadline)
     }
 
     /// Logs of tasks.

@@ -55,6 +55,7 @@ impl Create {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let spec = self.spec(&session.connection).await?;
         let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
+        warnings::print_second_writers(&session.connection, None, &spec).await;
         if self.dry_run.is_asked() {
             return dry_run::show(&mut session, None, &spec, SpecChange::Update).await;
         }

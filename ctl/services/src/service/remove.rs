@@ -8,15 +8,17 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::{dry_run::DryRun, task};
-use skep_objects::containers::is_running;
+use skep_objects::{containers::is_running, volumes::mounts};
 use skep_proto::{
-    local_data::local_data,
+    local_data::{is_local_data, local_data},
     swarmkit::{Service, list_tasks_request::Filters},
 };
 
+use crate::stack::left_data::is_anonymous;
+
 /// Remove services and stop their tasks
 ///
-/// Their volumes stay on the nodes.
+/// Their named volumes stay on the nodes. Anonymous volumes are deleted.
 #[derive(Debug, clap::Args)]
 pub struct Remove {
     #[command(flatten)]
@@ -39,16 +41,19 @@ impl Remove {
     }
 }
 
-/// Prints what the removal of a service would stop, and which data would stay.
+/// Prints what the removal of a service would stop, and what would become of its data.
 pub async fn preview(session: &mut Session, service: &Service) -> Result<(), Failure> {
     let filters = Filters { service_ids: vec![service.id.clone()], ..Filters::default() };
     let running =
         task::list(&session.connection, filters).await?.into_iter().filter(is_running).count();
     let spec = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-    let kept = spec.into_iter().flat_map(local_data).map(|data| format!("; {data} stays"));
+    let local = mounts(spec).iter().filter(|mount| is_local_data(mount));
+    let fates = local.zip(spec.into_iter().flat_map(local_data)).map(|(mount, data)| {
+        format!("; {data} {}", if is_anonymous(mount) { "is deleted" } else { "stays" })
+    });
     session.output.line(one_line(&format!(
         "Would remove service {} ({running} running){}",
         service.name(),
-        String::from_iter(kept)
+        String::from_iter(fates)
     )))
 }

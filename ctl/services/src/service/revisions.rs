@@ -19,6 +19,7 @@ use skep_ctl_operations::{
 };
 use skep_deployer::references::container;
 use skep_diagnosis::finding::shortened;
+use skep_objects::spec_change::stored_spec;
 use skep_proto::{
     skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision, SpecChange},
     swarmkit::{Service, ServiceSpec},
@@ -133,8 +134,12 @@ impl Diff {
                 service.name()
             )));
         };
-        let found =
-            compared(spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
+        let (old, new) = (spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
+        let found = if self.rollback_to.is_some() {
+            compared(old, &stored_spec(old, new, SpecChange::Revert))
+        } else {
+            compared(old, new)
+        };
         let hidden = |number| {
             Some(revisions.iter().find(|revision| revision.number == number)?.hidden_version)
         };
@@ -149,9 +154,17 @@ impl Diff {
 
 /// Shows what a rollback to a revision would change.
 pub async fn dry_run(session: &mut Session, service: &Service, number: u64) -> Result<(), Failure> {
-    let revisions = list(&session.connection, service).await?;
-    let spec = spec_of(&revisions, service, number)?;
-    dry_run::show(session, Some(service), spec, SpecChange::Revert).await
+    let spec = spec(&session.connection, service, number).await?;
+    dry_run::show(session, Some(service), &spec, SpecChange::Revert).await
+}
+
+/// The spec of a revision.
+pub async fn spec(
+    connection: &Connection,
+    service: &Service,
+    number: u64,
+) -> Result<ServiceSpec, Failure> {
+    spec_of(&list(connection, service).await?, service, number).cloned()
 }
 
 /// Rolls a service back to a revision.

@@ -113,10 +113,13 @@ impl Update {
             _ => None,
         };
         // An update is edited again after a version conflict.
-        let mut has_warned = false;
-        let mut edit = async |_: &Service, spec: &mut ServiceSpec| {
+        let (mut has_warned, mut has_checked_writers) = (false, false);
+        let mut edit = async |service: &Service, spec: &mut ServiceSpec| {
             let current = spec.clone();
             self.edit(&connection, spec).await?;
+            if !std::mem::replace(&mut has_checked_writers, true) {
+                warnings::print_second_writers(&connection, Some(service), spec).await;
+            }
             let Some(image) = &image else { return Ok(()) };
             if let Some(warning) = image.apply(&current, spec, self.force)?
                 && !std::mem::replace(&mut has_warned, true)
@@ -198,6 +201,7 @@ impl Scale {
             let mut spec = service.spec.clone().unwrap_or_default();
             set_replicas(name, &mut spec, *replicas)?;
             check_scaling(name, &service, &spec)?;
+            warnings::print_second_writers(&session.connection, Some(&service), &spec).await;
             session.output.line(format!("{name} would be scaled to {replicas}"))?;
             dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await?;
         }
@@ -212,9 +216,16 @@ impl Scale {
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
         for ScaleTarget { name, replicas } in &self.targets {
-            let edit =
-                async |_: &Service, spec: &mut ServiceSpec| set_replicas(name, spec, *replicas);
-            match change(&session.connection, name, edit).await {
+            let (connection, mut has_checked_writers) = (&session.connection, false);
+            let edit = async |service: &Service, spec: &mut ServiceSpec| {
+                set_replicas(name, spec, *replicas)?;
+                if !std::mem::replace(&mut has_checked_writers, true) {
+                    warnings::print_second_writers(connection, Some(service), spec).await;
+                }
+                Ok(())
+            };
+            let changed = change(connection, name, edit).await;
+            match changed {
                 Ok(service) => {
                     warnings::print_new(&service);
                     session.output.line(format!("{name} scaled to {replicas}"))?;
@@ -238,8 +249,16 @@ impl RollBack {
     /// Brings the previous spec back, prints the service as it was named, and waits until it has
     /// converged.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let service: Service = resolve(&session.connection, &self.service).await?;
+        let target = match self.to {
+            // The rollback itself reports a revision that cannot be read.
+            Some(number) => revisions::spec(&session.connection, &service, number).await.ok(),
+            None => service.previous_spec.clone(),
+        };
+        if let Some(target) = &target {
+            warnings::print_second_writers(&session.connection, Some(&service), target).await;
+        }
         if let Some(number) = self.to {
-            let service: Service = resolve(&session.connection, &self.service).await?;
             if self.dry_run.is_asked() {
                 return revisions::dry_run(&mut session, &service, number).await;
             }
@@ -248,7 +267,6 @@ impl RollBack {
             return self.wait.wait(&session.connection, &service, Operation::Update).await;
         }
         if self.dry_run.is_asked() {
-            let service: Service = resolve(&session.connection, &self.service).await?;
             let Some(previous) = &service.previous_spec else {
                 let text = format!("service {} does not have a previous spec", self.service);
                 return Err(Failure::Invalid(text));

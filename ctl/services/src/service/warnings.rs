@@ -1,4 +1,4 @@
-//! Warnings about a spec that was sent.
+//! Warnings about the spec of a service that is created or changed.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_objects::{
@@ -7,9 +7,10 @@ use skep_objects::{
     sticky,
     volumes::of_slot,
     warnings::of_spec,
+    writers::may_add_writer,
 };
 use skep_proto::{
-    skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest},
+    skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
 use skep_resources::data_warnings::not_the_cluster_volume;
@@ -51,6 +52,27 @@ pub async fn print(connection: &Connection, service: &Service) {
             "Warning: the leader is a stock or older manager, and ignores {}; upgrade all managers",
             ignored.join(", ")
         );
+    }
+}
+
+/// Warns if `spec` makes a new or existing service write to a volume beside another one. Call it
+/// before the change. A stock or older leader gives no such warnings.
+pub async fn print_second_writers(
+    connection: &Connection,
+    service: Option<&Service>,
+    spec: &ServiceSpec,
+) {
+    if !may_add_writer(service.and_then(|service| service.spec.as_ref()), spec) {
+        return;
+    }
+    let request = connection.request(PlanWritersRequest {
+        service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
+        spec: Some(spec.clone()),
+        services_of_file: Vec::new(),
+    });
+    let Ok(reply) = connection.workloads().plan_writers(request).await else { return };
+    for warning in reply.into_inner().warnings {
+        eprintln!("Warning: {}", one_line(&warning));
     }
 }
 

@@ -14,6 +14,7 @@ mod files;
 mod follow;
 mod history;
 mod images;
+pub(crate) mod left_data;
 mod list;
 mod policy;
 mod remove;

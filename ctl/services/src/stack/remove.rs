@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    deployments,
+    deployments, left_data,
     list::{of_stack, services},
 };
 
@@ -95,10 +95,13 @@ impl Remove {
                 payloads.iter().map(|stored| [stored.payload.kind.noun(), &stored.payload.name]);
             let mut others =
                 payloads.chain(networks.iter().map(|network| ["network", network.name()]));
-            return others.try_for_each(|[noun, name]| {
+            others.try_for_each(|[noun, name]| {
                 session.output.line(format!("Would remove {noun} {}", one_line(name)))
-            });
+            })?;
+            left_data::warn(&session.connection, stack, &services).await;
+            return Ok(());
         }
+        left_data::warn(connection, stack, &services).await;
         for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;
             let remove = async || {

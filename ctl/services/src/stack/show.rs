@@ -66,7 +66,7 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
     let live = services(&session.connection, &request.stack).await?;
     let live: HashMap<&str, &Service> =
         live.iter().map(|service| (service.name(), service)).collect();
-    let kind = if plan.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert };
+    let kind = skep_deployer::spec_change(&plan);
     let mut has_placement = true;
     for (index, change) in changed.into_iter().enumerate() {
         if index == PREDICTED_MAX && has_placement {

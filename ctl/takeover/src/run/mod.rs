@@ -113,6 +113,7 @@ impl Runner {
         if self.wanted.direction == Direction::Undo && view.local == Local::Manager {
             self.warn_of_lost_features().await?;
         }
+        self.check_data(&view).await?;
         if !self.options.yes && !io::stdin().is_terminal() {
             return self.print_plan(view).await;
         }
@@ -149,6 +150,8 @@ impl Runner {
             }
             if self.performed.as_ref() != Some(&step) {
                 self.progress_timeout.progress();
+                // An abort arrives only here, and a job can fail while an undo runs.
+                self.check_data(&view).await?;
                 if view.local == Local::Manager && !self.compare(&log).await? {
                     continue;
                 }
@@ -231,7 +234,7 @@ impl Runner {
                 self.bounds = Bounds::default();
                 self.progress_timeout = ProgressTimeout::new(self.options.wait, Direction::Undo);
                 log.record = self.begin(&log.file).await?;
-                Ok(())
+                self.warn_of_lost_features().await
             }
         }
     }

@@ -9,7 +9,7 @@ use skep_ctl_base::{
     resolve::resolve,
     session::Session,
 };
-use skep_ctl_operations::backup::save;
+use skep_ctl_operations::{backup::save, cluster::pinned_volumes, task};
 use skep_diagnosis::{Severity, finding::counted};
 use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request::Filters};
 use skep_shapes::words;
@@ -28,6 +28,7 @@ use crate::{
     observe::{Kind, Local, SwarmView},
     plan::{Direction, Goal, Phase, Step, WaitCondition},
     record::{Record, RecordFile, StockManager, Wish},
+    undo_obstacles::obstacles,
 };
 
 impl Runner {
@@ -119,9 +120,7 @@ impl Runner {
         // A warning must not stop the way back.
         let users = connection.users().list_users(connection.request(Default::default())).await;
         let access = users.ok().and_then(|reply| lost_access(&reply.get_ref().users));
-        let pins = lost_pins(
-            &skep_ctl_operations::cluster::pinned_volumes(connection).await.unwrap_or_default(),
-        );
+        let pins = lost_pins(&pinned_volumes(connection).await.unwrap_or_default());
         for lost in lost_features(&inventory.cluster, &inventory.services)
             .into_iter()
             .chain(pins)
@@ -130,6 +129,33 @@ impl Runner {
             eprintln!("Warning: {}", one_line(&lost));
         }
         Ok(())
+    }
+
+    /// Refuses to continue an undo while a stock leader would start tasks on the wrong data. If one
+    /// leads already, a refusal would prevent nothing.
+    pub(super) async fn check_data(&mut self, view: &SwarmView) -> Result<(), Failure> {
+        let is_undo = self.wanted.direction == Direction::Undo && view.local == Local::Manager;
+        if !is_undo || view.leader().is_some_and(|leader| leader.kind == Kind::Stock) {
+            return Ok(());
+        }
+        let connection = self.session.connection.clone();
+        let found = loop {
+            let found = async {
+                let inventory = Inventory::gather(&connection).await?;
+                let tasks = task::list(&connection, Filters::default()).await?;
+                let pinned = pinned_volumes(&connection).await?;
+                Ok::<_, Failure>(obstacles(&inventory, &tasks, &pinned))
+            };
+            match found.await {
+                Ok(found) => break found,
+                Err(failure) => self.handle_failure(&failure).await?,
+            }
+        };
+        for obstacle in &found {
+            self.session.output.line(format!("blocks     {}", one_line(&obstacle.text)))?;
+            self.session.output.line(format!("             {}", obstacle.command))?;
+        }
+        if found.is_empty() { Ok(()) } else { Err(Failure::Blocked { count: found.len() }) }
     }
 
     /// Refuses to promote nodes whose containers would have to leave managers.

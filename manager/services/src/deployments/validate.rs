@@ -29,7 +29,7 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
         };
         checked.map_err(|why| Refused(format!("cannot {}: {why}", write.describe())))?;
     }
-    let kind = if plan.changes.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert };
+    let kind = skep_deployer::spec_change(&plan.changes);
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
         let (whole, existing) =

@@ -1,9 +1,9 @@
 //! `skep.v1.Workloads`.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use skep_ca::Clock;
-use skep_objects::{cron::is_scheduled, names, quote::bare, task::created_at};
+use skep_objects::{cron::is_scheduled, names, quote::bare, task::created_at, writers::Writers};
 use skep_orchestrator::{
     canary::{self, CanaryUpdate},
     revisions,
@@ -14,9 +14,10 @@ use skep_proto::{
     role_constraint::as_written,
     skep::{
         AbortCanariesRequest, CanariesResponse, CanarySelector, JobRunState, ListRevisionsRequest,
-        ListRevisionsResponse, ListRunsRequest, ListRunsResponse, PromoteCanariesRequest,
-        ReleaseSlotsRequest, ReleaseSlotsResponse, RestoreRevisionRequest, RestoreRevisionResponse,
-        StartRunRequest, StartRunResponse, canary_selector::Target, workloads_server::Workloads,
+        ListRevisionsResponse, ListRunsRequest, ListRunsResponse, PlanWritersRequest,
+        PlanWritersResponse, PromoteCanariesRequest, ReleaseSlotsRequest, ReleaseSlotsResponse,
+        RestoreRevisionRequest, RestoreRevisionResponse, StartRunRequest, StartRunResponse,
+        canary_selector::Target, workloads_server::Workloads,
     },
     swarmkit::{Node, Service, Task},
 };
@@ -101,6 +102,21 @@ impl Workloads for WorkloadsService {
             })
             .await;
         planned.map_or(refused, |planned| Ok(Response::new(planned)))
+    }
+
+    async fn plan_writers(
+        &self,
+        request: Request<PlanWritersRequest>,
+    ) -> Result<Response<PlanWritersResponse>, Status> {
+        let PlanWritersRequest { spec, services_of_file, .. } = request.into_inner();
+        let plan = move |view: skep_store::View| {
+            let of_file: HashSet<&str> = services_of_file.iter().map(String::as_str).collect();
+            let services = view.all::<Service>().map(|service| &**service);
+            let others = services.filter(|service| !of_file.contains(names::service(service)));
+            let warnings = Writers::of_services(&view, others).warnings(&spec.unwrap_or_default());
+            Ok(PlanWritersResponse { warnings })
+        };
+        self.queries.run(plan).await
     }
 
     async fn promote_canaries(

@@ -6,17 +6,19 @@ mod networks;
 pub(crate) mod queue;
 mod versions;
 mod warnings;
+pub(crate) mod writers;
 
 use std::collections::{BTreeMap, HashMap};
 
 use prost::Message as _;
 use rand::RngCore;
+use skep_objects::spec_change::stored_spec;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
         ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, NetworkChange,
-        RegistryCredentials, ServiceChange, StackContent, StackFile, StackService, Submitter,
-        deployment_request::Source,
+        RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile, StackService,
+        Submitter, deployment_request::Source,
     },
     swarmkit::ServiceSpec,
 };
@@ -135,13 +137,16 @@ pub fn plan_submitted(
     let tables = swarm.tables;
     let mut history = History::read(tables, &stack)?;
     let mut changes = DeploymentPlan::default();
+    let mut left_in_target = Vec::new();
     let (mut content, versions, origin) = match source {
         Some(Source::File(file)) => {
             let (content, versions) = from_file(tables, &stack, file, rng)?;
             (content, versions, FILE_ORIGIN.to_owned())
         }
         Some(Source::RollbackTo(number)) => {
-            let (number, content) = from_history(tables, &stack, &history, number)?;
+            let (target, content) = from_history(tables, &stack, &history, number)?;
+            let number = target.number;
+            left_in_target.clone_from(&target.left);
             (prune, changes.rollback_to) = (true, number);
             (content, Vec::new(), format!("rollback to {number}"))
         }
@@ -162,7 +167,12 @@ pub fn plan_submitted(
         continue_from_unfinished(tables, &history, &mut content.services);
     }
     let credentials = plan_services(swarm, &mut content.services, &mut changes);
-    changes.warnings.extend(warnings::warnings(swarm, &changes.services));
+    writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
+    if !prune {
+        let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
+        writers::check_left(tables, specs, &others)?;
+    }
+    changes.warnings.extend(warnings::warnings(swarm, &stack, &changes.services));
     let mut left = Vec::new();
     for service in others {
         let name = name_of(&*service).to_owned();
@@ -227,6 +237,11 @@ pub fn plan_submitted(
     Ok(Plan { changes, writes, new_objects, credentials })
 }
 
+/// How the services of a plan get their next specs.
+pub fn spec_change(plan: &DeploymentPlan) -> SpecChange {
+    if plan.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert }
+}
+
 /// The content of a file, whose services refer to the present versions of its secrets and configs.
 fn from_file(
     tables: &Tables,
@@ -270,13 +285,13 @@ fn from_file(
     Ok((StackContent { networks, services, secrets, configs }, versions))
 }
 
-/// The number and the content of the deployment that a rollback returns to.
-fn from_history(
+/// The deployment that a rollback returns to, and its content.
+fn from_history<'h>(
     tables: &Tables,
     stack: &str,
-    history: &History,
+    history: &'h History,
     number: u64,
-) -> Result<(u64, StackContent), Refused> {
+) -> Result<(&'h Deployment, StackContent), Refused> {
     if history.records.is_empty() {
         return Err(Refused(format!(
             "stack {stack} has no history; only 'skep stack deploy' records deployments"
@@ -302,7 +317,7 @@ fn from_history(
             "deployment {number} of stack {stack} is damaged; choose another one with --to"
         ))
     };
-    Ok((number, record.content(tables).ok_or_else(damaged)?.clone()))
+    Ok((&record.deployment, record.content(tables).ok_or_else(damaged)?.clone()))
 }
 
 /// The writes for networks, secrets and configs.
@@ -354,9 +369,14 @@ fn plan_services(
     changes: &mut DeploymentPlan,
 ) -> Vec<RegistryCredentials> {
     let mut credentials: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+    let kind = spec_change(changes);
     for (index, service) in (0..).zip(services) {
         let spec = service.spec.get_or_insert_default();
         let live = swarm.service(name(Some(spec))).map(|live| &**live);
+        if let Some(current) = live.and_then(|live| live.spec.as_ref()) {
+            // The plan must show what the leader will store.
+            *spec = stored_spec(current, spec, kind);
+        }
         let action = action(swarm, spec, live);
         if let Some(options) = take_credentials(spec) {
             credentials.entry(options.registry_auth).or_default().push(index);

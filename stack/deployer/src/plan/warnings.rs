@@ -1,25 +1,30 @@
-//! Warns of services that may lose their local data, and of specs that probably do not mean what
-//! they say.
+//! Warns of services that may lose their local data or write beside another stack, and of specs
+//! that probably do not mean what they say.
 
-use skep_objects::warnings::of_spec;
-use skep_proto::skep::ServiceChange;
+use skep_objects::{warnings::of_spec, writers::Writers};
+use skep_proto::{skep::ServiceChange, swarmkit::Service};
 use skep_resources::data_warnings::DataWarnings;
 
-use crate::{Swarm, content::listed};
+use crate::{Swarm, content::listed, stack_of};
 
 /// Warnings about single services; `skep doctor` has the others.
 const WARNINGS_MAX: usize = 20;
 
 /// The warnings for the services that a deployment creates or changes.
-pub fn warnings(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Vec<String> {
+pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec<String> {
     let data = DataWarnings::new(swarm.tables, changes.iter().flat_map(|change| &change.new));
     let of_change = |change: &ServiceChange| {
         let warnings =
             change.new.iter().flat_map(|spec| [of_spec(spec), data.of_volumes(spec)].concat());
         warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
     };
+    let services = swarm.tables.all::<Service>().map(|service| &**service);
+    let outside = services.filter(|service| stack_of(*service) != Some(stack));
+    let writers = Writers::of_services(swarm.tables, outside);
+    let specs = changes.iter().flat_map(|change| &change.new);
     local_data(&data, changes)
         .into_iter()
+        .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
         .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
         .collect()
 }

@@ -9,11 +9,12 @@ use skep_proto::{
 };
 use tokio::time::Instant;
 
+use super::handover::BusyVolume;
 use crate::{
     Swarm,
     compare::{has_run_once, has_task},
     content::name,
-    convergence::{Convergence, Operation, Progress, Stability, Timeouts},
+    convergence::{Convergence, Operation, Progress, Stability, Timeouts, configured_pause},
 };
 
 /// A service of the content that the deployment applies.
@@ -35,6 +36,8 @@ pub struct Item {
     pub attempted: Option<ChangeAction>,
     /// Whether its turn has come, but it is a job that is still running.
     pub waits_for_earlier_run: bool,
+    /// Set if its turn has come, but it must wait for the earlier writer of a volume.
+    pub busy_volume: Option<BusyVolume>,
     pub state: State,
     stability: Stability,
     progress: Option<Progress>,
@@ -78,6 +81,7 @@ impl Item {
             applied: None,
             attempted: None,
             waits_for_earlier_run: false,
+            busy_volume: None,
             state: State::Pending,
             stability: Stability::default(),
             progress: None,
@@ -99,6 +103,15 @@ impl Item {
     /// Whether it was applied, and has neither converged nor failed.
     pub fn is_underway(&self) -> bool {
         self.applied.is_some() && self.state == State::Pending
+    }
+
+    /// How long it may make no progress by design, which the deadline does not count.
+    pub fn allowed_pause(&self) -> Duration {
+        match &self.busy_volume {
+            Some(volume) => volume.grace_period,
+            None if self.is_underway() => configured_pause(&self.spec),
+            None => Duration::ZERO,
+        }
     }
 
     /// Brings its state up to date. Returns whether it has made progress. What happens after it has

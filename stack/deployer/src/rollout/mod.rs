@@ -1,6 +1,7 @@
 //! The state machine of one deployment: it applies the services in their order, and decides how the
 //! deployment ends.
 
+mod handover;
 mod item;
 mod order;
 mod report;
@@ -16,13 +17,16 @@ use skep_proto::{
 };
 use tokio::time::Instant;
 
-use self::item::{Item, State};
 pub use self::report::describe;
+use self::{
+    handover::BusyVolumes,
+    item::{Item, State},
+};
 use crate::{
     Refused, Swarm, Write, compare,
-    convergence::{PROGRESS_DEADLINE, configured_pause},
+    convergence::PROGRESS_DEADLINE,
     history::FILE_ORIGIN,
-    plan::check::check,
+    plan::{check::check, writers::check_left},
     ports,
     references::by_id,
     swarm::name_of,
@@ -80,9 +84,13 @@ impl Rollout {
         let checked =
             check(swarm, &deployment.stack, services.into_iter(), swarm.tables, deployment.prune)?;
         order::add_port_moves(&mut items, &checked.port_moves);
+        let others: Vec<Arc<Service>> = checked.others.into_iter().cloned().collect();
+        if !deployment.prune {
+            check_left(swarm.tables, items.iter().map(|item| &item.spec), &others)?;
+        }
         // What others create after the start is not pruned.
         let prunes = deployment.prune && deployment.state() == DeploymentState::Queued;
-        let pruned = checked.others.into_iter().filter(|_| prunes).cloned().collect();
+        let pruned = if prunes { others } else { Vec::new() };
         Ok(Rollout { items, pruned, progress_at: now, refusal: None })
     }
 
@@ -153,9 +161,7 @@ impl Rollout {
         let deadline =
             deployment.progress_deadline.map(|given| given.try_into().unwrap_or_default());
         let deadline = deadline.unwrap_or(PROGRESS_DEADLINE);
-        let underway = || self.items.iter().filter(|item| item.is_underway());
-        let pause =
-            || underway().map(|item| configured_pause(&item.spec)).max().unwrap_or_default();
+        let pause = || self.items.iter().map(Item::allowed_pause).max().unwrap_or_default();
         let idle = now - self.progress_at;
         if !deadline.is_zero() && idle >= deadline && idle >= deadline.saturating_add(pause()) {
             return Some(failed(format!(
@@ -194,10 +200,12 @@ impl Rollout {
             .pruned
             .iter()
             .filter(|service| swarm.tables.get_text::<Service>(&service.id).is_some());
+        writes.extend(handover::pins(swarm.tables, &self.pruned, &self.items));
         writes.extend(live.cloned().map(Write::RemoveService));
     }
 
-    /// Applies each service whose dependencies are far enough and whose ports are free.
+    /// Applies each service whose dependencies are far enough, and whose ports and volumes are
+    /// free.
     fn apply_ready(
         &mut self,
         swarm: Swarm<'_>,
@@ -205,6 +213,7 @@ impl Rollout {
         now: Instant,
         writes: &mut Vec<Write>,
     ) -> Result<(), Refused> {
+        let busy_volumes = BusyVolumes::new(swarm.tables, &self.pruned);
         for position in 0..self.items.len() {
             let item = &self.items[position];
             let is_ready = item.applied.is_none()
@@ -221,8 +230,9 @@ impl Rollout {
                 && live.is_some_and(|live| {
                     is_job(live) && !is_scheduled(live) && swarm.is_running(live)
                 });
+            item.busy_volume = busy_volumes.first_of(&spec, live.map(|live| &**live));
             match (action, live) {
-                _ if item.waits_for_earlier_run => continue,
+                _ if item.waits_for_earlier_run || item.busy_volume.is_some() => continue,
                 (ChangeAction::Keep, _) => {}
                 (ChangeAction::Update, Some(live)) => {
                     let write = if deployment.origin == FILE_ORIGIN {

@@ -35,6 +35,9 @@ fn waiting_for(item: &Item, items: &[Item]) -> String {
             item.name()
         );
     }
+    if let Some(volume) = &item.busy_volume {
+        return format!("waits until the earlier writer of volume {} has stopped", volume.name);
+    }
     let awaited = item.after.iter().filter(|after| !items[after.item].has_reached(after));
     let mut names: Vec<String> = awaited.map(|after| items[after.item].name().to_owned()).collect();
     names.extend(item.port_holders.iter().map(|holder| format!("a port of {}", holder.name)));
@@ -53,7 +56,9 @@ pub fn failures(items: &[Item], counts: impl Fn(&Item) -> bool) -> Option<String
 
 /// The services that have not converged yet.
 pub fn unfinished(items: &[Item]) -> String {
-    let underway = items.iter().filter(|item| item.is_underway() || item.waits_for_earlier_run);
+    let underway = items.iter().filter(|item| {
+        item.is_underway() || item.waits_for_earlier_run || item.busy_volume.is_some()
+    });
     listed(underway.map(|item| describe(&report(item, items))).collect(), "; ")
         + &not_applied(items)
 }

@@ -1,6 +1,6 @@
 //! Lists what deployments read, with calls that every manager knows.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -8,12 +8,13 @@ use skep_ctl_base::{
     objects::{Selection, Stored},
 };
 use skep_ctl_operations::task;
-use skep_deployer::{Swarm, stack_of};
+use skep_deployer::{Swarm, names::STACK_LABEL, stack_of};
+use skep_objects::task::has_ended;
 use skep_proto::{
     skep::{Deployment, DeploymentPart},
     swarmkit::{
         Config, ListResourcesRequest, ListServiceStatusesRequest, Network, Node, Resource, Secret,
-        Service, StoreSnapshot, list_resources_request, list_tasks_request,
+        Service, StoreSnapshot, Task, list_resources_request, list_tasks_request,
     },
 };
 use skep_resources::{Typed, extension};
@@ -28,6 +29,8 @@ pub struct Listed {
     deployments: Vec<Resource>,
     /// The number of tasks that each service of the stack should have.
     desired: HashMap<String, u64>,
+    /// The IDs of the stack's services, if none of its removed services had a task left.
+    settled_ids: Option<Vec<String>>,
 }
 
 impl Listed {
@@ -54,12 +57,17 @@ impl Listed {
         let own = objects.services.iter().filter(|service| stack_of(*service) == Some(stack));
         let ids: Vec<String> = own.map(|service| service.id.clone()).collect();
         objects.tasks.clear();
+        if self.settled_ids.as_ref() != Some(&ids) {
+            objects.tasks = tasks_of_removed_services(connection, stack, &ids).await?;
+            self.settled_ids = objects.tasks.is_empty().then(|| ids.clone());
+        }
+        if !ids.is_empty() || !objects.tasks.is_empty() {
+            objects.nodes = list::<Node>(connection, all()).await?;
+        }
         if !ids.is_empty() {
             let filters =
                 list_tasks_request::Filters { service_ids: ids.clone(), ..Default::default() };
-            objects.tasks =
-                task::list_raw(connection, filters).await.map_err(Failure::call("list tasks"))?;
-            objects.nodes = list::<Node>(connection, all()).await?;
+            objects.tasks.extend(task::list(connection, filters).await?);
             let request = connection.request(ListServiceStatusesRequest { services: ids });
             let reply = connection.control().list_service_statuses(request).await;
             let statuses = reply.map_err(Failure::call("count tasks"))?.into_inner().statuses;
@@ -85,6 +93,21 @@ impl Listed {
             |service: &Service| self.desired.get(&service.id).copied().unwrap_or_default();
         decide(Swarm { tables, desired_tasks: &desired_tasks })
     }
+}
+
+/// The tasks of the stack that have not ended, and belong to none of its services. The next writer
+/// of their volumes waits for them.
+async fn tasks_of_removed_services(
+    connection: &Connection,
+    stack: &str,
+    service_ids: &[String],
+) -> Result<Vec<Task>, Failure> {
+    let labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+    let filters = list_tasks_request::Filters { labels, ..Default::default() };
+    let mut tasks = task::list(connection, filters).await?;
+    let service_ids: HashSet<&String> = service_ids.iter().collect();
+    tasks.retain(|task| !has_ended(task) && !service_ids.contains(&task.service_id));
+    Ok(tasks)
 }
 
 /// What the history of a stack is read from.

@@ -36,7 +36,7 @@ fn images(version: u32) -> Vec<String> {
 
 /// Runs a controller that makes one write at a time, as a command line does, and at most `count`.
 /// Returns how many are left.
-async fn run_for(world: &World, mut count: usize) -> usize {
+pub async fn run_for(world: &World, mut count: usize) -> usize {
     let mut controller = Controller::new("shop");
     loop {
         let now = Now { instant: Instant::now(), time: world.deployer.now() };

@@ -7,3 +7,4 @@ mod history;
 mod outcomes;
 mod random;
 pub(crate) mod world;
+mod writers;

@@ -36,6 +36,8 @@ use crate::deployments::Deployer;
 pub const EXITS: &str = "exits";
 pub const CRASHES: &str = "crashes";
 pub const MISSING: &str = "missing";
+/// Its tasks do not stop until a test ends them.
+pub const HANGS: &str = "hangs";
 
 pub struct World {
     pub store: Store,
@@ -301,6 +303,7 @@ fn next_state(task: &Task) -> Option<TaskState> {
     let now = TaskState::try_from(state(task)).unwrap();
     let next = match (now, task.desired_state()) {
         (now, _) if now < TaskState::Assigned || now > TaskState::Running => return None,
+        (TaskState::Running, _) if container.image == HANGS => return None,
         (_, desired) if desired > TaskState::Complete => TaskState::Shutdown,
         (TaskState::Running, _) if container.image.starts_with(EXITS) => TaskState::Complete,
         (TaskState::Running, _) if container.image == CRASHES => TaskState::Failed,

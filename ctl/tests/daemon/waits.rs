@@ -111,6 +111,12 @@ const ROWS: &[Row] = &[
         ..VOLUME_ROW
     },
     Row {
+        name: "volume restore",
+        command: "skep volume restore --stop data",
+        expected: "worker-1",
+        ..VOLUME_ROW
+    },
+    Row {
         name: "takeover run",
         command: "skep takeover run --yes --record record.json",
         ..TAKEOVER_ROW

@@ -26,6 +26,6 @@ mod walk;
 pub use self::{
     receiver::receive,
     sender::{Round, Sender},
-    target::{Target, room},
+    target::{Target, is_full, room},
     walk::{Size, measure},
 };

@@ -4,9 +4,11 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
+use prost::Message as _;
 use skep_diagnosis::finding::shortened;
 use skep_proto::skep::{
-    ExportVolumeRequest, ExportVolumeResponse, VolumeCommand, volume_command::Action,
+    ExportVolumeRequest, ExportVolumeResponse, UploadVolumeRequest, UploadVolumeResponse,
+    VolumeCommand, volume_command::Action,
 };
 
 use crate::{
@@ -48,14 +50,23 @@ impl Volumes {
     /// Unpacks an archive into a temporary volume, which an import can then name by `transfer_id`.
     pub async fn upload(
         &self,
-        name: &str,
-        node_id: &str,
+        request: &UploadVolumeRequest,
         transfer_id: u64,
         archive: Data,
-    ) -> Result<()> {
+    ) -> Result<UploadVolumeResponse> {
+        let UploadVolumeRequest { name, node_id, from_folder, keep_top_folder, .. } = request;
         let node_id = locate(&self.store.view(), name, node_id)?;
         let command = |action| VolumeCommand::new(action, name, transfer_id);
         self.ask(&node_id, command(Action::Begin)).await?;
-        self.execute(&node_id, command(Action::Unpack), archive).await.map(drop)
+        let unpack = VolumeCommand {
+            from_folder: from_folder.clone(),
+            refuse_top_folder: !keep_top_folder,
+            ..command(Action::Unpack)
+        };
+        let answer = self.execute(&node_id, unpack, archive).await?;
+        // An older node answers nothing.
+        let is_checked =
+            UploadVolumeResponse::decode(&*answer).is_ok_and(|answer| answer.is_checked);
+        Ok(UploadVolumeResponse { transfer_id, is_checked })
     }
 }

@@ -68,7 +68,7 @@ export function volumeActions({ name, node, node_id: id, services, is_busy: isBu
     actions.push({
       name: 'Remove',
       title: `Remove volume ${name} on ${node}`,
-      destroys: `Its data is lost.${hasOtherCopy(name, id) ? '' : ' No other node that is up has this volume.'}`,
+      destroys: `Its data is lost after 7 days at the latest.${hasOtherCopy(name, id) ? '' : ' No other node that is up has this volume.'}`,
       words: () => ['volume', 'rm', on, name],
     });
   return actions;

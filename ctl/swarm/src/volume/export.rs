@@ -21,6 +21,8 @@ use tempfile::NamedTempFile;
 use super::{NodeOption, follow::until_done, slow_request, warn};
 
 /// Write the content of a volume as a tar archive
+///
+/// The archive has a checksum, which an import verifies and tar ignores.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  skep volume export --stop -o db.tar shop_db\n  skep volume export uploads > uploads.tar"

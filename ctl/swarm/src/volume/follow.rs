@@ -25,6 +25,10 @@ pub async fn until_done(
     wait: &WaitOptions,
 ) -> Result<VolumeOperation, Failure> {
     let ended = until_ended(connection, operation, wait).await?;
+    // An operation can also fail after it has replaced data.
+    if operation.may_replace && !wait.is_quiet() {
+        super::kept::print_hints(connection, &ended).await;
+    }
     if ended.phase() == Phase::Done {
         return Ok(ended);
     }

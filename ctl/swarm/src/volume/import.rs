@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Cursor, IsTerminal as _, Read},
+    io::{self, BufReader, Cursor, IsTerminal as _, Read},
     path::PathBuf,
     time::Duration,
 };
@@ -15,14 +15,18 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::wait::WaitOptions;
+use skep_folder_copy::archive::ambiguity;
 use skep_input::duration::duration;
 use skep_proto::skep::{ImportVolumeRequest, UploadVolumeRequest, VolumeOperation};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::spawn_blocking,
+};
 
 use super::{
     NodeOption,
     follow::{downtime, until_done},
-    slow_request,
+    slow_request, warn,
 };
 
 const PART_BYTES: u64 = 256 << 10;
@@ -36,17 +40,24 @@ type Input = Box<dyn Read + Send>;
 
 /// Fill a volume from a tar archive, and pin it
 ///
-/// The volume changes in one step, after the whole archive has arrived.
+/// The volume changes in one step, after the whole archive has arrived. The checksum of an export
+/// is verified. An archive with one top folder needs --from-folder or --keep-top-folder.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db db.tar.gz"
+    after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db db.tar.gz\n  skep volume import --from-folder data uploads backup.tar"
 )]
 pub struct Import {
     #[command(flatten)]
     node: NodeOption,
-    /// Delete the data that the volume has
+    /// Replace the data that the volume has; see 'skep volume restore'
     #[arg(long)]
     replace: bool,
+    /// Fill the volume with the content of this folder of the archive, and leave out the rest
+    #[arg(long, value_name = "FOLDER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    from_folder: Option<String>,
+    /// Accept an archive with one top folder, and have that folder in the volume
+    #[arg(long, conflicts_with = "from_folder")]
+    keep_top_folder: bool,
     /// Restart the tasks that use the volume
     #[arg(long)]
     stop: bool,
@@ -71,6 +82,7 @@ impl Import {
         let Session { connection, output } = &mut session;
         let input = self.open()?;
         let mut operation = self.start(connection, self.node.id(connection).await?, None).await?;
+        self.check_top_folder().await?;
         if !self.dry_run {
             let transfer_id = self.upload(connection, &operation.node_id, input).await?;
             let started = self.start(connection, operation.node_id, Some(transfer_id)).await?;
@@ -112,6 +124,24 @@ impl Import {
             .unwrap_or_default())
     }
 
+    /// Spares the upload of an ambiguous file. The node checks all input, and reports other faults.
+    async fn check_top_folder(&self) -> Result<(), Failure> {
+        let is_file = self.file.as_os_str() != "-" && self.file.is_file();
+        if !is_file || self.keep_top_folder || self.from_folder.is_some() {
+            return Ok(());
+        }
+        let file = self.open()?;
+        let found = spawn_blocking(move || ambiguity(&mut BufReader::new(decompressed(file)?)));
+        match found.await {
+            Ok(Ok(Some(why))) => Err(self.refused(&why)),
+            _ => Ok(()),
+        }
+    }
+
+    fn refused(&self, why: &str) -> Failure {
+        Failure::Invalid(one_line(&format!("cannot import {}: {why}", self.volume)))
+    }
+
     fn open(&self) -> Result<Input, Failure> {
         if self.file.as_os_str() != "-" {
             return Ok(Box::new(File::open(&self.file).map_err(|error| self.unreadable(error))?));
@@ -135,6 +165,8 @@ impl Import {
         let first = UploadVolumeRequest {
             name: self.volume.clone(),
             node_id: node_id.to_owned(),
+            from_folder: self.from_folder.clone().unwrap_or_default(),
+            keep_top_folder: self.keep_top_folder,
             ..Default::default()
         };
         let parts =
@@ -143,10 +175,18 @@ impl Import {
         if let Ok(error) = failed.try_recv() {
             return Err(self.unreadable(error));
         }
-        Ok(reply
-            .map_err(Failure::call(format!("import {}", self.volume)))?
-            .into_inner()
-            .transfer_id)
+        let reply = reply.map_err(Failure::call(format!("import {}", self.volume)))?.into_inner();
+        if !reply.is_checked {
+            if self.from_folder.is_some() {
+                return Err(self.refused(
+                    "skepd on this manager or on the volume's node is too old for --from-folder; upgrade it",
+                ));
+            }
+            warn(
+                "the archive may not have been checked, because skepd on this manager or on the volume's node is too old",
+            );
+        }
+        Ok(reply.transfer_id)
     }
 
     fn unreadable(&self, source: io::Error) -> Failure {
@@ -159,7 +199,7 @@ impl Import {
     }
 }
 
-fn read(mut input: Input, queue: &mpsc::Sender<UploadVolumeRequest>) -> io::Result<()> {
+fn decompressed(mut input: Input) -> io::Result<Input> {
     let start = read_part(&mut input)?;
     if let Some((_, program)) =
         OTHER_COMPRESSIONS.iter().find(|(magic, _)| start.starts_with(magic))
@@ -168,8 +208,11 @@ fn read(mut input: Input, queue: &mpsc::Sender<UploadVolumeRequest>) -> io::Resu
     }
     let is_gzip = start.starts_with(GZIP);
     let whole = Cursor::new(start).chain(input);
-    let mut input: Input =
-        if is_gzip { Box::new(MultiGzDecoder::new(whole)) } else { Box::new(whole) };
+    if is_gzip { Ok(Box::new(MultiGzDecoder::new(whole))) } else { Ok(Box::new(whole)) }
+}
+
+fn read(input: Input, queue: &mpsc::Sender<UploadVolumeRequest>) -> io::Result<()> {
+    let mut input = decompressed(input)?;
     loop {
         let data = read_part(&mut input)?;
         if data.is_empty()

@@ -1,22 +1,26 @@
 //! `skep volume ls` and `inspect`.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     name_arg::NameArg,
     order::natural,
-    output::{Column, InspectOptions, ListOptions, bytes, column},
+    output::{Column, Format, InspectOptions, ListOptions, bytes, column},
     resolve::resolve_node,
     session::Session,
 };
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{ClusterVolume, ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume},
+    skep::{
+        ClusterVolume, KeptData, ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume,
+    },
 };
 use skep_shapes::time::ago;
 
-use super::{follow::progress, warn};
+use super::{follow::progress, kept, warn};
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),
@@ -35,6 +39,12 @@ pub struct List {
     /// Only the volumes of this node
     #[arg(long, value_name = "NODE", add = NameArg::NODE)]
     node: Option<String>,
+    /// Only the volumes that 'skep volume prune' would remove
+    #[arg(long, conflicts_with = "kept")]
+    unused: bool,
+    /// List only the kept data of replaced and removed volumes
+    #[arg(long)]
+    kept: bool,
     #[command(flatten)]
     options: ListOptions,
     /// Only the volumes with these names
@@ -53,16 +63,38 @@ pub struct Inspect {
 
 impl List {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let ListLocalVolumesResponse { mut volumes, warnings, mut cluster_volumes } =
-            list(&session.connection, &self.volumes).await?;
+        let ListLocalVolumesResponse {
+            mut volumes,
+            warnings,
+            mut cluster_volumes,
+            kept: mut kept_data,
+        } = list(&session.connection, &self.volumes).await?;
+        if self.unused {
+            let unused = super::prune::unused(&session.connection, "").await?.volumes;
+            let keys = BTreeSet::from_iter(unused.iter().map(|one| (&one.name, &one.node_id)));
+            volumes.retain(|volume| keys.contains(&(&volume.name, &volume.node_id)));
+            cluster_volumes.clear();
+            kept_data.clear();
+        }
         if let Some(given) = &self.node {
             let node = resolve_node(&session.connection, given).await?;
             volumes.retain(|volume| volume.node_id == node.id);
+            kept_data.retain(|kept| kept.node_id == node.id);
             let hostname = node.description.unwrap_or_default().hostname;
             cluster_volumes.retain(|volume| volume.hostnames.contains(&hostname));
         }
-        let rows = volumes.iter().map(row).chain(cluster_volumes.iter().map(cluster_row));
-        session.output.list(COLUMNS, &Vec::from_iter(rows), &self.options)?;
+        if self.kept {
+            let rows = Vec::from_iter(kept_data.iter().map(kept::row));
+            session.output.list(kept::COLUMNS, &rows, &self.options)?;
+        } else {
+            let mut rows = Vec::from_iter(volumes.iter().map(row));
+            rows.extend(cluster_volumes.iter().map(cluster_row));
+            // A script would take these rows for volumes.
+            if self.options.format == Format::Table && !self.options.quiet {
+                rows.extend(kept_data.iter().map(kept_row));
+            }
+            session.output.list(COLUMNS, &rows, &self.options)?;
+        }
         warnings.iter().for_each(|text| warn(text));
         for ClusterVolume { name, problem, .. } in
             cluster_volumes.iter().filter(|volume| !volume.problem.is_empty())
@@ -77,6 +109,7 @@ impl Inspect {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let reply = list(&session.connection, &self.volumes).await?;
         let mut volumes = Vec::from_iter(reply.volumes.iter().map(details));
+        add_kept(&mut volumes, &reply.kept);
         volumes.extend(reply.cluster_volumes.iter().map(cluster_details));
         session.output.inspect(&volumes, &self.options)?;
         match self
@@ -103,7 +136,39 @@ async fn list(
         .into_inner();
     reply.volumes.sort_by_cached_key(|volume| [natural(&volume.name), natural(&volume.hostname)]);
     reply.cluster_volumes.sort_by_cached_key(|volume| natural(&volume.name));
+    reply.kept.sort_by_cached_key(|kept| [natural(&kept.name), natural(&kept.hostname)]);
     Ok(reply)
+}
+
+fn kept_row(data: &KeptData) -> Value {
+    json!({
+        "Name": data.name,
+        "Node": data.hostname,
+        "Size": data.size_bytes.map(bytes).unwrap_or_default(),
+        "Pinned": "",
+        "UsedBy": "",
+        "LastBackup": "",
+        "Status": kept::status(data),
+    })
+}
+
+/// Adds kept data to the details of its volume, and adds the volumes of which only that is left.
+fn add_kept(volumes: &mut Vec<Value>, all: &[KeptData]) {
+    for data in all {
+        let is_its =
+            |volume: &Value| volume["Name"] == data.name && volume["NodeID"] == data.node_id;
+        let index = volumes.iter().position(is_its).unwrap_or(volumes.len());
+        if index == volumes.len() {
+            let KeptData { name, node_id, hostname, .. } = data.clone();
+            let mut removed =
+                details(&LocalVolume { name, node_id, hostname, ..Default::default() });
+            removed["Status"] = "removed".into();
+            volumes.push(removed);
+        }
+        if let Some(list) = volumes[index]["KeptData"].as_array_mut() {
+            list.push(kept::details(data));
+        }
+    }
 }
 
 fn cluster_row(volume: &ClusterVolume) -> Value {
@@ -182,5 +247,6 @@ fn details(volume: &LocalVolume) -> Value {
         "LastBackupAt": time(volume.last_backup_at),
         "Status": status(volume),
         "LastOperation": operation,
+        "KeptData": [],
     })
 }

@@ -138,7 +138,11 @@ async fn answer(call: NodeCommand, channel: Channel) {
     let (output, frames) = FrameSender::new(Kind::AnswerTo(call.call_id));
     let _input = NodeLinksClient::new(channel).answer(frames).await;
     let data = match call.volume.map(|command| command.action()) {
-        Some(Action::Inspect) => VolumeFacts { exists: true, ..Default::default() }.encode_to_vec(),
+        Some(Action::Inspect) => {
+            let kept = vec![Default::default()];
+            VolumeFacts { exists: true, keeps_data: true, kept, ..Default::default() }
+                .encode_to_vec()
+        }
         Some(Action::Pack) => ARCHIVE.into(),
         _ => Vec::new(),
     };

@@ -3,15 +3,24 @@
 //! The `tar` crate reads and writes the headers. Its reader of whole archives knows neither these
 //! sparse files nor attributes with a line feed, and accepts an archive that was cut off.
 
+mod checksum;
+mod layout;
 mod pack;
 mod pax;
+mod reader;
 mod unpack;
 
-pub use self::{pack::pack, unpack::unpack};
+pub use self::{
+    layout::Layout,
+    pack::pack,
+    unpack::{ambiguity, unpack},
+};
 
 const BLOCK_BYTES: usize = 512;
 /// The most parts with data that the map of a sparse file has.
 const EXTENTS_MAX: usize = 1 << 20;
+/// How to import an archive that looks damaged and is not.
+const CREATE_AGAIN: &str = "unpack it, and create a new archive with 'tar -C FOLDER -cf FILE .'";
 
 /// The zeros that fill the last block of this many bytes.
 fn padding(length: u64) -> usize {

@@ -10,29 +10,59 @@ use std::{
 use rustix::fs::{FileType, SeekFrom, major, minor, seek};
 use tar::{EntryType, Header};
 
-use super::{BLOCK_BYTES, EXTENTS_MAX, padding, pax::Pax};
+use super::{
+    BLOCK_BYTES, EXTENTS_MAX,
+    checksum::{self, ANNOUNCEMENT, COMMENT_KEY, Hashed},
+    padding,
+    pax::Pax,
+};
 use crate::{
     blocks::{CHUNK_BYTES, next_data, read_padded},
     entry::{Entry, HardLinks},
     walk::{Opened, walk},
 };
 
-/// Writes a folder as an archive whose paths begin with `./`.
+/// Writes a folder as an archive with a checksum. Its paths begin with `./`.
 pub fn pack(root: &Path, out: &mut dyn Write) -> io::Result<()> {
+    let mut out = Hashed::new(out);
+    write_comment(ANNOUNCEMENT, &mut out)?;
+    let root_entry = write_entries(root, &mut out)?;
+    write_comment(&checksum::comment(out.hash()), &mut out)?;
+    // Python's tarfile fails on a global header that no entry follows.
+    if let Some(entry) = root_entry {
+        write_header(&entry, 0, &mut out)?;
+    }
+    out.write_all(&[0; 2 * BLOCK_BYTES])?;
+    out.flush()
+}
+
+/// Returns the entry of the folder itself, unless that is gone.
+fn write_entries(root: &Path, out: &mut dyn Write) -> io::Result<Option<Entry>> {
     let (mut links, mut buffer) = (HardLinks::default(), vec![0; CHUNK_BYTES]);
+    let mut root_entry = None;
     walk(root, &mut |found| {
         if let Some(link) = links.find(found.path, &found.stat) {
             return write_header(&link, 0, out);
         }
         let Some(Opened { entry, file }) = found.open()? else { return Ok(()) };
         links.add(found.path, &found.stat);
+        root_entry.get_or_insert_with(|| entry.clone());
         match file {
             Some(file) => write_file(&entry, &file, &mut buffer, out),
             None => write_header(&entry, 0, out),
         }
     })?;
-    out.write_all(&[0; 2 * BLOCK_BYTES])?;
-    out.flush()
+    Ok(root_entry)
+}
+
+fn write_comment(text: &str, out: &mut dyn Write) -> io::Result<()> {
+    let (mut header, mut pax) = (Header::new_ustar(), Pax::default());
+    fill(&mut header.as_old_mut().name, b"pax_global_header");
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    pax.set(COMMENT_KEY, text);
+    write_records(header, EntryType::XGlobalHeader, &pax, out)
 }
 
 fn write_file(
@@ -109,11 +139,20 @@ fn write_header(entry: &Entry, size: u64, out: &mut dyn Write) -> io::Result<()>
     header.set_device_major(major(entry.device))?;
     header.set_device_minor(minor(entry.device))?;
 
-    let records = pax.encode();
-    write_block(header.clone(), EntryType::XHeader, records.len() as u64, out)?;
-    out.write_all(&records)?;
-    pad(records.len() as u64, out)?;
+    write_records(header.clone(), EntryType::XHeader, &pax, out)?;
     write_block(header, entry_type(entry), size, out)
+}
+
+fn write_records(
+    header: Header,
+    kind: EntryType,
+    pax: &Pax,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let records = pax.encode();
+    write_block(header, kind, records.len() as u64, out)?;
+    out.write_all(&records)?;
+    pad(records.len() as u64, out)
 }
 
 fn write_block(

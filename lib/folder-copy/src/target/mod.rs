@@ -45,6 +45,13 @@ pub fn room(folder: &Path) -> io::Result<Size> {
     })
 }
 
+/// Whether the disk of this folder has no room for a copy to continue.
+pub fn is_full(folder: &Path) -> io::Result<bool> {
+    let Size { bytes, files } = room(folder)?;
+    // A copy creates up to this many files between two checks.
+    Ok(bytes == 0 || files < (CHECK_BYTES / PAGE_BYTES) as u64)
+}
+
 /// A folder that receives a copy or an archive.
 pub struct Target {
     paths: Paths,
@@ -54,6 +61,7 @@ pub struct Target {
     folders: BTreeMap<Vec<u8>, Entry>,
     changed_folders: BTreeSet<Vec<u8>>,
     unchecked_bytes: usize,
+    make_room: Box<dyn Fn() + Send + Sync>,
 }
 
 impl Target {
@@ -65,7 +73,13 @@ impl Target {
             folders: BTreeMap::new(),
             changed_folders: BTreeSet::new(),
             unchecked_bytes: 0,
+            make_room: Box::new(|| {}),
         })
+    }
+
+    /// Calls `make_room` when the disk is full. The copy fails only if it is still full then.
+    pub fn on_full_disk(self, make_room: impl Fn() + Send + Sync + 'static) -> Target {
+        Target { make_room: Box::new(make_room), ..self }
     }
 
     /// The path of the folder.
@@ -196,8 +210,11 @@ impl Target {
         self.unchecked_bytes += bytes;
         if self.unchecked_bytes >= CHECK_BYTES {
             self.unchecked_bytes = 0;
-            if room(self.path())?.bytes == 0 {
-                return Err(Errno::NOSPC.into());
+            if is_full(self.path())? {
+                (self.make_room)();
+                if is_full(self.path())? {
+                    return Err(Errno::NOSPC.into());
+                }
             }
         }
         Ok(())

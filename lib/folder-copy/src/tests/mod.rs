@@ -1,5 +1,6 @@
 //! Copies and archives of real folders.
 
+mod archives;
 mod trees;
 
 use std::{
@@ -18,7 +19,7 @@ use tempfile::{TempDir, tempdir};
 
 use self::trees::{change, describe};
 use crate::{
-    archive::{pack, unpack},
+    archive::{Layout, pack, unpack},
     entry::Entry,
     record::{End, Record},
     *,
@@ -59,9 +60,13 @@ fn packed(folder: &Path) -> Vec<u8> {
     archive
 }
 
-fn unpacked(mut archive: &[u8]) -> io::Result<TempDir> {
+fn unpacked(archive: &[u8]) -> io::Result<TempDir> {
+    unpacked_as(archive, &Layout::WithoutTopFolder)
+}
+
+fn unpacked_as(mut archive: &[u8], layout: &Layout) -> io::Result<TempDir> {
     let folder = tempdir()?;
-    unpack(&mut archive, &mut Target::open(folder.path())?).map(|()| folder)
+    unpack(&mut archive, &mut Target::open(folder.path())?, layout).map(|()| folder)
 }
 
 fn gnu_tar(folder: &Path, arguments: &str) -> Vec<u8> {

@@ -1,22 +1,28 @@
 //! The managers' commands. Each reaches only the volume that it names.
 
 use std::{
-    fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use prost::Message as _;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use skep_client::containers::{FrameReceiver, FrameSender};
-use skep_folder_copy::{Round, Sender, Size, Target, archive, measure, receive, room};
+use skep_folder_copy::{
+    Round, Sender, Size, Target,
+    archive::{self, Layout},
+    measure, receive, room,
+};
 use skep_objects::volumes::is_valid_name;
-use skep_proto::skep::{VolumeCommand, VolumeFacts, volume_command::Action};
+use skep_proto::skep::{
+    KeptData, UploadVolumeResponse, VolumeCommand, VolumeFacts, volume_command::Action,
+};
+use tokio::runtime::Handle;
 use tonic::Status;
 
 use super::{
     Volumes,
+    kept::{Held, folders},
     streams::{blocking, consume, produce},
     transfers::{Incoming, TEMPORARY_LABEL, lost},
 };
@@ -38,7 +44,13 @@ impl Volumes {
                 output.send_data(self.inspect(name).await?.encode_to_vec().into()).await;
                 Ok(())
             }
+            Action::Identify => {
+                output.send_data(self.identify(name).await?.encode_to_vec().into()).await;
+                Ok(())
+            }
+            Action::Mark => self.mark(command).await,
             Action::Begin => self.begin(name, id).await,
+            Action::BeginRestore => self.begin_restore(name, id, &command.kept_id).await,
             Action::Send => self.send(name, id, Round::Live, output).await,
             Action::SendLast => {
                 self.check_stopped(name).await?;
@@ -47,7 +59,14 @@ impl Volumes {
             }
             Action::Receive => self.write(name, id, input, receive).await,
             Action::Unpack => {
-                self.write(name, id, input, |target, input| archive::unpack(input, target)).await
+                let layout = layout(command);
+                self.write(name, id, input, move |target, input| {
+                    archive::unpack(input, target, &layout)
+                })
+                .await?;
+                let confirmation = UploadVolumeResponse { transfer_id: id, is_checked: true };
+                output.send_data(confirmation.encode_to_vec().into()).await;
+                Ok(())
             }
             Action::Pack => self.pack(name, id, output).await,
             Action::Commit => self.commit(command).await,
@@ -55,14 +74,19 @@ impl Volumes {
                 drop(self.transfers.lock().take(name, id));
                 self.refresh().await.map(drop)
             }
-            Action::Remove => self.remove(name).await,
+            Action::Remove => {
+                if let Some(kept) = self.remove(name, command.purge).await? {
+                    output.send_data(kept.encode_to_vec().into()).await;
+                }
+                Ok(())
+            }
             Action::Unspecified => {
                 Err(Status::unimplemented("skepd there does not know this command; upgrade it"))
             }
         }
     }
 
-    async fn inspect(&self, name: &str) -> Result<VolumeFacts, Status> {
+    pub(super) async fn inspect(&self, name: &str) -> Result<VolumeFacts, Status> {
         let (volume, info) = (self.docker.volume(name).await?, self.docker.info().await?);
         let folder =
             volume.as_ref().map(|volume| volume.folder().map(Path::to_owned)).transpose()?;
@@ -77,9 +101,14 @@ impl Volumes {
             root.file_name().filter(|_| is_remapped).unwrap_or_default().display().to_string();
         let size =
             blocking(move || folder.map_or(Ok(Size::default()), |folder| measure(&folder))).await?;
+        let containers = self.docker.containers(name).await?;
+        let anonymous_volumes = super::anonymous::with_files(&containers, &root).await;
+        let kept = self.kept.list().await?;
+        let kept_size = self.kept.measure(&kept).await;
         let free = blocking(move || room(&root.join("volumes"))).await?;
         self.set_size(name, Some(size.bytes));
-        let containers = self.docker.containers(name).await?;
+        let stopped =
+            containers.iter().filter(|container| !container.is_running() && !container.is_task());
         let others =
             containers.iter().filter(|container| container.is_running() && !container.is_task());
         Ok(VolumeFacts {
@@ -87,20 +116,33 @@ impl Volumes {
             size_bytes: size.bytes,
             files: size.files,
             labels: volume.and_then(|volume| volume.labels).unwrap_or_default(),
-            free_bytes: free.bytes,
-            free_files: free.files,
+            free_bytes: free.bytes.saturating_add(kept_size.bytes),
+            free_files: free.files.saturating_add(kept_size.files),
             id_mapping,
+            keeps_data: true,
+            kept: self.kept.messages(&kept, Some(name)),
+            anonymous_volumes,
+            stopped_containers: stopped.map(|container| container.name().to_owned()).collect(),
             other_containers: others.map(|container| container.name().to_owned()).collect(),
         })
     }
 
-    async fn begin(&self, name: &str, id: u64) -> Done {
+    pub(super) async fn begin(&self, name: &str, id: u64) -> Done {
         let transfer = self.transfers.lock().get_or_begin(name, id);
         let labels = [(TEMPORARY_LABEL.to_owned(), name.to_owned())].into();
         let folder =
             self.docker.create(&transfer.temporary_name, &labels).await?.folder()?.to_owned();
         let target = blocking(move || Target::open(&folder)).await?;
+        let (kept, runtime) = (self.kept.clone(), Handle::current());
+        let target = target.on_full_disk(move || runtime.block_on(kept.make_room()));
         *transfer.incoming.lock().await = Incoming::Open(target.into());
+        Ok(())
+    }
+
+    pub(super) async fn begin_restore(&self, name: &str, id: u64, kept_id: &str) -> Done {
+        let transfer = self.transfers.lock().get_or_begin(name, id);
+        let held = self.kept.hold_for_restore(name, kept_id).await?;
+        *transfer.incoming.lock().await = Incoming::Kept(held.into());
         Ok(())
     }
 
@@ -127,7 +169,7 @@ impl Volumes {
         name: &str,
         id: u64,
         input: FrameReceiver,
-        apply: fn(&mut Target, &mut dyn Read) -> io::Result<()>,
+        apply: impl FnOnce(&mut Target, &mut dyn Read) -> io::Result<()> + Send + 'static,
     ) -> Done {
         let transfer = self.transfers.lock().get(name, id)?;
         let mut incoming = transfer.incoming.lock().await;
@@ -147,27 +189,36 @@ impl Volumes {
         self.folder(name).await.map(drop)
     }
 
-    async fn commit(&self, command: &VolumeCommand) -> Done {
-        let VolumeCommand { name, labels, transfer_id, may_replace, .. } = command.clone();
-        let transfer = self.transfers.lock().get(&name, transfer_id)?;
-        self.check_stopped(&name).await?;
-        let folder = self.docker.create(&name, &labels).await?.folder()?.to_owned();
-        // The state changes on the same thread, so that no repeated command exchanges them back.
-        blocking(move || {
-            let mut incoming = transfer.incoming.blocking_lock();
-            match &*incoming {
-                Incoming::None => return Err(io::ErrorKind::BrokenPipe.into()),
-                Incoming::Open(target) => exchange(target.path(), &folder, may_replace)?,
-                Incoming::Committed => {}
+    /// Removes a volume, and returns what is kept of it.
+    pub(super) async fn remove(&self, name: &str, purge: bool) -> Result<Option<KeptData>, Status> {
+        self.remove_containers(name).await?;
+        let held = match self.docker.volume(name).await? {
+            Some(volume) if !purge => self.kept.take_from(&volume).await.map_err(cannot_keep)?,
+            _ => None,
+        };
+        if let Err(status) = self.docker.delete(&format!("/volumes/{name}")).await {
+            // If this fails too, the data is still kept.
+            if let Some(held) = held {
+                let _ = self.put_back(held, name).await;
             }
-            *incoming = Incoming::Committed;
-            folder.ancestors().take(3).try_for_each(|folder| File::open(folder)?.sync_all())
-        })
-        .await
+            return Err(status);
+        }
+        if purge {
+            self.kept.purge(name).await?;
+        }
+        let kept = held.and_then(|held| self.kept.messages(&[held.kept], None).pop());
+        self.refresh().await.map(|_| kept)
+    }
+
+    async fn put_back(&self, held: Held, name: &str) -> Done {
+        let folder = self.folder(name).await?;
+        // The whole value moves to the thread, so that it stays held until the rename.
+        blocking(move || folders::move_to_empty(&held.kept.folder, &folder).map(|()| drop(held)))
+            .await
     }
 
     /// Swarm keeps the containers of old tasks, and they would prevent the removal.
-    async fn remove(&self, name: &str) -> Done {
+    async fn remove_containers(&self, name: &str) -> Done {
         let containers = self.docker.containers(name).await?;
         if let Some(container) =
             containers.iter().find(|container| container.is_running() || !container.is_task())
@@ -180,11 +231,10 @@ impl Volumes {
         for container in containers {
             self.docker.delete(&format!("/containers/{}", container.id)).await?;
         }
-        self.docker.delete(&format!("/volumes/{name}")).await?;
-        self.refresh().await.map(drop)
+        Ok(())
     }
 
-    async fn check_stopped(&self, name: &str) -> Done {
+    pub(super) async fn check_stopped(&self, name: &str) -> Done {
         match self.docker.containers(name).await?.iter().find(|container| container.is_running()) {
             Some(container) => Err(Status::failed_precondition(format!(
                 "container {} still uses volume {name}",
@@ -194,7 +244,7 @@ impl Volumes {
         }
     }
 
-    async fn folder(&self, name: &str) -> Result<PathBuf, Status> {
+    pub(super) async fn folder(&self, name: &str) -> Result<PathBuf, Status> {
         let volume = self.docker.volume(name).await?;
         Ok(volume
             .ok_or_else(|| Status::not_found(format!("it has no volume {name}")))?
@@ -203,25 +253,18 @@ impl Volumes {
     }
 }
 
-/// A plain rename replaces only an empty folder, but works on every file system.
-fn exchange(new: &Path, present: &Path, may_replace: bool) -> io::Result<()> {
-    if present.is_symlink() {
-        return Err(io::Error::other(format!(
-            "{} is a link, and cannot be replaced",
-            present.display()
-        )));
+/// The commands of older managers have neither option.
+fn layout(command: &VolumeCommand) -> Layout {
+    if !command.from_folder.is_empty() {
+        Layout::FromFolder(command.from_folder.clone())
+    } else if command.refuse_top_folder {
+        Layout::WithoutTopFolder
+    } else {
+        Layout::AsIs
     }
-    if present.read_dir()?.next().is_none() {
-        std::fs::rename(new, present)?;
-        // Some engines do not remove a volume without its folder.
-        return std::fs::create_dir(new);
-    }
-    if !may_replace {
-        return Err(io::Error::other("the volume has data; --replace deletes that data"));
-    }
-    renameat_with(CWD, new, CWD, present, RenameFlags::EXCHANGE).map_err(|error| {
-        io::Error::other(format!(
-            "cannot replace the volume's folder ({error}); remove the volume first"
-        ))
-    })
+}
+
+fn cannot_keep(status: Status) -> Status {
+    let why = status.message();
+    Status::new(status.code(), format!("cannot keep the data ({why}); --purge deletes it at once"))
 }

@@ -63,6 +63,7 @@ pub struct Container {
     pub id: String,
     names: Option<Vec<String>>,
     state: String,
+    pub mounts: Option<Vec<super::anonymous::Mount>>,
     labels: Option<Labels>,
 }
 
@@ -76,10 +77,15 @@ impl Container {
     }
 
     pub fn is_task(&self) -> bool {
-        self.labels.as_ref().is_some_and(|labels| labels.contains_key(TASK_LABEL))
+        self.task_id().is_some()
+    }
+
+    pub fn task_id(&self) -> Option<&str> {
+        self.labels.as_ref()?.get(TASK_LABEL).map(String::as_str)
     }
 }
 
+#[derive(Clone)]
 pub struct Docker(pub Engine);
 
 impl Docker {
@@ -164,6 +170,17 @@ impl Docker {
         let json = self.0.call(request, TIMEOUT).await.map_err(failed)?;
         serde_json::from_slice(&json).map_err(|error| Status::internal(error.to_string()))
     }
+}
+
+/// A new name for one of Skep's own volumes.
+pub fn generate_name(prefix: &str) -> String {
+    format!("{prefix}{:016x}", rand::random::<u64>())
+}
+
+pub fn is_generated_name(prefix: &str, name: &str) -> bool {
+    name.strip_prefix(prefix).is_some_and(|digits| {
+        digits.len() == 16 && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    })
 }
 
 fn encoded(text: &str) -> String {

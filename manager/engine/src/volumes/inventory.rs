@@ -1,4 +1,4 @@
-//! Reports the volumes with their sizes, and removes temporary ones that no transfer needs.
+//! Reports the volumes with their sizes, and removes temporary and kept ones that nothing needs.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -8,7 +8,10 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::debug;
 
-use super::{Volumes, docker::Volume, streams::blocking, transfers::TEMPORARY_LABEL};
+use super::{
+    Volumes, anonymous::is_anonymous, docker::Volume, kept::Kept, streams::blocking,
+    transfers::is_temporary,
+};
 use crate::local_engine::unit;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -16,16 +19,31 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
 const MEASURE_PAUSE_FACTOR: u32 = 500;
 
+/// The volumes of the engine, by their kind.
+pub(super) struct Inventory {
+    /// Those that are reported.
+    volumes: Vec<Volume>,
+    temporary: Vec<Volume>,
+    kept: Vec<Kept>,
+}
+
 impl Volumes {
     /// Never returns; safe to drop.
     pub async fn observe(&self) {
         if self.report.borrow().access() == ContainerAccess::None {
             return std::future::pending().await;
         }
+        tokio::join!(self.keep_reporting(), self.kept.watch_room());
+    }
+
+    async fn keep_reporting(&self) {
         let mut due = HashMap::new();
         loop {
             match self.refresh().await {
-                Ok(volumes) => due = self.measure_due(volumes, &due).await,
+                Ok(Inventory { volumes, kept, .. }) => {
+                    due = self.measure_due(volumes, &due).await;
+                    self.kept.measure(&kept).await;
+                }
                 Err(status) => {
                     debug!(%status, "cannot list the volumes");
                     self.report.send_if_modified(|report| report.volumes.take().is_some());
@@ -35,35 +53,54 @@ impl Volumes {
         }
     }
 
-    /// Reports the present names, cleans up, and returns the reported volumes.
-    pub(super) async fn refresh(&self) -> Result<Vec<Volume>, Status> {
-        if unit::is_stopped(self.docker.0.socket()).await {
-            return Err(Status::unavailable("the engine is stopped"));
-        }
-        let (temporary, mut volumes): (Vec<_>, Vec<_>) =
-            self.docker.volumes().await?.into_iter().partition(is_temporary);
-        volumes.retain(|volume| volume.is_local() && !is_anonymous(&volume.name));
-        volumes.sort_by(|one, other| one.name.cmp(&other.name));
-        self.report.send_if_modified(|report| {
-            let known = report.volumes.iter().flat_map(|old| &old.volumes);
-            let sizes: HashMap<_, _> =
-                known.filter_map(|old| Some((&old.name, old.size_bytes?))).collect();
-            let reported = |volume: &Volume| ReportedVolume {
-                name: volume.name.clone(),
-                size_bytes: sizes.get(&volume.name).copied(),
-            };
-            let new = VolumeReport { volumes: volumes.iter().map(reported).collect() };
-            report.volumes.replace(new) != report.volumes
-        });
+    /// Reports the present volumes, and cleans up.
+    pub(super) async fn refresh(&self) -> Result<Inventory, Status> {
+        let inventory = self.update_report().await?;
         self.transfers.lock().expire();
-        for Volume { name, .. } in temporary {
-            let is_needed = self.transfers.lock().needs(&name);
+        for Volume { name, .. } in &inventory.temporary {
+            let is_needed = self.transfers.lock().needs(name);
             if !is_needed && let Err(status) = self.docker.delete(&format!("/volumes/{name}")).await
             {
                 debug!(%status, name, "cannot remove a temporary volume");
             }
         }
-        Ok(volumes)
+        self.kept.delete_expired(inventory.kept.clone()).await;
+        Ok(inventory)
+    }
+
+    pub(super) async fn update_report(&self) -> Result<Inventory, Status> {
+        if unit::is_stopped(self.docker.0.socket()).await {
+            return Err(Status::unavailable("the engine is stopped"));
+        }
+        let (temporary, mut volumes): (Vec<_>, Vec<_>) =
+            self.docker.volumes().await?.into_iter().partition(is_temporary);
+        let kept = self.kept.among(&volumes).await?;
+        volumes.retain(|volume| volume.is_local() && !is_anonymous(&volume.name));
+        volumes.retain(|volume| kept.iter().all(|one| one.name != volume.name));
+        volumes.sort_by(|one, other| one.name.cmp(&other.name));
+        let (volumes, marks) = blocking(move || {
+            let mark = |volume: &Volume| super::marks::read(volume.folder().ok()?).ok();
+            let marks = Vec::from_iter(volumes.iter().map(mark));
+            Ok((volumes, marks))
+        })
+        .await?;
+        self.report.send_if_modified(|report| {
+            let known = report.volumes.iter().flat_map(|old| &old.volumes);
+            let sizes: HashMap<_, _> =
+                known.filter_map(|old| Some((&old.name, old.size_bytes?))).collect();
+            let reported = |(volume, mark): (&Volume, Option<_>)| ReportedVolume {
+                name: volume.name.clone(),
+                size_bytes: sizes.get(&volume.name).copied(),
+                can_have_mark: mark.is_some(),
+                mark: mark.flatten(),
+            };
+            let new = VolumeReport {
+                volumes: volumes.iter().zip(marks).map(reported).collect(),
+                kept: self.kept.messages(&kept, None),
+            };
+            report.volumes.replace(new) != report.volumes
+        });
+        Ok(Inventory { volumes, temporary, kept })
     }
 
     /// Measures the volumes that are due, and returns when each is due next.
@@ -98,14 +135,4 @@ impl Volumes {
             false
         });
     }
-}
-
-/// A spec can give any volume the label, so the name must fit too.
-fn is_temporary(volume: &Volume) -> bool {
-    volume.name.starts_with(super::transfers::TEMPORARY_PREFIX)
-        && volume.labels.as_ref().is_some_and(|labels| labels.contains_key(TEMPORARY_LABEL))
-}
-
-fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

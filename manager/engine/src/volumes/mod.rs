@@ -1,12 +1,16 @@
 //! The node's side of local volumes: it reports them (`inventory`), and executes the managers'
 //! commands on their folders.
 //!
-//! New data first goes into a temporary volume (`transfers`). A commit exchanges the folders of the
-//! two volumes in one step, so a volume never has a part of a copy.
+//! New data first goes into a temporary volume (`transfers`). A `commit` exchanges the folders in
+//! one step, so a volume never has a part of a copy. Its former data is `kept` for some days.
 
+pub(crate) mod anonymous;
 mod commands;
+mod commit;
 mod docker;
 mod inventory;
+mod kept;
+mod marks;
 mod streams;
 mod transfers;
 
@@ -17,13 +21,14 @@ use skep_docker::server::engine::Engine;
 use skep_proto::skep::NodeReport;
 use tokio::sync::watch;
 
-use self::{docker::Docker, transfers::Transfers};
+use self::{docker::Docker, kept::KeptVolumes, transfers::Transfers};
 
 pub struct Volumes {
     docker: Docker,
     /// For the hashes of the blocks that were sent.
     temporary_folder: PathBuf,
     transfers: Mutex<Transfers>,
+    kept: KeptVolumes,
     /// This module sets its field `volumes`.
     report: watch::Sender<NodeReport>,
 }
@@ -34,6 +39,8 @@ impl Volumes {
         temporary_folder: PathBuf,
         report: watch::Sender<NodeReport>,
     ) -> Volumes {
-        Volumes { docker: Docker(engine), temporary_folder, transfers: Mutex::default(), report }
+        let docker = Docker(engine);
+        let kept = KeptVolumes::new(docker.clone());
+        Volumes { docker, temporary_folder, transfers: Mutex::default(), kept, report }
     }
 }

@@ -10,20 +10,28 @@ use skep_folder_copy::{Sender, Target};
 use tokio::{sync::Mutex, time::Instant};
 use tonic::Status;
 
+use super::{
+    docker::{Volume, generate_name, is_generated_name},
+    kept::Held,
+};
+
 /// The label of temporary volumes. Its value is the name of the real one.
 pub const TEMPORARY_LABEL: &str = "skep.transfer-of";
-pub const TEMPORARY_PREFIX: &str = "skep-transfer-";
+const TEMPORARY_PREFIX: &str = "skep-transfer-";
 /// Transfers are dropped when no command has come for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// The state of a temporary volume.
+/// The data that a commit would give to the volume.
 #[derive(Default)]
 pub enum Incoming {
     /// There is none, or a command has failed halfway.
     #[default]
     None,
+    /// It is in the temporary volume.
     Open(Box<Target>),
-    /// It has the former data of the real volume.
+    /// It is kept data that is being restored.
+    Kept(Box<Held>),
+    /// The volume has it.
     Committed,
 }
 
@@ -54,7 +62,7 @@ pub struct Transfers {
 impl Transfers {
     pub fn get_or_begin(&mut self, name: &str, id: u64) -> Arc<Transfer> {
         self.get(name, id).unwrap_or_else(|_| {
-            let temporary_name = format!("{TEMPORARY_PREFIX}{:016x}", rand::random::<u64>());
+            let temporary_name = generate_name(TEMPORARY_PREFIX);
             let transfer = Arc::new(Transfer {
                 id,
                 temporary_name,
@@ -94,6 +102,15 @@ impl Transfers {
             .filter_map(Weak::upgrade)
             .any(|transfer| transfer.temporary_name == temporary_name)
     }
+}
+
+/// Whether a transfer has created this volume. A power cut can lose its label. A spec can give any
+/// volume the label, so the name must always fit.
+pub fn is_temporary(volume: &Volume) -> bool {
+    let labels = volume.labels.as_ref().filter(|labels| !labels.is_empty());
+    is_generated_name(TEMPORARY_PREFIX, &volume.name)
+        && volume.folder().is_ok()
+        && labels.is_none_or(|labels| labels.contains_key(TEMPORARY_LABEL))
 }
 
 pub fn lost() -> Status {

@@ -27,6 +27,7 @@ impl Volumes {
                 _ => source.clone(),
             };
             check_volume(operation, name, &source, &target)?;
+            crate::anonymous::check(&self.store.view(), operation, &source.anonymous_volumes)?;
             sources.push(source);
             if operation.kind() != Kind::Import {
                 check_room(operation, &sources, &target)?;
@@ -56,9 +57,12 @@ fn check_volume(
         }
     }
     if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
-        return refuse(format!(
-            "volume {name} on {to_hostname} has data; --replace deletes that data, and so does 'skep volume rm --node {to_hostname} {name}'"
-        ));
+        let effect = if target.keeps_data {
+            "replaces that data, and the node keeps it for 'skep volume restore'"
+        } else {
+            "deletes that data, because skepd there is too old to keep it"
+        };
+        return refuse(format!("volume {name} on {to_hostname} has data; --replace {effect}"));
     }
     if source.id_mapping != target.id_mapping {
         return refuse(format!(

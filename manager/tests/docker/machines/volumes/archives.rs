@@ -1,4 +1,4 @@
-//! Exports, imports and a drain keep everything of a volume.
+//! Exports, imports, restores and a drain keep everything of a volume.
 
 use super::{form_swarm, wait_for_cleanup};
 use crate::docker::machines::machine::{IMAGE, Machine};
@@ -43,10 +43,24 @@ pub async fn a_volume_is_exported_imported_and_drained_whole() {
         1,
         "cut off",
     );
+    manager.sh("head -c 2560 files.tar > zeros.tar && truncate -r files.tar zeros.tar");
+    manager.refuses("skep volume import --stop --replace files zeros.tar", 1, "is missing");
+    manager.sh("mkdir -p unpacked/top && tar -C unpacked/top -xpf files.tar && tar -C unpacked --format=pax --sparse -cf top.tar top");
+    for input in ["top.tar", "< top.tar"] {
+        let import = format!("skep volume import --stop --replace files {input}");
+        manager.refuses(&import, 1, "or --keep-top-folder");
+    }
+    manager.sh(&format!("skep volume import --node {here} --from-folder top inner top.tar"));
+    manager.sh("cd docker/volumes/inner/_data && test hard -ef folder/file && test $(stat -c %u.%a .) = 70.700");
     manager.sh("skep exec app test -e /files/later");
     // The stopped container of the earlier task still has the volume.
     manager.sh("skep volume import --stop --replace files < files.tar");
     manager.sh("skep exec app test ! -e /files/later");
+    assert_eq!(describe(worker, "files"), expected);
+    manager.sh_until("skep volume ls files", "kept data");
+    manager.refuses("skep volume restore files", 1, "in use by app; add --stop");
+    manager.sh("skep volume restore --stop files && skep exec app test -e /files/later");
+    manager.sh("skep volume restore --stop files");
     assert_eq!(describe(worker, "files"), expected);
 
     manager.refuses(&format!("skep volume rm --node {there} files"), 1, "app uses volume files");
@@ -62,7 +76,11 @@ pub async fn a_volume_is_exported_imported_and_drained_whole() {
         manager.sh("skep volume ls --format '{{.Node}},{{.Pinned}},{{.UsedBy}},{{.Status}}' files");
     assert_eq!(listed, format!("{here},yes,app,\n{there},no,,old copy"));
     assert!(!manager.try_sh("skep doctor").1.contains("may be split"));
-    manager.sh(&format!("skep volume rm --node {there} files"));
+    assert!(manager.sh(&format!("skep volume rm --node {there} files")).contains("is kept until"));
+    manager.refuses(&format!("skep volume restore --node {there} files"), 1, "pinned on another");
+    worker.sh("test $(docker volume ls -q | grep -c skep-kept) = 2");
+    manager.sh(&format!("skep volume rm --purge --node {there} files"));
+    worker.sh("! ls docker/volumes | grep skep-kept");
     worker.sh("test ! -e docker/volumes/files && docker volume create files && echo other > docker/volumes/files/_data/file");
     manager.sh_until("skep doctor", "its data may be split");
     machines.iter().for_each(wait_for_cleanup);

@@ -1,0 +1,98 @@
+//! Deletes kept data when it expires, when the disk is full, and on request.
+
+use std::{fs::File, io, path::Path, time::Duration};
+
+use skep_folder_copy::is_full;
+use tokio::time::sleep;
+use tonic::Status;
+use tracing::{debug, info};
+
+use super::{Kept, KeptVolumes, description::now_millis, folders};
+use crate::{local_engine::unit, volumes::streams::blocking};
+
+/// Short, because a container can fill the rest of a disk in a few seconds.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+
+impl KeptVolumes {
+    /// Deletes leftovers, and data that has expired.
+    pub async fn delete_expired(&self, all: Vec<Kept>) {
+        let now = now_millis();
+        for kept in all {
+            if kept.current(now).is_none() {
+                self.try_delete(kept, "it has expired").await;
+            }
+        }
+    }
+
+    /// Deletes all kept data of a volume.
+    pub async fn purge(&self, volume: &str) -> Result<(), Status> {
+        for kept in self.list().await? {
+            if kept.is_of(volume) {
+                self.delete(kept, "it was purged").await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes room when other programs fill the disk. Never returns; safe to drop.
+    pub async fn watch_room(&self) {
+        loop {
+            sleep(ROOM_INTERVAL).await;
+            let disk = self.state.lock().disk.clone();
+            let Some(disk) = disk else { continue };
+            if blocking(move || is_full(&disk)).await.unwrap_or(false)
+                && !unit::is_stopped(self.docker.0.socket()).await
+            {
+                self.make_room().await;
+            }
+        }
+    }
+
+    /// Deletes the oldest data until the disk is not full any more.
+    pub async fn make_room(&self) {
+        self.delete_oldest_while(is_full_after_sync).await;
+    }
+
+    pub(super) async fn delete_oldest_while(&self, lacks_room: fn(&Path) -> io::Result<bool>) {
+        let _turn = self.making_room.lock().await;
+        for kept in self.list().await.unwrap_or_default() {
+            let folder = kept.folder.clone();
+            if blocking(move || lacks_room(&folder)).await.unwrap_or(false) {
+                self.try_delete(kept, "the disk is full").await;
+            }
+        }
+    }
+
+    async fn try_delete(&self, kept: Kept, reason: &str) {
+        if let Err(status) = self.delete(kept, reason).await {
+            debug!(%status, "cannot delete kept data");
+        }
+    }
+
+    async fn delete(&self, kept: Kept, reason: &str) -> Result<(), Status> {
+        let held = self.hold(kept).await?;
+        let Kept { name, description, .. } = held.kept.clone();
+        if let Some(container) = self.docker.containers(&name).await?.first() {
+            return Err(Status::failed_precondition(format!(
+                "container {} uses the kept data in {name}; remove it first",
+                container.name()
+            )));
+        }
+        let _held =
+            blocking(move || folders::mark_deleted(&held.kept.folder).map(|()| held)).await?;
+        self.docker.delete(&format!("/volumes/{name}")).await?;
+        if let Some(description) = description {
+            info!(volume = description.volume, id = description.id, reason, "deleted kept data");
+        }
+        Ok(())
+    }
+}
+
+/// Some file systems show the space of deleted files as free only after a sync.
+fn is_full_after_sync(folder: &Path) -> io::Result<bool> {
+    if !is_full(folder)? {
+        return Ok(false);
+    }
+    rustix::fs::syncfs(File::open(folder)?)?;
+    is_full(folder)
+}

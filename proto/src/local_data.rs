@@ -1,6 +1,8 @@
 //! Data that a task keeps on its node, and that stays there when the task moves.
 
-use crate::swarmkit::{Mount, Service, ServiceSpec, TaskSpec, mount::Type, task_spec::Runtime};
+use crate::swarmkit::{
+    Annotations, Mount, Service, ServiceSpec, TaskSpec, mount::Type, task_spec::Runtime,
+};
 
 /// Label of a service whose tasks may be rebalanced although they have local data. The only value
 /// is [`DISPOSABLE`].
@@ -24,10 +26,14 @@ pub fn needs_local_data(service: &Service) -> bool {
 
 /// Whether the tasks of a service with this spec have local data that it needs.
 pub fn spec_needs_local_data(spec: &ServiceSpec) -> bool {
-    let label =
-        spec.annotations.as_ref().and_then(|annotations| annotations.labels.get(LOCAL_DATA_LABEL));
-    label.is_none_or(|value| value.trim() != DISPOSABLE)
+    !is_disposable(spec.annotations.as_ref())
         && spec.task.as_ref().is_some_and(|task| !local_data(task).is_empty())
+}
+
+/// Whether the labels of a service say that a new task does not need the data of the old one.
+pub fn is_disposable(service: Option<&Annotations>) -> bool {
+    let label = service.and_then(|annotations| annotations.labels.get(LOCAL_DATA_LABEL));
+    label.is_some_and(|value| value.trim() == DISPOSABLE)
 }
 
 /// Whether the mount is a local volume, or a writable bind mount.

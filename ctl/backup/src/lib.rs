@@ -16,6 +16,7 @@ mod restore;
 mod saved;
 mod selected;
 mod selector;
+mod volumes;
 
 use std::{
     fs::File,

@@ -13,7 +13,7 @@ use skep_ctl_operations::backup::summary;
 use skep_proto::skep::{BackupFacts, ListUsersRequest, RestoreBackupRequest, RestoreOptions};
 use tonic::Request;
 
-use crate::{BackupFile, selected, selector::Selector};
+use crate::{BackupFile, selected, selector::Selector, volumes};
 
 /// Content in a message: few messages, and below the most that the daemon takes.
 const PART_BYTES: usize = 1 << 20;
@@ -75,6 +75,11 @@ impl Restore {
                 dry_run: self.dry_run,
             };
             return selected::restore(&mut session, objects, options).await;
+        }
+        // The daemon decides whether the content can be used: it may be newer than this program.
+        let pins = skep_backup::decode(&facts, &content).map(|objects| volumes::pins(&objects));
+        for line in volumes::of_swarm(&pins.unwrap_or_default()) {
+            eprintln!("{}", one_line(&line));
         }
         let options = RestoreOptions {
             facts: Some(facts.clone()),

@@ -9,13 +9,15 @@ use skep_ctl_base::{
     resolve::named,
     session::Session,
 };
-use skep_ctl_operations::{change, directory::directory, dry_run, payloads};
+use skep_ctl_operations::{
+    change, cluster::pinned_volumes, directory::directory, dry_run, payloads,
+};
 use skep_deployer::{
     payload::{self, Payload},
     references::{Directory, by_id, without_missing},
 };
 use skep_proto::{
-    skep::SpecChange,
+    skep::{SpecChange, VolumePin},
     swarmkit::{
         CreateNetworkRequest, CreateServiceRequest, NetworkSpec, Service, ServiceSpec,
         StoreSnapshot,
@@ -25,6 +27,7 @@ use skep_proto::{
 use crate::{
     saved::Saved,
     selector::{Kind, Selector},
+    volumes,
 };
 
 /// Options of a restore of single objects.
@@ -43,6 +46,7 @@ pub async fn restore(
     objects: StoreSnapshot,
     options: Options,
 ) -> Result<(), Failure> {
+    let pins = volumes::pins(&objects);
     let saved = Saved::new(objects);
     let mut live = directory(&session.connection).await?;
     let wanted = saved.with_references(options.wanted, options.with_missing, &live)?;
@@ -61,6 +65,7 @@ pub async fn restore(
                 if let Some(warning) = saved.service_warning(&selector.name) {
                     eprintln!("Warning: {warning}");
                 }
+                warn_about_volumes(session, &spec, &pins).await?;
                 if options.dry_run {
                     session.output.line(format!("{selector}:"))?;
                     show_service(session, spec, &live).await?;
@@ -70,6 +75,21 @@ pub async fn restore(
             }
         };
         session.output.line(format!("{selector}: {outcome}"))?;
+    }
+    Ok(())
+}
+
+async fn warn_about_volumes(
+    session: &Session,
+    spec: &ServiceSpec,
+    pins: &[VolumePin],
+) -> Result<(), Failure> {
+    let live = named::<Service>(&session.connection, &name_of(spec)).await?;
+    let live = live.and_then(|service| service.spec);
+    let pinned_now =
+        if pins.is_empty() { Vec::new() } else { pinned_volumes(&session.connection).await? };
+    for warning in volumes::of_service(spec, live.as_ref(), pins, &pinned_now) {
+        eprintln!("Warning: {}", one_line(&warning));
     }
     Ok(())
 }

@@ -79,5 +79,5 @@ pub fn detach(tx: &mut Tx, request: &DetachVolumeRequest) -> Result<VolumeChange
         enter(status, State::PendingUnpublish);
     }
     tx.update(volume)?;
-    Ok(VolumeChange { hostname, warnings: Vec::new() })
+    Ok(VolumeChange { hostname, ..Default::default() })
 }

@@ -19,7 +19,9 @@ mod client;
 mod controller;
 mod detach;
 pub mod listing;
+pub mod members;
 pub mod messages;
+pub mod node_data;
 mod requests;
 mod step;
 #[cfg(test)]

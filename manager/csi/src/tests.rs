@@ -3,17 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::{task::is_wanted, volumes::must_stop};
+use skep_objects::{task::is_wanted, volume_groups, volumes::must_stop};
 use skep_plugins::Plugins;
 use skep_proto::{
     ids::Id,
     moves::DRAIN_LABEL,
     pairing::labels_mut,
-    skep::DetachVolumeRequest,
+    skep::{DetachVolumeRequest, UnpinVolumeRequest},
     swarmkit::{
         Annotations, Node, ReplicatedService, Resource, Secret, SecretSpec, Service, ServiceSpec,
-        Task, TaskState, Volume, VolumePublishStatus, VolumeSecret,
+        Task, TaskState, Volume, VolumeAttachment, VolumePublishStatus, VolumeSecret,
         service_spec::Mode,
+        task_spec::Runtime,
         volume_access_mode::{Scope, Sharing},
         volume_publish_status::State::{self, *},
         volume_spec::VolumeAvailability,
@@ -32,8 +33,9 @@ use tonic::Status;
 
 use crate::{
     controller::CALLS_MAX,
-    detach, listing,
+    detach, listing, members,
     messages::{CREATE, DELETE, PUBLISH, UNPUBLISH},
+    node_data,
 };
 
 /// Shorter than the timeout of a call.
@@ -384,4 +386,106 @@ async fn a_drain_does_not_wait_for_a_hung_call() {
     swarm.change("data", drain).await;
     swarm.expect(&[("n1", PendingPublish)]);
     assert!(must_stop(&swarm.get("old.1")));
+}
+
+fn member(name: &str) -> Volume {
+    let mut volume = new_volume(name);
+    volume.spec.as_mut().unwrap().group = "pool".into();
+    volume
+}
+
+/// A task with this ID in a slot of the service `db`, which mounts the group.
+fn of_slot(id: &str, slot: u64) -> Task {
+    let service_annotations = Some(Annotations { name: "db".into(), ..Default::default() });
+    let task = mounting(task(&format!("db.{slot}")), &["group:pool"]);
+    Task { id: id.into(), service_annotations, ..task }
+}
+
+impl Swarm {
+    /// With the member `data`, which the ended task of slot 1 has had, and the free member `any`.
+    async fn with_idle_slot() -> Swarm {
+        let mut swarm = Swarm::new().await;
+        swarm.create(member("data")).await;
+        swarm.create(of_slot("old", 1)).await;
+        swarm.end("old").await;
+        swarm.unmount().await;
+        swarm.store.update(|tx| tx.remove::<Task>(&"old".parse().unwrap())).await.unwrap();
+        swarm.create(member("any")).await;
+        swarm.new_leader().await;
+        swarm
+    }
+
+    /// Empty while the task waits.
+    fn member_of(&self, task: &str) -> String {
+        self.get::<Task>(task).volumes.iter().map(|attachment| attachment.id.as_str()).collect()
+    }
+
+    async fn release(&self, name: &str) -> bool {
+        let request = UnpinVolumeRequest { name: name.into(), ..Default::default() };
+        let released = self.store.update(|tx| members::release(tx, &request)).await;
+        sleep(SETTLE).await;
+        released.is_ok()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_without_a_task_keeps_its_member_from_other_slots() {
+    let swarm = Swarm::with_idle_slot().await;
+    for (id, slot) in [("second", 2), ("third", 3), ("first", 1)] {
+        swarm.create(of_slot(id, slot)).await;
+    }
+    assert_eq!(["first", "second", "third"].map(|id| swarm.member_of(id)), ["data", "any", ""]);
+    assert!(!swarm.release("data").await, "its task runs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_keeps_its_member_at_another_target() {
+    let swarm = Swarm::with_idle_slot().await;
+    let mut task = of_slot("new", 1);
+    if let Some(Runtime::Container(container)) = &mut task.spec.as_mut().unwrap().runtime {
+        container.mounts[0].target = "/elsewhere".into();
+    }
+    swarm.create(task).await;
+    assert_eq!(swarm.member_of("new"), "data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_waits_for_its_member_until_that_is_unpinned() {
+    let swarm = Swarm::with_idle_slot().await;
+    swarm.change("data", drain).await;
+    swarm.create(of_slot("new", 1)).await;
+    sleep(HOUR).await;
+    assert_eq!(swarm.member_of("new"), "");
+    assert!(swarm.release("data").await);
+    assert_eq!(swarm.member_of("new"), "any");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_transaction_refuses_a_member_that_the_slot_may_not_have() {
+    let swarm = Swarm::with_idle_slot().await;
+    for (slot, id, expected) in [(1, "data", true), (1, "any", false), (2, "data", false)] {
+        let (source, target) = ("group:pool".into(), "/0".into());
+        let chosen = [VolumeAttachment { id: id.into(), source, target }];
+        let task = of_slot("new", slot);
+        assert_eq!(volume_groups::is_allowed(&swarm.store.view(), &task, "n1", &chosen), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_of_an_older_leader_gets_its_member_recorded() {
+    let swarm = Swarm::new().await;
+    swarm.create(member("data")).await;
+    swarm.create(of_slot("old", 1)).await;
+    swarm.change("data", volume_groups::release).await;
+    assert!(volume_groups::owners(&swarm.get("data")).eq(["db.1"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_of_a_drain_says_whether_a_task_can_move() {
+    let swarm = Swarm::with_user().await;
+    let (view, node) = (swarm.store.view(), swarm.get::<Node>("n1"));
+    let [moving] = &node_data::of_drain(&view, &node, |_| true)[..] else { panic!("one task") };
+    assert!(moving.warning.contains("stops first") && moving.blocking_volume.is_empty());
+    assert_eq!(node_data::of_drain(&view, &node, |_| false)[0].blocking_volume, "data");
+    assert!(node_data::of_removal(&view, &node)[0].warning.contains("data is detached from n1"));
 }

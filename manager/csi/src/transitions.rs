@@ -1,9 +1,12 @@
 //! The writes for a volume. Each reads the volume in its transaction, so no concurrent change is
 //! lost.
 
+use std::sync::Arc;
+
 use skep_objects::{
     cluster_volumes::{availability, csi_info, name, users, users_on},
     task::{id, is_wanted},
+    volume_groups,
     volumes::{STOP_LABEL, must_stop},
 };
 use skep_plugins::explain_wait;
@@ -29,6 +32,7 @@ pub fn reconcile(tx: &mut Tx, id: VolumeId, may_release: bool) -> Result<(), Rec
         skep_resources::delete_damaged::<ClusterVolumeRecord>(tx, &[id.as_str()])?;
         return skep_resources::delete::<ClusterVolumeRecord>(tx, &[id.as_str()]);
     };
+    let old = record_slot(tx, old)?;
     record_nodes(tx, &old)?;
     stop_if_drained(tx, &old)?;
     show_errors_in_tasks(tx, &old)?;
@@ -42,6 +46,20 @@ pub fn reconcile(tx: &mut Tx, id: VolumeId, may_release: bool) -> Result<(), Rec
         tx.update(volume)?;
     }
     Ok(())
+}
+
+/// Keeps a member of a group for a task that an older or a stock leader has assigned. The write
+/// starts another pass for the next task.
+fn record_slot(tx: &mut Tx, volume: Arc<Volume>) -> Result<Arc<Volume>, StoreError> {
+    let tables: &Tables = tx;
+    let kept = users(tables, &volume)
+        .filter(|task| is_wanted(task) && !must_stop(task))
+        .filter(|task| !volume_groups::is_kept_for(&volume, task))
+        .find_map(|task| {
+            volume_groups::keep(&volume, task, &task.node_id, &task.volumes)
+                .filter(|_| volume_groups::is_allowed(tables, task, &task.node_id, &task.volumes))
+        });
+    kept.map_or(Ok(volume), |kept| tx.update(kept))
 }
 
 /// Whether a node can release the volume.

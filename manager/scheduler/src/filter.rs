@@ -148,7 +148,7 @@ fn volume_failure(
     node: &NodeInfo,
     volumes: &Volumes,
 ) -> FilterVerdict {
-    let obstacle = volumes.choose(&requirements.cluster_volumes, node).err()?.obstacle;
+    let obstacle = volumes.choose(requirements, node).err()?.obstacle;
     Some(if obstacle.is_other_use() { Filter::VolumeUse } else { Filter::Volumes })
 }
 

@@ -379,7 +379,7 @@ impl Offer {
             node: node.id(),
             node_version: version_of(node.object()),
             claimed: node.offer(&spec.requirements.reservation),
-            volumes: volumes.choose(&spec.requirements.cluster_volumes, node).unwrap_or_default(),
+            volumes: volumes.choose(&spec.requirements, node).unwrap_or_default(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! What a task requires of its node, extracted once for all tasks of a spec.
 
-use skep_objects::cluster_volumes::GROUP_PREFIX;
+use skep_objects::{cluster_volumes::GROUP_PREFIX, volume_groups::Owner};
 use skep_proto::{
     ids::Id,
     network::is_ingress,
@@ -17,11 +17,13 @@ use crate::placement::{Constraints, Reservation};
 pub const PREFERENCES_MAX: usize = 16;
 
 /// Tasks that ask for the same: those of one service and one version of its spec. A task without
-/// such a version stands alone, under its own id.
+/// such a version stands alone, under its own id. Each slot that keeps a member of a volume group
+/// is a group too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
     owner: Id,
     version: Option<u64>,
+    slot: u64,
 }
 
 impl GroupKey {
@@ -29,9 +31,10 @@ impl GroupKey {
     pub fn of(task: &Task, id: Id) -> GroupKey {
         match (task.service_id.parse(), task.spec_version) {
             (Ok(service), Some(version)) => {
-                GroupKey { owner: service, version: Some(version.index) }
+                let slot = Owner::of(task).map_or(0, |_| task.slot);
+                GroupKey { owner: service, version: Some(version.index), slot }
             }
-            _ => GroupKey { owner: id, version: None },
+            _ => GroupKey { owner: id, version: None, slot: 0 },
         }
     }
 }
@@ -109,6 +112,8 @@ pub struct Requirements {
     pub preferences: Vec<String>,
     /// The mounts of cluster volumes.
     pub cluster_volumes: Vec<Mount>,
+    /// The slot that keeps the members of the groups among them.
+    pub volume_owner: Option<Owner>,
     /// Whether the task is attached to the ingress network.
     pub ingress: bool,
 }
@@ -139,6 +144,7 @@ impl Requirements {
             plugins: plugins(task, container),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
             cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),
+            volume_owner: Owner::of(task),
             ingress: includes_ingress(&task.networks),
         }
     }

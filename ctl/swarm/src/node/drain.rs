@@ -18,11 +18,14 @@ use skep_ctl_operations::{cluster::update_node, moves::MoveProgress, wait::WaitO
 use skep_input::duration::duration;
 use skep_proto::{
     moves::DRAIN_LABEL,
-    skep::{DeadlineAction, DrainRequest, ListMovesRequest, ListMovesResponse, MoveVolumesRequest},
+    skep::{
+        DeadlineAction, DrainRequest, ListMovesRequest, ListMovesResponse, MoveVolumesRequest,
+        NodeData,
+    },
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 
-use super::left_behind::{LeavingTask, leaving_tasks, warn_about_data};
+use super::left_behind::{LeavingTask, leaving_tasks, warn_about_drain};
 
 const COLUMNS: &[Column] =
     &[column("Task", "TASK"), column("Node", "NODE"), column("Data", "DATA LEFT BEHIND")];
@@ -88,16 +91,9 @@ impl Drain {
         }
         let mut leaving = leaving_tasks(&session.connection, &nodes).await?;
         leaving.retain(|task| !task.volumes.iter().any(|volume| moved.contains(&volume.name)));
-        warn_about_data(&leaving);
+        let other = warn_about_drain(&session.connection, &nodes, &leaving, &moved).await;
         if self.dry_run {
-            let row = |task: &LeavingTask| {
-                let data = if task.is_sticky || task.pinned_volume.is_some() {
-                    "none: it waits for the node".to_owned()
-                } else {
-                    task.data.join(", ")
-                };
-                json!({ "Task": task.name, "Node": task.node, "Data": data })
-            };
+            let row = |task: &LeavingTask| json!({ "Task": task.name, "Node": task.node, "Data": data_left(task, &other) });
             return session.output.table(COLUMNS, leaving.iter().map(row));
         }
 
@@ -160,6 +156,22 @@ impl Drain {
             );
         }
         Ok(())
+    }
+}
+
+/// The last column of a dry run.
+fn data_left(task: &LeavingTask, other: &[NodeData]) -> String {
+    let of_task = || other.iter().filter(|data| data.task_id == task.id);
+    if let Some(data) = of_task().find(|data| !data.blocking_volume.is_empty()) {
+        return format!("none: it cannot move with cluster volume {}", data.blocking_volume);
+    }
+    let waits = task.is_sticky || task.pinned_volume.is_some();
+    let mut left = if waits { Vec::new() } else { task.data.clone() };
+    left.extend(of_task().map(|data| data.left_behind.clone()).filter(|text| !text.is_empty()));
+    if waits && left.is_empty() {
+        "none: it waits for the node".to_owned()
+    } else {
+        left.join(", ")
     }
 }
 

@@ -19,11 +19,15 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::local_data,
+    skep::NodeData,
     swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
 };
 
+use super::stranded::{self, Change};
+
 /// A task that leaves its node.
 pub struct LeavingTask {
+    pub id: String,
     pub name: String,
     pub node: String,
     /// The local volumes and bind mounts that its replacement will not have.
@@ -63,6 +67,7 @@ pub async fn leaving_tasks_if(
     let has_volumes = tasks.iter().any(|task| !of_task(task).is_empty());
     let pinned = if has_volumes { pinned_volumes(connection).await? } else { Vec::new() };
     let leaving = |task: &Task| LeavingTask {
+        id: task.id.clone(),
         volumes: of_task(task),
         pinned_volume: of_task(task)
             .into_iter()
@@ -104,6 +109,18 @@ async fn sticky_services(connection: &Connection) -> Result<HashSet<String>, Fai
         service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(&cluster), spec))
     };
     Ok(services.into_iter().filter(is_sticky).map(|service| service.id).collect())
+}
+
+/// Warns of all data that a drain leaves behind, unless its volume is `moved`. Returns the data
+/// that is not in named volumes.
+pub async fn warn_about_drain(
+    connection: &Connection,
+    nodes: &[Node],
+    leaving: &[LeavingTask],
+    moved: &[String],
+) -> Vec<NodeData> {
+    warn_about_data(leaving);
+    stranded::warn(connection, nodes, Change::Drain { leaving, moved }).await
 }
 
 /// Warns of each task that leaves data behind, or is down until its node is active again.

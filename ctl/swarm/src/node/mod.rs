@@ -6,6 +6,7 @@ mod list;
 mod pretty;
 mod preview;
 mod prune;
+mod stranded;
 mod tasks;
 mod update;
 
@@ -56,7 +57,7 @@ pub struct Remove {
     /// Remove nodes that are up too, and revoke their access
     #[arg(short, long)]
     force: bool,
-    /// Only print the tasks that would have to leave the node
+    /// Only print the tasks that would have to leave the node, and the data that would stay
     #[arg(long)]
     dry_run: bool,
 
@@ -78,7 +79,21 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Demote(demote) => demote.run(session).await,
         Command::Prune(prune) => prune.run(session).await,
         Command::Rm(remove) if remove.dry_run => preview::removal(session, &remove.nodes).await,
-        Command::Rm(remove) => stored::remove::<Node>(&remove.nodes, remove.force, session).await,
+        Command::Rm(remove) => remove.run(session).await,
+    }
+}
+
+impl Remove {
+    async fn run(self, session: Session) -> Result<(), Failure> {
+        let mut nodes = Vec::new();
+        for given in &self.nodes {
+            // The removal reports a node that is not found.
+            nodes.extend(resolve_node(&session.connection, given).await.ok());
+        }
+        if !nodes.is_empty() {
+            stranded::warn(&session.connection, &nodes, stranded::Change::Removal).await;
+        }
+        stored::remove::<Node>(&self.nodes, self.force, session).await
     }
 }
 

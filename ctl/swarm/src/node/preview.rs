@@ -7,34 +7,26 @@ use skep_ctl_base::{
     resolve::resolve_node,
     session::Session,
 };
-use skep_ctl_operations::{
-    cluster::pinned_volumes,
-    task::{Names, name, query::list},
-};
+use skep_ctl_operations::task::{Names, name, query::list};
 use skep_objects::{constraint::Constraints, task::is_alive};
 use skep_proto::swarmkit::{
     Node, NodeSpec, Service, Task, list_tasks_request::Filters, node_spec::Availability,
 };
 
-use super::left_behind::{leaving_tasks_if, warn_about_data};
+use super::{
+    left_behind::{leaving_tasks_if, warn_about_data, warn_about_drain},
+    stranded::{self, Change},
+};
 
 const UNCHECKED: &str = "Note: a dry run does not check whether the managers would accept this.";
 
 /// Prints the tasks that would stop if the nodes were removed, and the data that would be lost.
 pub async fn removal(mut session: Session, nodes: &[String]) -> Result<(), Failure> {
     let Session { connection, output } = &mut session;
-    let pinned = pinned_volumes(connection).await?;
     for given in nodes {
         let node = resolve_node(connection, given).await?;
         output.line(summary(&stopped_tasks(connection, &node, |_| true).await?, &node))?;
-        for volume in pinned.iter().filter(|volume| volume.node_id == node.id) {
-            let text = format!(
-                "volume {} is pinned on {}; its tasks would wait until you pin it elsewhere",
-                volume.name,
-                node.name()
-            );
-            eprintln!("Warning: {}", one_line(&text));
-        }
+        stranded::warn(connection, std::slice::from_ref(&node), Change::Removal).await;
     }
     eprintln!("{UNCHECKED}");
     Ok(())
@@ -59,7 +51,11 @@ pub async fn change(
         let stopped = stopped_tasks(connection, &node, stops).await?;
         output.line(summary(&stopped, &node))?;
         let leaving = leaving_tasks_if(connection, std::slice::from_ref(&node), stops).await?;
-        warn_about_data(&leaving);
+        if node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain) {
+            warn_about_drain(connection, std::slice::from_ref(&node), &leaving, &[]).await;
+        } else {
+            warn_about_data(&leaving);
+        }
     }
     eprintln!("{UNCHECKED}");
     Ok(())

@@ -15,7 +15,7 @@ use skep_ctl_operations::cluster::update_node;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
 use super::{
-    left_behind::{leaving_tasks, warn_about_data},
+    left_behind::{leaving_tasks, warn_about_drain},
     preview,
 };
 use crate::swarm::Availability;
@@ -106,9 +106,9 @@ impl Update {
             return preview::change(session, nodes, |spec| self.apply(spec, &added)).await;
         }
         if self.availability == Some(Availability::Drain) {
-            warn_about_data(
-                &leaving_tasks(&session.connection, std::slice::from_ref(&node)).await?,
-            );
+            let nodes = std::slice::from_ref(&node);
+            let leaving = leaving_tasks(&session.connection, nodes).await?;
+            warn_about_drain(&session.connection, nodes, &leaving, &[]).await;
         }
 
         update_node(&session.connection, node, |spec| {

@@ -1,10 +1,13 @@
 //! Cluster volumes: what was asked for. Plugins make and publish them elsewhere.
 
 use skep_objects::{
-    cluster_volumes::{check_manager, name},
+    cluster_volumes::{GROUP_PREFIX, check_manager, name, users},
+    names,
     node::desired_role,
     plugins::secret_driver,
     quote::shown,
+    task::{id as task_id, is_on_worker},
+    volume_groups,
 };
 use skep_proto::{
     ids::VolumeId,
@@ -12,12 +15,12 @@ use skep_proto::{
     swarmkit::{
         CreateVolumeRequest, CreateVolumeResponse, GetVolumeRequest, GetVolumeResponse,
         ListVolumesRequest, ListVolumesResponse, Node, NodeRole, RemoveVolumeRequest,
-        RemoveVolumeResponse, Secret, UpdateVolumeRequest, UpdateVolumeResponse, Volume,
-        VolumeSpec,
+        RemoveVolumeResponse, Secret, Task, UpdateVolumeRequest, UpdateVolumeResponse, Volume,
+        VolumeAttachment, VolumeSpec,
     },
 };
 use skep_resources::cluster_volumes as records;
-use skep_store::{By, Tables};
+use skep_store::{By, StoreError, Tables, Tx};
 
 use super::{
     ControlService, at_version,
@@ -25,6 +28,10 @@ use super::{
     filters::{any_or_empty, bounded, common_filter, own_labels},
     id_of, validate, wanted,
 };
+
+/// The beginning of a label of a task whose member of a group was removed by force. The ID of the
+/// volume follows, and the value is its name.
+const REMOVED_PREFIX: &str = "skep.removed-volume.";
 
 /// One volume.
 pub(super) async fn get(
@@ -68,6 +75,7 @@ pub(super) async fn create(
             tx.all::<Node>()
                 .filter(|node| is_manager(node))
                 .try_for_each(|node| check_manager(node))?;
+            check_no_former_user(tx, &spec)?;
             for reference in &mut spec.secrets {
                 reference.secret = secret_id(tx, &reference.secret)?;
             }
@@ -75,6 +83,47 @@ pub(super) async fn create(
         })
         .await?;
     Ok(CreateVolumeResponse { volume: Some(Volume::clone(&volume)) })
+}
+
+/// A plugin returns the same disk for the same name. So a task that still has a removed volume of
+/// that name would write beside the tasks of the new one.
+fn check_no_former_user(tables: &Tables, spec: &VolumeSpec) -> Result<(), ControlError> {
+    let new_name = spec.annotations.as_ref().map_or("", |annotations| &annotations.name);
+    for task in tables.all::<Task>().filter(|task| !task.volumes.is_empty() && is_on_worker(task)) {
+        let had_name = |attachment: &VolumeAttachment| {
+            let key = format!("{REMOVED_PREFIX}{}", attachment.id);
+            let label =
+                task.annotations.as_ref().and_then(|annotations| annotations.labels.get(&key));
+            tables.get_text::<Volume>(&attachment.id).is_none()
+                && label.unwrap_or(&attachment.source).eq_ignore_ascii_case(new_name)
+        };
+        if let Some(node) = tables.get_text::<Node>(&task.node_id)
+            && task.volumes.iter().any(had_name)
+        {
+            return Err(ControlError::Precondition(format!(
+                "volume {new_name} was removed by force, and {} on {} may still write to its disk; \
+                 scale that service to 0 first, or remove the node if its machine is off",
+                names::task(task),
+                names::hostname(node)
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The attachment of a member has only the name of its group, so its tasks get that of the volume.
+fn label_group_users(tx: &mut Tx, volume: &Volume) -> Result<(), StoreError> {
+    let is_by_group = |attachment: &VolumeAttachment| {
+        attachment.id == volume.id && attachment.source.starts_with(GROUP_PREFIX)
+    };
+    let tasks = users(tx, volume).filter(|task| task.volumes.iter().any(is_by_group));
+    for id in Vec::from_iter(tasks.filter_map(|task| task_id(task))) {
+        tx.modify::<Task>(&id, |task| {
+            let labels = &mut task.annotations.get_or_insert_default().labels;
+            labels.insert(format!("{REMOVED_PREFIX}{}", volume.id), name(volume).to_owned());
+        })?;
+    }
+    Ok(())
 }
 
 /// Engines find the secrets of a volume only by their IDs.
@@ -104,7 +153,9 @@ pub(super) async fn update(
                     "volume: only the labels and the availability of a volume can be updated",
                 ));
             }
-            volume.spec = Some(spec.clone());
+            let mut next = spec.clone();
+            volume_groups::carry_over(&volume, &mut next);
+            volume.spec = Some(next);
             volume.publish_status.iter_mut().for_each(|status| status.message.clear());
             skep_resources::delete_damaged::<ClusterVolumeRecord>(tx, &[&volume.id])?;
             records::modify(tx, &volume.id, |record| record.error.clear())?;
@@ -138,7 +189,8 @@ pub(super) async fn remove(
             if request.force
                 || volume.volume_info.is_none() && !records::get(tx, &volume.id)?.is_requested
             {
-                tx.remove::<Volume>(&id)?;
+                let removed = tx.remove::<Volume>(&id)?;
+                label_group_users(tx, &removed)?;
                 return Ok(());
             }
             if !volume.publish_status.is_empty() {

@@ -19,6 +19,7 @@ use crate::{
     disks::{Folders, space},
     local_engine::unit,
     socket_mounts::TASK_LABEL,
+    volumes::anonymous,
 };
 
 /// The problem of a node whose engine must not be called, because that would start it.
@@ -82,8 +83,9 @@ impl Sampler {
             None => Folders::of(&self.engine).await?,
         };
         let (disk, image_disk) = (space(&folders.data).await, space(&folders.images).await);
+        let anonymous_volumes = anonymous::in_list(&listed, &folders.data).await;
         self.folders = Some(folders);
-        Ok(NodeReport { tasks, disk, image_disk, ..Default::default() })
+        Ok(NodeReport { tasks, disk, image_disk, anonymous_volumes, ..Default::default() })
     }
 }
 

@@ -42,7 +42,7 @@ pub fn detail(
         }
         Filter::Ingress => "the node has no address in the ingress network".to_owned(),
         Filter::Volumes | Filter::VolumeUse => {
-            let chosen = state.nodes.volumes.choose(&requirements.cluster_volumes, node);
+            let chosen = state.nodes.volumes.choose(requirements, node);
             chosen.err().map(|why| why.to_string()).unwrap_or_default()
         }
     }

@@ -4,9 +4,10 @@ use skep_objects::{
     cluster_volumes::{status_on, users},
     successor::predecessor,
     task::id,
+    volume_groups,
 };
 use skep_proto::{
-    ids::NodeId,
+    ids::{NodeId, VolumeId},
     swarmkit::{Node, Task, Volume, VolumeAttachment, VolumePublishStatus},
 };
 use skep_store::{StoreError, Tables, Tx};
@@ -32,11 +33,24 @@ pub fn is_possible(
         check_use(volume, new, others).ok()
     };
     chosen.iter().all(|attachment| check(attachment).is_some())
+        && volume_groups::is_allowed(tables, task, node.as_str(), chosen)
 }
 
-/// Asks for the volumes that the node does not have yet.
-pub fn request(tx: &mut Tx, node: NodeId, chosen: &[VolumeAttachment]) -> Result<(), StoreError> {
-    for id in chosen.iter().filter_map(|attachment| attachment.id.parse().ok()) {
+/// Asks for the volumes that the node does not have yet, and keeps the members of groups for the
+/// task's slot.
+pub fn request(
+    tx: &mut Tx,
+    task: &Task,
+    node: NodeId,
+    chosen: &[VolumeAttachment],
+) -> Result<(), StoreError> {
+    for id in chosen.iter().filter_map(|attachment| attachment.id.parse::<VolumeId>().ok()) {
+        let stored = tx.get::<Volume>(&id);
+        let kept =
+            stored.and_then(|volume| volume_groups::keep(volume, task, node.as_str(), chosen));
+        if let Some(volume) = kept {
+            tx.update(volume)?;
+        }
         if tx.get::<Volume>(&id).is_some_and(|volume| status_on(volume, node.as_str()).is_none()) {
             let pending = VolumePublishStatus { node_id: node.to_string(), ..Default::default() };
             tx.modify::<Volume>(&id, |volume| volume.publish_status.push(pending))?;

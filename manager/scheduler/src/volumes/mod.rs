@@ -5,28 +5,46 @@ mod rules;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
     sync::Arc,
 };
 
 use skep_objects::{
-    cluster_volumes::{GROUP_PREFIX, driver, sharing, sources, status_on},
+    cluster_volumes::{GROUP_PREFIX, driver, name, sharing, sources, status_on},
     plugins::is_same,
     quote::bare,
+    volume_groups::{kept_member, reserved_for, takes_member},
 };
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
     swarmkit::{Mount, Volume, VolumeAttachment, volume_access_mode::Sharing},
 };
 
+pub use self::rules::can_attach;
 use self::rules::{Obstacle, User};
-use crate::nodes::NodeInfo;
+use crate::{nodes::NodeInfo, requirements::Requirements};
 
 /// Why a mount gets no volume on a node.
-#[derive(Debug, thiserror::Error)]
-#[error("cluster volume {} {obstacle}", bare(&mount.source))]
+#[derive(Debug)]
 pub struct Unavailable<'m> {
     mount: &'m Mount,
+    /// The name of the member that the slot keeps of the mount's group.
+    member: Option<String>,
     pub obstacle: Obstacle,
+}
+
+impl fmt::Display for Unavailable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (source, obstacle) = (bare(&self.mount.source), &self.obstacle);
+        match self.member.as_deref().map(bare) {
+            Some(member) => write!(
+                f,
+                "cluster volume {member} {obstacle}; the slot keeps this member of {source}, and \
+                 'skep volume unpin {member}' lets it start without that data"
+            ),
+            None => write!(f, "cluster volume {source} {obstacle}"),
+        }
+    }
 }
 
 /// All cluster volumes.
@@ -111,27 +129,60 @@ impl Volumes {
     /// successor can share the volumes of its predecessor.
     pub fn choose<'m>(
         &self,
-        mounts: &'m [Mount],
+        requirements: &'m Requirements,
         node: &NodeInfo,
     ) -> Result<Vec<VolumeAttachment>, Unavailable<'m>> {
         // Names come first, so that a group does not take their volumes.
-        let mut mounts = Vec::from_iter(mounts);
+        let mut mounts = Vec::from_iter(&requirements.cluster_volumes);
         mounts.sort_by_key(|mount| mount.source.starts_with(GROUP_PREFIX));
         let (mut chosen, mut attachments, mut in_use) = (Vec::new(), Vec::new(), None);
         for mount in mounts {
-            match self.choose_one(mount, node, &chosen) {
+            let kept = self.kept(requirements, mount, node, &chosen);
+            let found = match kept {
+                Some((id, _)) => self.check(id, mount, node, &chosen).map(|()| id),
+                None => self.choose_one(mount, node, &chosen),
+            };
+            let member = || kept.map(|(_, volume)| name(volume).to_owned());
+            match found {
                 Ok(id) => {
                     chosen.push(id);
                     let (source, target) = (mount.source.clone(), mount.target.clone());
                     attachments.push(VolumeAttachment { id: id.to_string(), source, target });
                 }
                 Err(obstacle) if obstacle.is_other_use() => {
-                    in_use = Some(Unavailable { mount, obstacle })
+                    in_use = Some(Unavailable { mount, member: member(), obstacle })
                 }
-                Err(obstacle) => return Err(Unavailable { mount, obstacle }),
+                Err(obstacle) => return Err(Unavailable { mount, member: member(), obstacle }),
             }
         }
         in_use.map_or(Ok(attachments), Err)
+    }
+
+    /// The member of the mount's group that the slot keeps.
+    fn kept(
+        &self,
+        requirements: &Requirements,
+        mount: &Mount,
+        node: &NodeInfo,
+        chosen: &[VolumeId],
+    ) -> Option<(VolumeId, &Volume)> {
+        let owner = requirements.volume_owner.as_ref().filter(|_| takes_member(mount))?;
+        let ids = self.by_source.get(&mount.source)?;
+        let members = ids.iter().filter_map(|id| self.objects.get(id)).map(|volume| &**volume);
+        let is_chosen = |member: &Volume| chosen.iter().any(|id| id.as_str() == member.id);
+        let owner = owner.name_on(node.id().as_str());
+        let member = kept_member(members, &owner, mount, &requirements.cluster_volumes, is_chosen)?;
+        Some((member.id.parse().ok()?, member))
+    }
+
+    /// Checks that no slot keeps a volume that a mount would take from its group.
+    fn check_free(&self, id: VolumeId, mount: &Mount) -> Result<(), Obstacle> {
+        let Some(volume) = self.objects.get(&id).filter(|_| takes_member(mount)) else {
+            return Ok(());
+        };
+        reserved_for(volume, mount).map_or(Ok(()), |owner| {
+            Err(Obstacle::Kept { member: bare(name(volume)), owner: bare(owner) })
+        })
     }
 
     /// Prefers a volume that the node has already. The error is that of the closest candidate.
@@ -145,7 +196,7 @@ impl Volumes {
         let here = self.attached.get(node.id().as_str()).into_iter().flatten();
         let mut closest = Obstacle::TooFew;
         for id in here.filter(|id| ids.contains(id)).chain(ids) {
-            match self.check(*id, mount, node, chosen) {
+            match self.check_free(*id, mount).and_then(|()| self.check(*id, mount, node, chosen)) {
                 Ok(()) => return Ok(*id),
                 Err(obstacle) => closest = closest.max(obstacle),
             }

@@ -21,6 +21,11 @@ pub enum Obstacle {
     Missing,
     #[error("has too few volumes for the task's mounts")]
     TooFew,
+    #[error(
+        "has no free member: {member} is kept for {owner}; create another member, or run \
+         'skep volume unpin {member}' if that slot does not need its data"
+    )]
+    Kept { member: String, owner: String },
     #[error("is being deleted")]
     Deleted,
     #[error("is not created yet")]
@@ -78,7 +83,9 @@ pub fn check_node<'n>(
     if volume.pending_delete {
         return Err(Obstacle::Deleted);
     }
-    let topologies = &volume.volume_info.as_ref().ok_or(Obstacle::NotCreated)?.accessible_topology;
+    if volume.volume_info.is_none() {
+        return Err(Obstacle::NotCreated);
+    }
     if availability(volume) != VolumeAvailability::Active {
         return Err(Obstacle::Inactive);
     }
@@ -91,10 +98,20 @@ pub fn check_node<'n>(
         }
         _ => Obstacle::NoPlugin(driver(volume).to_owned()),
     })?;
-    if !topologies.is_empty() && !topologies.iter().any(|topology| is_in(topology, node, info)) {
+    if !can_reach(volume, node, info) {
         return Err(Obstacle::Topology);
     }
     Ok(info)
+}
+
+/// Whether the node has the plugin of a cluster volume, and is in its topology.
+pub fn can_attach(volume: &Volume, node: &Node) -> bool {
+    csi_info(volume, node).is_some_and(|info| can_reach(volume, node, info))
+}
+
+fn can_reach(volume: &Volume, node: &Node, info: &NodeCsiInfo) -> bool {
+    let topologies = volume.volume_info.as_ref().map_or(&[][..], |made| &made.accessible_topology);
+    topologies.is_empty() || topologies.iter().any(|topology| is_in(topology, node, info))
 }
 
 /// Engines drop the topology that their plugin reports, so node labels count too. A segment that

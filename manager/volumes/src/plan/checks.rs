@@ -24,7 +24,7 @@ use skep_scheduler::{
 use skep_store::Tables;
 
 use crate::{
-    Volumes,
+    Volumes, anonymous,
     error::{Result, VolumeError, refuse},
     users::{self, User, nodes_in_use},
 };
@@ -33,8 +33,14 @@ impl Volumes {
     /// Runs all checks. They read every task, so they take a blocking thread.
     pub(crate) async fn check_store(&self, operation: &VolumeOperation) -> Result<()> {
         let (view, operation) = (self.store.view(), operation.clone());
+        let samples = self.reports.samples();
         let checked = skep_host::spawn_blocking(move || {
             pins(&view, &operation)?;
+            // This covers jobs, which ask no node, and data that was written during a long copy.
+            let node = view.get_text::<Node>(&operation.node_id);
+            if let Some(report) = node.and_then(|node| samples.of_node(node)) {
+                anonymous::check(&view, &operation, &report.anonymous_volumes)?;
+            }
             let users = restart(&view, &operation)?;
             if operation.kind() == Kind::Move { fit(&view, &operation, &users) } else { Ok(()) }
         });

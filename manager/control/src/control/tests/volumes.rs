@@ -130,3 +130,36 @@ async fn a_volume_in_use_stays_unless_forced() {
     done!(h, remove_volume, remove("used", true));
     assert!(h.get::<Volume>("used").is_none());
 }
+
+#[tokio::test]
+async fn a_name_is_not_reused_while_a_task_has_the_volume_that_was_removed_by_force() {
+    use skep_proto::swarmkit::{Node, Task, TaskState, TaskStatus, VolumeAttachment};
+
+    for source in ["data", "group:pool"] {
+        let h = Harness::new();
+        let status = VolumePublishStatus { node_id: "n1".into(), ..Default::default() };
+        h.put(Node { id: "n1".into(), ..Default::default() }).await;
+        h.put(Volume {
+            id: "old".into(),
+            spec: Some(spec("data", "pool", "csi")),
+            publish_status: vec![status],
+            ..Default::default()
+        })
+        .await;
+        let attachment =
+            VolumeAttachment { id: "old".into(), source: source.into(), ..Default::default() };
+        h.put(Task {
+            id: "writer".into(),
+            node_id: "n1".into(),
+            status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
+            volumes: vec![attachment],
+            ..Default::default()
+        })
+        .await;
+        done!(h, remove_volume, RemoveVolumeRequest { volume_id: "old".into(), force: true });
+        let again = CreateVolumeRequest { spec: Some(spec("data", "", "csi")) };
+        let refusal = format!("{:?}", refused!(h, create_volume, again));
+        assert!(refusal.contains("may still write to its disk"), "{refusal}");
+        create(&h, spec("other", "pool", "csi")).await;
+    }
+}

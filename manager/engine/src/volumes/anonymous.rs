@@ -1,0 +1,111 @@
+//! The anonymous volumes of tasks. An engine makes one for each `VOLUME` of an image that has no
+//! mount, and a new task gets an empty one.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde_json::Value;
+use skep_proto::skep::AnonymousVolume;
+use tokio::task::spawn_blocking;
+
+use super::docker::Container;
+
+/// A volume with more folders than these counts as having files.
+const FOLDERS_MAX: usize = 100;
+
+/// A mount in the engine's list of containers.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Mount {
+    /// Empty unless it is a volume.
+    name: String,
+    destination: String,
+}
+
+/// Whether an engine has chosen the name of a volume.
+pub fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Like [`with_files`], for a response of `/containers/json`.
+pub async fn in_list(list: &Value, engine_folder: &Path) -> Vec<AnonymousVolume> {
+    let listed = list.as_array().into_iter().flatten();
+    let containers = Vec::from_iter(listed.filter_map(|one| Container::deserialize(one).ok()));
+    with_files(&containers, engine_folder).await
+}
+
+/// The anonymous volumes of the tasks among these containers, apart from those without files.
+pub(super) async fn with_files(
+    containers: &[Container],
+    engine_folder: &Path,
+) -> Vec<AnonymousVolume> {
+    let mut found: Vec<(AnonymousVolume, PathBuf)> = Vec::new();
+    for container in containers {
+        let Some(task_id) = container.task_id() else { continue };
+        for mount in container.mounts.iter().flatten().filter(|mount| is_anonymous(&mount.name)) {
+            // Some engines leave the folder of a volume out of their list.
+            let folder = engine_folder.join("volumes").join(&mount.name).join("_data");
+            let path = mount.destination.clone();
+            found.push((AnonymousVolume { task_id: task_id.to_owned(), path }, folder));
+        }
+    }
+    if found.is_empty() {
+        return Vec::new();
+    }
+    let read = spawn_blocking(move || {
+        found.retain(|(_, folder)| has_files(folder));
+        Vec::from_iter(found.into_iter().map(|(volume, _)| volume))
+    });
+    read.await.unwrap_or_default()
+}
+
+/// Empty folders do not count, because many images have some in a volume that is never used.
+fn has_files(volume: &Path) -> bool {
+    let (mut unread, mut folders) = (vec![volume.to_owned()], 0);
+    while let Some(folder) = unread.pop() {
+        for entry in folder.read_dir().into_iter().flatten().flatten() {
+            folders += 1;
+            if folders > FOLDERS_MAX || !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                return true;
+            }
+            unread.push(entry.path());
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::socket_mounts::TASK_LABEL;
+
+    #[tokio::test]
+    async fn only_anonymous_volumes_of_tasks_with_files_are_found() {
+        let root = tempfile::tempdir().unwrap();
+        let mount = |name: &str, path: &str, has_file: bool| {
+            let folder = root.path().join("volumes").join(name).join("_data/folder");
+            std::fs::create_dir_all(&folder).unwrap();
+            if has_file {
+                std::fs::write(folder.join("file"), "").unwrap();
+            }
+            json!({ "Type": "volume", "Name": name, "Source": "", "Destination": path })
+        };
+        let mounts = json!([
+            mount(&"a".repeat(64), "/full", true),
+            mount(&"b".repeat(64), "/empty", false),
+            mount("data", "/named", true),
+            { "Type": "bind", "Source": "/srv", "Destination": "/bound" },
+        ]);
+        let list = json!([
+            { "Id": "1", "State": "running", "Labels": { TASK_LABEL: "task" }, "Mounts": mounts },
+            { "Id": "2", "State": "running", "Labels": {}, "Mounts": mounts },
+            { "Id": "3", "State": "running", "Labels": { TASK_LABEL: "other" }, "Mounts": null },
+        ]);
+        assert_eq!(
+            in_list(&list, root.path()).await,
+            [AnonymousVolume { task_id: "task".into(), path: "/full".into() }]
+        );
+    }
+}

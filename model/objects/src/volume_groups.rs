@@ -1,0 +1,168 @@
+//! Which member of a group of cluster volumes a slot keeps.
+//!
+//! The member has the label `skep.kept-for.SERVICE.SLOT`, whose value lists the targets of the
+//! slot's mounts. So the record outlasts tasks and services, and ends with the volume.
+
+use skep_proto::{
+    local_data::is_disposable,
+    swarmkit::{
+        Mount, Task, Volume, VolumeAttachment, VolumeSpec, mount::Type, volume_access_mode::Sharing,
+    },
+};
+use skep_store::{Object as _, Tables};
+
+use crate::{
+    cluster_volumes::{GROUP_PREFIX, group, sharing},
+    task::is_of_job,
+    volumes::{mounts, service_name},
+};
+
+/// The beginning of the labels.
+const KEPT_PREFIX: &str = "skep.kept-for.";
+/// Bounds the labels of a member that any number of tasks may share.
+const OWNERS_MAX: usize = 100;
+
+/// A slot that mounts a group. The runs of a job have no such slot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    service: String,
+    slot: u64,
+}
+
+impl Owner {
+    /// The slot of a task.
+    pub fn of(task: &Task) -> Option<Owner> {
+        let has_group = mounts(task.spec.as_deref()).iter().any(takes_member);
+        (has_group && !is_of_job(task) && !service_name(task).is_empty())
+            .then(|| Owner { service: service_name(task).to_lowercase(), slot: task.slot })
+    }
+
+    /// `db.1`, or `db.NODE-ID` for a global service.
+    pub fn name_on(&self, node_id: &str) -> String {
+        match self.slot {
+            0 => format!("{}.{node_id}", self.service),
+            slot => format!("{}.{slot}", self.service),
+        }
+    }
+}
+
+/// Whether the source of a mount is a group.
+pub fn takes_member(mount: &Mount) -> bool {
+    mount.r#type() == Type::Cluster && mount.source.starts_with(GROUP_PREFIX)
+}
+
+/// The names of the slots that keep the volume.
+pub fn owners(volume: &Volume) -> impl Iterator<Item = &str> {
+    let keys = volume.annotations().into_iter().flat_map(|annotations| annotations.labels.keys());
+    keys.filter_map(|key| key.strip_prefix(KEPT_PREFIX))
+}
+
+/// Whether the slot of a task that has a node keeps the volume.
+pub fn is_kept_for(volume: &Volume, task: &Task) -> bool {
+    Owner::of(task).is_some_and(|owner| targets(volume, &owner.name_on(&task.node_id)).is_some())
+}
+
+fn targets<'v>(volume: &'v Volume, owner: &str) -> Option<&'v str> {
+    volume.annotations()?.labels.get(&format!("{KEPT_PREFIX}{owner}")).map(String::as_str)
+}
+
+/// The member that a slot keeps for one of `all` its mounts: the one that it had at this target,
+/// or else one whose target has changed. `is_chosen` says whether an earlier mount has got it.
+pub fn kept_member<'v>(
+    members: impl Iterator<Item = &'v Volume>,
+    owner: &str,
+    mount: &Mount,
+    all: &[Mount],
+    is_chosen: impl Fn(&Volume) -> bool,
+) -> Option<&'v Volume> {
+    let ranked = members.filter_map(|member| {
+        let known = targets(member, owner)?;
+        let has = |other: &Mount| {
+            other.source == mount.source && known.split(',').any(|target| target == other.target)
+        };
+        let is_spare = !all.iter().any(has) && !is_chosen(member);
+        (has(mount) || is_spare).then_some((is_spare, member))
+    });
+    ranked.min_by_key(|&(is_spare, member)| (is_spare, &member.id)).map(|(_, member)| member)
+}
+
+/// The slot whose claim keeps a mount that has no member yet from taking this one.
+pub fn reserved_for<'v>(member: &'v Volume, mount: &Mount) -> Option<&'v str> {
+    let is_exclusive = match sharing(member) {
+        Sharing::None => true,
+        Sharing::OneWriter => !mount.readonly,
+        Sharing::ReadOnly | Sharing::All => false,
+    };
+    owners(member).next().filter(|_| is_exclusive)
+}
+
+/// Whether these volumes give a task the members that its slot keeps, and none of another slot.
+pub fn is_allowed(
+    tables: &Tables,
+    task: &Task,
+    node_id: &str,
+    chosen: &[VolumeAttachment],
+) -> bool {
+    let all = mounts(task.spec.as_deref());
+    chosen.iter().enumerate().all(|(index, attachment)| {
+        let found = all.iter().find(|mount| mount.target == attachment.target);
+        let Some(mount) = found.filter(|mount| takes_member(mount)) else { return true };
+        let wanted = mount.source.strip_prefix(GROUP_PREFIX);
+        let members = tables.all::<Volume>().map(|volume| &**volume);
+        let members = members.filter(|volume| Some(group(volume)) == wanted);
+        let is_chosen = |member: &Volume| chosen[..index].iter().any(|one| one.id == member.id);
+        let kept = Owner::of(task)
+            .and_then(|owner| kept_member(members, &owner.name_on(node_id), mount, all, is_chosen));
+        match kept {
+            Some(member) => member.id == attachment.id,
+            None => tables
+                .get_text::<Volume>(&attachment.id)
+                .is_some_and(|member| reserved_for(member, mount).is_none()),
+        }
+    })
+}
+
+/// The volume as a member that the task's slot keeps; `None` if nothing has to be recorded.
+pub fn keep(
+    volume: &Volume,
+    task: &Task,
+    node_id: &str,
+    chosen: &[VolumeAttachment],
+) -> Option<Volume> {
+    let owner = Owner::of(task)?.name_on(node_id);
+    // The claim of a reader would keep the one writer out.
+    let counts = |mount: &&Mount| {
+        takes_member(mount)
+            && !(mount.readonly && sharing(volume) == Sharing::OneWriter)
+            && chosen.iter().any(|one| one.id == volume.id && one.target == mount.target)
+    };
+    let mounted = mounts(task.spec.as_deref()).iter().filter(counts);
+    let value = Vec::from_iter(mounted.map(|mount| mount.target.as_str())).join(",");
+    let old = targets(volume, &owner);
+    if value.is_empty()
+        || old == Some(value.as_str())
+        || old.is_none() && owners(volume).count() >= OWNERS_MAX
+        || is_disposable(task.service_annotations.as_ref())
+    {
+        return None;
+    }
+    let mut kept = volume.clone();
+    let labels = &mut kept.spec.as_mut()?.annotations.as_mut()?.labels;
+    labels.insert(format!("{KEPT_PREFIX}{owner}"), value);
+    Some(kept)
+}
+
+/// Frees the volume from all slots.
+pub fn release(volume: &mut Volume) {
+    if let Some(annotations) = volume.spec.as_mut().and_then(|spec| spec.annotations.as_mut()) {
+        annotations.labels.retain(|key, _| !key.starts_with(KEPT_PREFIX));
+    }
+}
+
+/// Copies the claims on a volume into its next spec, because a client may replace all labels.
+pub fn carry_over(volume: &Volume, next: &mut VolumeSpec) {
+    let labels = volume.annotations().into_iter().flat_map(|annotations| &annotations.labels);
+    for (key, value) in labels.filter(|(key, _)| key.starts_with(KEPT_PREFIX)) {
+        next.annotations.get_or_insert_default().labels.insert(key.clone(), value.clone());
+    }
+}

@@ -86,7 +86,7 @@ impl Prune {
             match reply {
                 Ok(change) => {
                     print(&mut session, &name, false, "removed from", change.get_ref())?;
-                    change.get_ref().kept.iter().for_each(super::kept::print_hint);
+                    change.get_ref().kept.iter().for_each(kept::print_hint);
                 }
                 Err(status) => {
                     // Without a leader, each further call would wait for its timeout.

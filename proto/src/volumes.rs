@@ -2,7 +2,9 @@
 
 use crate::skep::{
     LocalVolume, VolumeCommand, VolumeOperation,
+    PinnedData,
     local_volume::State,
+    pinned_data::State as DataState,
     volume_command::Action,
     volume_operation::{Kind, Phase},
 };
@@ -10,8 +12,14 @@ use crate::skep::{
 impl LocalVolume {
     /// What is unusual about it; empty if nothing is.
     pub fn status(&self) -> &'static str {
+        let data = self.pin.as_ref().and_then(|pin| pin.data.as_ref()).map(PinnedData::state);
         match self.state() {
             State::NodeRemoved => "node removed",
+            _ if data == Some(DataState::Awaited) => "awaits data",
+            _ if data == Some(DataState::Missing) => "missing",
+            _ if data == Some(DataState::Old) => "old copy",
+            _ if data == Some(DataState::Other) => "other data",
+            _ if matches!(data, Some(DataState::Raised | DataState::Restored)) => "unconfirmed",
             State::Missing => "missing",
             _ if self.is_old => "old copy",
             State::NotReporting => "not reporting",

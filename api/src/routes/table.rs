@@ -132,7 +132,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Users", LEADER_FOR_CLIENTS)
     },
     Service {
-        repeatable: &["ListRevisions", "ListRuns", "PlanRelease"],
+        repeatable: &["ListRevisions", "ListRuns", "PlanRelease", "PlanWriters"],
         ..service("skep.v1.Workloads", LEADER_FOR_CLIENTS)
     },
 ];

@@ -9,6 +9,7 @@ mod events;
 mod explain;
 mod files;
 mod inspect;
+mod kept_data;
 mod logs;
 mod moves;
 mod network;

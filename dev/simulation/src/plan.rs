@@ -99,6 +99,18 @@ impl Plan {
     /// A history with moves of a volume, whatever the seed.
     pub fn with_volumes(seed: u64) -> Plan {
         use Operation::*;
+        let mut plan = Plan::with_storage(seed);
+        plan.operations.extend([UseVolume; 8]);
+        plan.operations.push(AcceptVolume);
+        let others: [&[Operation]; 3] = [&[], &[PruneVolume], &[Restore; 3]];
+        let others = pick(&mut plan.rng("volumes"), &others);
+        plan.operations.extend(others);
+        plan
+    }
+
+    /// What the histories of local volumes and of cluster volumes have in common.
+    fn with_storage(seed: u64) -> Plan {
+        use Operation::*;
         let mut plan = Plan::with_faults(seed);
         plan.operations.retain(|one| {
             matches!(
@@ -112,7 +124,6 @@ impl Plan {
                     | TransferLeadership
             )
         });
-        plan.operations.extend([UseVolume; 8]);
         Plan {
             scenario: Scenario::Volumes,
             managers: plan.managers.min(3),
@@ -127,8 +138,7 @@ impl Plan {
     /// A history with cluster volumes and a secret driver, whatever the seed.
     pub fn with_plugins(seed: u64) -> Plan {
         use Operation::*;
-        let mut plan = Plan::with_volumes(seed);
-        plan.operations.retain(|one| !matches!(one, UseVolume));
+        let mut plan = Plan::with_storage(seed);
         plan.operations.extend([UseClusterVolume; 4].into_iter().chain([Update, Drain]));
         Plan { scenario: Scenario::Plugins, operation_interval: Duration::from_secs(1), ..plan }
     }

@@ -76,10 +76,13 @@ changed! {
     skep::DeploymentPlan: |reply, scope| deployment_plan(reply, scope);
     skep::ExplainResponse: |reply, scope| explanation(reply, scope);
     skep::PlanResponse: |reply, scope| placements(reply.placement.iter_mut(), reply.notes.iter_mut(), scope);
+    skep::PlanWritersResponse: |reply, scope| reply.warnings.iter_mut().for_each(|text| scope.scrub(text));
     skep::ListLocalVolumesResponse: |reply, scope| {
         retain(&mut reply.cluster_volumes, scope);
+        retain(&mut reply.kept, scope);
         retain(&mut reply.volumes, scope)
     };
+    skep::ListNodeDataResponse: |reply, scope| retain(&mut reply.data, scope);
     skep::VolumeOperations: |reply, scope| retain(&mut reply.operations, scope);
     skep::ListCertificatesResponse: |reply, scope| certificates(reply, scope);
     skep::ListMovesResponse: |reply, scope| moves(reply, scope);

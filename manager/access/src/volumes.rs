@@ -3,18 +3,20 @@
 use skep_objects::containers::service;
 use skep_proto::{
     roles::Permission::View,
-    skep::{ClusterVolume, LocalVolume, VolumeOperation},
+    skep::{ClusterVolume, KeptData, LocalVolume, NodeData, VolumeOperation},
 };
 
 use crate::{Scope, redact::Visible, scope::stack_of};
 
 impl Visible for ClusterVolume {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
-        if scope.may(View, None) {
-            return true;
-        }
-        self.service_names.retain(|name| sees(scope, name));
-        !self.service_names.is_empty()
+        show_by_services(&mut self.service_names, scope)
+    }
+}
+
+impl Visible for KeptData {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        show_by_services(&mut self.service_names, scope)
     }
 }
 
@@ -33,6 +35,12 @@ impl Visible for LocalVolume {
     }
 }
 
+impl Visible for NodeData {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        scope.may(View, None) || sees(scope, &self.service_name)
+    }
+}
+
 /// An operation names all volumes of its services, so the user must see all of those.
 impl Visible for VolumeOperation {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
@@ -41,6 +49,15 @@ impl Visible for VolumeOperation {
             || !self.service_names.is_empty()
                 && self.service_names.iter().all(|name| sees(scope, name))
     }
+}
+
+/// A user of some stacks sees what one of their services uses, and only these services.
+fn show_by_services(service_names: &mut Vec<String>, scope: &Scope<'_>) -> bool {
+    if scope.may(View, None) {
+        return true;
+    }
+    service_names.retain(|name| sees(scope, name));
+    !service_names.is_empty()
 }
 
 fn sees(scope: &Scope<'_>, name: &str) -> bool {
@@ -91,5 +108,12 @@ mod tests {
         };
         assert_eq!([shown(&[]), shown(&["blog_db"])], [None, None]);
         assert!(!shown(&["shop_db", "blog_db"]).unwrap().contains("blog"));
+        for (services, is_shown) in
+            [(vec![], false), (vec!["blog_db"], false), (vec!["shop_db"], true)]
+        {
+            let service_names = services.into_iter().map(String::from).collect();
+            let mut kept = KeptData { service_names, ..Default::default() };
+            assert_eq!(kept.show(&Scope { tables: &view, principal: &principal }), is_shown);
+        }
     }
 }

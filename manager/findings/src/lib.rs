@@ -7,6 +7,7 @@
 
 mod access;
 mod actions;
+mod anonymous_volumes;
 mod certificates;
 mod clocks;
 mod connections;
@@ -92,6 +93,7 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
+    anonymous_volumes::anonymous_volumes,
     plugins::missing,
     plugins::cluster_volumes,
     https::host_names,

@@ -11,11 +11,12 @@ use skep_objects::{
     autoscale::replicas,
     containers::service,
     names,
+    pinned_data::{self, Obstacle},
     service::{is_global, is_job},
 };
 use skep_proto::{
     local_data::needs_local_data,
-    skep::{LocalVolume, local_volume::State, volume_operation::Phase},
+    skep::{LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase},
     swarmkit::Service,
 };
 
@@ -40,7 +41,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
         let of_copies = copies.iter().flat_map(|copy| {
             [
                 misplaced(tables, copy),
-                missing(copy),
+                wrong_data(copy).or_else(|| missing(copy)),
                 backup(tables, copy, now),
                 operation(copy, now),
             ]
@@ -122,6 +123,24 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
             ),
         ])
     })
+}
+
+/// A pinned volume on which no task may start. A move confirms its data within moments.
+fn wrong_data(volume: &LocalVolume) -> Option<Finding> {
+    let pin = volume.pin.as_ref().filter(|_| !volume.service_names.is_empty())?;
+    let Obstacle { cause, advice, accept } = pinned_data::obstacle(pin)?;
+    let is_busy = volume.operation.as_ref().is_some_and(|operation| !operation.has_ended());
+    let (id, title) = match pinned_data::state(pin)? {
+        DataState::Missing => (Id::VolumeMissing, title!("the data of a volume is gone")),
+        DataState::Awaited => (Id::VolumeData, title!("a volume awaits its data")),
+        DataState::Old => (Id::VolumeData, title!("a volume is an old copy")),
+        DataState::Other => (Id::VolumeData, title!("a volume has other data than before")),
+        _ if is_busy => return None,
+        _ => (Id::VolumeData, title!("the data of a volume is not confirmed")),
+    };
+    let what = format!("volume {} {cause}, so no task starts on it", volume.name);
+    let finding = Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
+    Some(finding.actions([Action::skep(ActionKind::Run, accept.iter().map(String::as_str))]))
 }
 
 fn missing(volume: &LocalVolume) -> Option<Finding> {

@@ -3,30 +3,30 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    names,
-    task::{id, is_alive, state},
+    names, pinned_data,
+    task::{id, is_alive},
     volumes::{mounts_any, of_slot, other_data},
 };
 use skep_proto::{
     ids::NodeId,
-    skep::{StickySlot, VolumePin},
+    skep::{StickySlot, VolumePin, pinned_data::State},
     sticky::{pin as set_label, pinned_node},
     swarmkit::{Service, Task, TaskState},
 };
 use skep_resources::{ReadError, RecordError, Typed as _, sticky, volumes};
 use skep_scheduler::data;
-use skep_store::{Tables, Tx};
+use skep_store::{By, Tables, Tx};
 
-/// Moves a pin to another node, or removes it. It has no lock afterwards. The caller must then call
-/// [`update_waiting_tasks`].
+/// Moves a pin to another node, or removes it. It has no lock afterwards, and the new node is said
+/// to have its data. The caller must then call [`update_waiting_tasks`].
 pub fn relocate(tx: &mut Tx, pin: &VolumePin, to: Option<NodeId>) -> Result<(), RecordError> {
     skep_resources::delete::<VolumePin>(tx, &pin.key())?;
     if let Some(to) = to {
         let new = volumes::new_pin(tx, &pin.name, to.as_str());
-        volumes::add_pin(
-            tx,
-            &VolumePin { service_name: pin.service_name.clone(), slot: pin.slot, ..new },
-        )?;
+        let data = pin.data.as_ref().filter(|_| !pinned_data::may_be_new(pin));
+        let data = data.map(|data| pinned_data::in_state(data, State::Claimed));
+        let VolumePin { service_name, slot, .. } = pin.clone();
+        volumes::add_pin(tx, &VolumePin { service_name, slot, data, ..new })?;
     }
     let slots = dependent_slots(tx, pin, to)?;
     slots.iter().try_for_each(|record| sticky::set(tx, &record.service_name, record.slot, to))
@@ -60,10 +60,10 @@ fn dependent_slots(
 /// Has the scheduler look again at the unassigned tasks that mount these volumes, after a change of
 /// their pins or locks.
 pub fn update_waiting_tasks(tx: &mut Tx, names: &[String]) -> Result<(), RecordError> {
-    let waits = |task: &&Arc<Task>| {
-        state(task) <= TaskState::Pending as i32 && is_alive(task) && mounts_any(task, names)
-    };
-    let waiting: Vec<Arc<Task>> = tx.all::<Task>().filter(waits).cloned().collect();
+    let states = [TaskState::New, TaskState::Pending].into_iter();
+    let unassigned = states.flat_map(|state| tx.find::<Task>(By::TaskState(state)));
+    let waiting: Vec<Arc<Task>> =
+        unassigned.filter(|task| is_alive(task) && mounts_any(task, names)).cloned().collect();
     for old in waiting {
         let (Some(id), Some(service)) = (id(&old), tx.get_text::<Service>(&old.service_id)) else {
             continue;

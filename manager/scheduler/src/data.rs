@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use skep_objects::{
     constraint::Constraints,
+    data_wait::WAITING,
     names,
+    pinned_data::{self, Obstacle},
     settings::ServiceSettings,
     sticky::is_sticky,
     task::{created_at, is_of_job},
@@ -13,17 +15,14 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::NodeId,
-    skep::{StickySlot, VolumeCopy, VolumePin},
+    skep::{StickySlot, VolumeCopy, VolumePin, pinned_data::State},
     sticky::pinned_node,
     swarmkit::{Node, Service, Task},
 };
 use skep_resources::{ReadError, RecordError, sticky, volumes};
 use skep_store::{By, Tables, Tx};
 
-/// The beginning of the status of a task whose slot or volume has an unreadable record.
-pub const NODE_UNKNOWN: &str = "the node that has its data is unknown";
-/// The beginning of the status of a task that waits for another reason in [`DataWait`].
-const WAITING: &str = "waiting for its volume";
+pub use skep_objects::data_wait::{NODE_UNKNOWN, is_waiting};
 
 /// Why a task gets no node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +51,17 @@ pub enum DataWait {
         /// The node that the task would get.
         hostname: String,
     },
+    /// The node lacks the data that the pin names, or must confirm it first.
+    #[error("{WAITING} {name}, which {obstacle}")]
+    WrongData {
+        /// The volume.
+        name: String,
+        /// The cause, and the ways out.
+        obstacle: Box<Obstacle>,
+    },
+    /// The leader asks the node which data it has.
+    #[error("{WAITING}s, whose data is being checked")]
+    Unchecked,
     /// An operation has locked the volume.
     #[error("{WAITING} {name}, which is locked for {purpose}")]
     Locked {
@@ -63,12 +73,6 @@ pub enum DataWait {
     /// The task is of a job that needs its volumes on this node for itself.
     #[error("{WAITING}s, whose other users are stopped first")]
     InUse(NodeId),
-}
-
-/// Whether the status of the task is a [`DataWait`].
-pub fn is_waiting(task: &Task) -> bool {
-    let error = task.status.as_ref().map_or("", |status| &status.err);
-    [NODE_UNKNOWN, WAITING].iter().any(|cause| error.starts_with(cause))
 }
 
 /// The only node that a new task may get; `None` if any will do. A node that its label names
@@ -97,7 +101,7 @@ pub fn node_for(
     Ok(slot.choose(candidates).or(labelled).or_else(|| slot.first_node()))
 }
 
-/// Checks that no lock and no old copy keeps the task from its volumes on this node.
+/// Checks that no lock and no wrong data keeps the task from its volumes on this node.
 pub fn check_locks(
     tables: &Tables,
     service: &Service,
@@ -108,17 +112,37 @@ pub fn check_locks(
     let mut needs_lock = !mounted.is_empty()
         && ServiceSettings::of_service(service).stop_limit().is_ok_and(|limit| limit.is_some());
     for Mounted { name, .. } in mounted {
-        match volumes::pin(tables, &name, node.as_str())?.and_then(|pin| pin.lock) {
+        let pin = volumes::pin(tables, &name, node.as_str())?;
+        match pin.as_ref().and_then(|pin| pin.lock.as_ref()) {
             Some(lock) if lock.job_id == service.id => needs_lock = false,
-            Some(lock) => return Err(DataWait::Locked { name, purpose: lock.purpose }),
+            Some(lock) => return Err(DataWait::Locked { name, purpose: lock.purpose.clone() }),
             None if task.node_id.is_empty() && is_outdated(tables, &name, node) => {
                 let hostname = volumes::hostname(tables, node.as_str()).to_owned();
                 return Err(DataWait::OldCopy { name, hostname });
             }
             None => {}
         }
+        if let Some(obstacle) = pin.and_then(|pin| data_obstacle(tables, service, task, &pin)) {
+            return Err(DataWait::WrongData { name, obstacle: obstacle.into() });
+        }
     }
     if needs_lock { Err(DataWait::InUse(node)) } else { Ok(()) }
+}
+
+/// A volume without its data admits only the job that restores it.
+fn data_obstacle(
+    tables: &Tables,
+    service: &Service,
+    task: &Task,
+    pin: &VolumePin,
+) -> Option<Obstacle> {
+    if pinned_data::is_just_restored(tables) {
+        return pinned_data::obstacle_in(pin, State::Restored);
+    }
+    if pinned_data::is_wrong(pin) && pinned_data::restores(service, task, &pin.name) {
+        return None;
+    }
+    pinned_data::obstacle(pin)
 }
 
 /// Whether a move has left the volume on this node, and its pin is elsewhere.

@@ -11,7 +11,7 @@ use skep_proto::{
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{data, placement::node_accepts_tasks, volumes::claim};
+use crate::{data, data_check, placement::node_accepts_tasks, volumes::claim};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -116,12 +116,13 @@ impl Decision {
                 if outcome != Outcome::Written {
                     return Ok(outcome);
                 }
-                claim::request(tx, *node, volumes)?;
+                claim::request(tx, &task, *node, volumes)?;
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 tx.modify::<Task>(&id, |task| {
                     node.as_str().clone_into(&mut task.node_id);
                     task.assigned_generic_resources.clone_from(claimed);
                     task.volumes.clone_from(volumes);
+                    data_check::finish(task);
                     task.status = Some(TaskStatus {
                         state: TaskState::Assigned.into(),
                         timestamp,
@@ -162,6 +163,13 @@ fn claim_data(tx: &mut Tx, id: TaskId, task: &Task, node: NodeId) -> Result<Outc
     }
     if let Err(wait) = required.and_then(|_| data::check_locks(tx, &service, task, node)) {
         explain_wait(tx, id, &wait.to_string())?;
+        return Ok(Outcome::Held);
+    }
+    if !data_check::is_answered(task, node, tx.now())
+        && !data_check::pins(tx, task, node).is_empty()
+    {
+        explain_wait(tx, id, &data::DataWait::Unchecked.to_string())?;
+        tx.modify::<Task>(&id, |task| data_check::request(task, node))?;
         return Ok(Outcome::Held);
     }
     data::record(tx, &service, task, node)?;

@@ -12,6 +12,7 @@
 #![warn(missing_docs)]
 
 pub mod data;
+pub mod data_check;
 mod decision;
 pub mod enforcer;
 mod explain;
@@ -49,6 +50,7 @@ pub use place::STATUS_TEXT_INTERVAL;
 pub use predecessor::{STOP_FIRST, waits_for_predecessor, without_tasks};
 pub use requirements::{GroupKey, GroupSpec};
 pub use state::SchedulerState;
+pub use volumes::can_attach;
 
 /// Decisions per pass: a few transactions, so that the first ones do not wait for the last.
 pub const DECISIONS_MAX: usize = 2_000;

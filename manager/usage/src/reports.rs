@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use skep_objects::{containers::reporter, node::is_ours};
 use skep_proto::{
     pairing::partner_id,
-    skep::{ContainerAccess, NodeReport, ResourceUsage},
+    skep::{ContainerAccess, KeptData, NodeReport, ResourceUsage},
     swarmkit::{Node, Task},
 };
 use skep_store::Tables;
@@ -42,10 +42,18 @@ impl Reports {
         if let Some(reported) = &mut report.volumes {
             reported.volumes.retain(|volume| skep_objects::volumes::is_valid_name(&volume.name));
             reported.volumes.truncate(VOLUMES_MAX);
+            for volume in &mut reported.volumes {
+                volume.mark.take_if(|mark| mark.id.len() > ID_BYTES_MAX);
+            }
             reported.volumes.shrink_to_fit();
+            bound_kept(&mut reported.kept);
         }
+        report.anonymous_volumes.retain(|volume| volume.task_id.len() <= ID_BYTES_MAX);
+        report.anonymous_volumes.truncate(VOLUMES_MAX);
+        report.anonymous_volumes.shrink_to_fit();
+        let paths = report.anonymous_volumes.iter_mut().map(|volume| &mut volume.path);
         let disks = report.disk.iter_mut().chain(&mut report.image_disk);
-        for text in disks.map(|disk| &mut disk.path).chain([&mut report.problem]) {
+        for text in disks.map(|disk| &mut disk.path).chain(paths).chain([&mut report.problem]) {
             *text = text.chars().take(TEXT_CHARS_MAX).collect();
         }
         self.0.lock().insert(node_id, (Instant::now(), Arc::new(report)));
@@ -62,6 +70,18 @@ impl Reports {
         let recent = reports.iter().filter(|(_, (received, _))| now - *received <= AGE_MAX);
         Samples(recent.map(|(node_id, (_, report))| (node_id.clone(), report.clone())).collect())
     }
+}
+
+fn bound_kept(all: &mut Vec<KeptData>) {
+    all.retain(|kept| {
+        let names = [&kept.name, &kept.id, &kept.docker_volume];
+        names.into_iter().all(|name| skep_objects::volumes::is_valid_name(name))
+            && kept.node_id.is_empty()
+            && kept.hostname.is_empty()
+            && kept.service_names.is_empty()
+    });
+    all.truncate(VOLUMES_MAX);
+    all.shrink_to_fit();
 }
 
 /// The recent reports at one time. They are read by the tasks in the store, so a node's word counts

@@ -9,7 +9,7 @@ use skep_proto::{
     skep::VolumeCopy,
     swarmkit::{Node, Task},
 };
-use skep_resources::{RecordError, Typed as _, delete, get, list, volumes::record_copy};
+use skep_resources::{RecordError, Typed as _, delete, get, list, volumes::{is_pinned, is_pinned_on, record_copy}};
 use skep_store::{Tables, Tx};
 use skep_usage::Samples;
 use tokio::time::sleep;
@@ -23,7 +23,7 @@ pub async fn run(volumes: &Volumes) {
     loop {
         sleep(INTERVAL).await;
         let (view, samples) = (volumes.store.view(), volumes.reports.samples());
-        let Ok(Difference { new, missing }) =
+        let Ok(Difference { new, old, missing }) =
             skep_host::spawn_blocking(move || compare(&view, &samples)).await
         else {
             continue;
@@ -33,6 +33,7 @@ pub async fn run(volumes: &Volumes) {
         missed_before = missing;
         // The next pass repeats the writes that fail.
         volumes.store.batch(&new, add).await;
+        volumes.store.batch(&old, record_old).await;
         volumes.store.batch(&gone, |tx, key: &Vec<String>| remove(tx, key)).await;
     }
 }
@@ -45,6 +46,10 @@ fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
     }
 }
 
+fn record_old(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
+    if is_pinned_on(tx, &copy.name, &copy.node_id) { Ok(()) } else { record_copy(tx, copy) }
+}
+
 fn remove(tx: &mut Tx, key: &[String]) -> Result<(), RecordError> {
     let old = get::<VolumeCopy>(tx, key).ok().flatten().filter(|copy| copy.is_old);
     delete::<VolumeCopy>(tx, key)?;
@@ -53,6 +58,8 @@ fn remove(tx: &mut Tx, key: &[String]) -> Result<(), RecordError> {
 
 struct Difference {
     new: Vec<VolumeCopy>,
+    /// The copies that their nodes have marked as old, and the store has not.
+    old: Vec<VolumeCopy>,
     /// The keys of records.
     missing: BTreeSet<Vec<String>>,
 }
@@ -69,7 +76,23 @@ fn compare(tables: &Tables, samples: &Samples) -> Difference {
     }
     let new =
         present.into_iter().map(|[name, node_id]| VolumeCopy { name, node_id, is_old: false });
-    Difference { new: new.collect(), missing }
+    Difference { new: new.collect(), old: old_copies(tables, samples), missing }
+}
+
+/// Without a pin, the operator has given up the newer data, and tasks may use any copy.
+fn old_copies(tables: &Tables, samples: &Samples) -> Vec<VolumeCopy> {
+    let mut copies = Vec::new();
+    for node in machines(tables) {
+        let report = samples.of_node(node).and_then(|report| report.volumes.as_ref());
+        let reported = report.into_iter().flat_map(|report| &report.volumes);
+        for volume in reported.filter(|volume| volume.mark.as_ref().is_some_and(|mark| mark.is_old)) {
+            let copy = VolumeCopy { name: volume.name.clone(), node_id: node.id.clone(), is_old: true };
+            if is_pinned(tables, &copy.name) && get(tables, &copy.key()).ok().flatten().as_ref() != Some(&copy) {
+                copies.push(copy);
+            }
+        }
+    }
+    copies
 }
 
 /// The name and the node of each volume that is reported or in use.

@@ -1,7 +1,8 @@
 //! The local volumes of nodes, as the managers handle them.
 //!
 //! The `inventory` records which node has which volume, and [`listing`] shows that. [`pins`] has
-//! the operator's changes of pins. A move, a snapshot for an export, an import and a job that needs
+//! the operator's changes of pins, and `identity` checks that their nodes have the data. A move,
+//! a snapshot for an export, an import and a job that needs
 //! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
 //! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
 //! the store.
@@ -9,15 +10,25 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod anonymous;
 mod archives;
 mod error;
+mod identity;
 mod inventory;
+pub mod kept;
 pub mod listing;
+mod mounted_names;
 mod nodes;
 mod operation;
 pub mod pins;
 mod plan;
+mod prune;
 mod removal;
+#[cfg(test)]
+mod single_node;
+#[cfg(test)]
+mod tests;
+mod unused;
 mod users;
 
 use std::sync::Arc;
@@ -46,7 +57,9 @@ pub struct Volumes {
 impl Volumes {
     /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
     pub async fn run(self, rng: StdRng) {
+        identity::prepare(&self.store).await;
         tokio::select! {
+            () = identity::run(&self) => {}
             () = inventory::run(&self) => {}
             () = operation::run_all(&self, rng) => {}
         }

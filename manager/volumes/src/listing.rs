@@ -7,7 +7,6 @@ use skep_objects::{
     containers::tasks_of,
     names,
     node::{machines, runs_tasks},
-    settings::ServiceSettings,
     task::state,
 };
 use skep_proto::{
@@ -97,14 +96,7 @@ pub(crate) fn describe(
 }
 
 fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
-    let saves = |user: &&User| {
-        ServiceSettings::of_service(&user.service).backup.get() == Some(true)
-            && user
-                .volumes
-                .iter()
-                .any(|mounted| mounted.name == volume.name && mounted.is_read_only)
-    };
-    let backups = users.iter().copied().filter(saves);
+    let backups = users.iter().copied().filter(|user| user.backs_up(&volume.name));
     let times = backups
         .clone()
         .filter(|user| !has_saved_another_copy(tables, &user.service, volume))

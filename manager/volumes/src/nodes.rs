@@ -1,6 +1,6 @@
 //! Commands for the `skepd` of a node.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{
@@ -24,6 +24,8 @@ use crate::{
 
 /// A slow machine needs this long to pull a large image, or to count millions of files.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Enough for a synced write on a busy disk.
+const QUICK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds the labels of a volume.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
@@ -79,11 +81,18 @@ impl Volumes {
         command: VolumeCommand,
         input: Data,
     ) -> Result<Answer> {
-        let Some(node) = self.store.view().get_text::<Node>(node_id).cloned() else {
-            return refuse(format!("node {node_id} was removed"));
-        };
+        let node = self.node(node_id)?;
         check_reachable(&self.reports.samples(), &node)?;
-        let name = hostname(&node).to_owned();
+        self.call_node(&node, command, input).await
+    }
+
+    fn node(&self, node_id: &str) -> Result<Arc<Node>> {
+        let node = self.store.view().get_text::<Node>(node_id).cloned();
+        node.map_or_else(|| refuse(format!("node {node_id} was removed")), Ok)
+    }
+
+    async fn call_node(&self, node: &Node, command: VolumeCommand, input: Data) -> Result<Answer> {
+        let name = hostname(node).to_owned();
         let named = move |status: Status| {
             let text = format!("node {name}: {:.1000}", status.message());
             if status.code() == Code::Unavailable {
@@ -92,7 +101,7 @@ impl Volumes {
                 VolumeError::Refused(text)
             }
         };
-        let answer = self.nodes.call(reporter(&node), command, input).await.map_err(&named)?;
+        let answer = self.nodes.call(reporter(node), command, input).await.map_err(&named)?;
         Ok(answer.map_err(named).boxed())
     }
 
@@ -103,14 +112,16 @@ impl Volumes {
         command: VolumeCommand,
         input: Data,
     ) -> Result<Vec<u8>> {
-        let (mut answer, mut whole) = (self.call(node_id, command, input).await?, Vec::new());
-        while let Some(data) = answer.try_next().await? {
-            whole.extend_from_slice(&data);
-            if whole.len() > ANSWER_BYTES_MAX {
-                return refuse("the answer of a node is too long");
-            }
-        }
-        Ok(whole)
+        read_whole(self.call(node_id, command, input).await?).await
+    }
+
+    /// Runs a quick command, also on a node that has not reported yet, as after a reboot.
+    pub(crate) async fn ask_at_once(&self, node_id: &str, command: VolumeCommand) -> Result<Vec<u8>> {
+        let node = self.node(node_id)?;
+        let answer = async { read_whole(self.call_node(&node, command, no_input()).await?).await };
+        timeout(QUICK_TIMEOUT, answer).await.unwrap_or_else(|_| {
+            Err(VolumeError::Interrupted(format!("node {} does not answer", hostname(&node))))
+        })
     }
 
     /// The same without input, and with a timeout.
@@ -125,4 +136,15 @@ impl Volumes {
         let answer = self.ask(node_id, VolumeCommand::new(Action::Inspect, name, 0)).await?;
         VolumeFacts::decode(&*answer).or_else(|error| refuse(error.to_string()))
     }
+}
+
+async fn read_whole(mut answer: Answer) -> Result<Vec<u8>> {
+    let mut whole = Vec::new();
+    while let Some(data) = answer.try_next().await? {
+        whole.extend_from_slice(&data);
+        if whole.len() > ANSWER_BYTES_MAX {
+            return refuse("the answer of a node is too long");
+        }
+    }
+    Ok(whole)
 }

@@ -1,17 +1,17 @@
 //! `skep volume pin` and `unpin`. Neither stops a task.
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{service::is_global, sticky::is_sticky};
+use skep_objects::{pinned_data::{self, in_state, is_wrong}, service::is_global, sticky::is_sticky};
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
     skep::{
         PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
-        local_volume::State,
+        local_volume::State, pinned_data::State as DataState,
     },
     swarmkit::Node,
 };
 use skep_resources::{
-    delete_damaged,
+    delete_damaged, job_schedule,
     volumes::{self, add_pin, hostname, new_pin, record_copy},
 };
 use skep_store::{Tables, Tx};
@@ -19,6 +19,7 @@ use skep_usage::Samples;
 
 use crate::{
     error::{Result, refuse},
+    identity::set_data,
     listing::describe,
     users::{self, User, locate, service_names},
 };
@@ -62,10 +63,26 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     if !request.add && replaced.is_none() {
         warnings.extend(other_pins(tx, name, host));
     }
+    let is_doubtful = volume.is_old || lacks || replaced.as_ref().is_some_and(is_wrong);
+    let state = if volume.pin.is_some() || !request.force || !is_doubtful {
+        None
+    } else if !request.add && has_had_data(tx, samples, name, replaced.as_ref()) {
+        Some(DataState::Awaited)
+    } else {
+        volume.is_old.then_some(DataState::Accepted)
+    };
+    let obstacle = match &volume.pin {
+        Some(pin) => pinned_data::obstacle(pin),
+        None => state.and_then(|state| pinned_data::obstacle_in(&new_pin(tx, name, node_id), state)),
+    };
+    warnings.extend(obstacle.map(|obstacle| format!("tasks wait, because volume {name} {obstacle}")));
     if !request.dry_run {
         match replaced {
             Some(pin) => relocate(tx, &pin, node_id.parse().ok())?,
             None => add_own_pin(tx, name, node_id)?,
+        }
+        if let Some((state, pin)) = state.zip(volumes::pin(tx, name, node_id)?) {
+            set_data(tx, &pin, in_state(&pin.data.clone().unwrap_or_default(), state))?;
         }
         record_copy(
             tx,
@@ -73,7 +90,24 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
         )?;
         update_waiting_tasks(tx, std::slice::from_ref(name))?;
     }
-    Ok(VolumeChange { hostname: volume.hostname, warnings })
+    Ok(VolumeChange { hostname: volume.hostname, warnings, ..Default::default() })
+}
+
+/// Whether an empty volume would be a loss: the former pin had data, or a backup has saved some.
+fn has_had_data(tables: &Tables, samples: &Samples, name: &str, former: Option<&VolumePin>) -> bool {
+    let had_data = |pin: &VolumePin| match pinned_data::state(pin) {
+        Some(state) => state != DataState::AcceptedEmpty,
+        // An earlier version has made the pin, and its node may not have answered since.
+        None => {
+            !pin.service_name.is_empty()
+                && describe(tables, samples, name, &pin.node_id).state() != State::Missing
+        }
+    };
+    let has_saved = |user: &User| {
+        let schedule = job_schedule::get(tables, &user.service.id);
+        user.backs_up(name) && schedule.is_ok_and(|schedule| schedule.last_success_at.is_some())
+    };
+    former.is_some_and(had_data) || users::all(tables).iter().any(has_saved)
 }
 
 fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {
@@ -123,7 +157,7 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
         "tasks that mount {name} may then start on another node, without the data on {host}"
     )];
     warnings.extend(other_pins(tx, name, &host));
-    Ok(VolumeChange { hostname: host, warnings })
+    Ok(VolumeChange { hostname: host, warnings, ..Default::default() })
 }
 
 /// A warning about the pins that a change on this host leaves as they are.

@@ -2,9 +2,7 @@
 
 use skep_objects::{task::is_on_worker, volumes::service_name};
 use skep_orchestrator::pins::update_waiting_tasks;
-use skep_proto::skep::{
-    RemoveLocalVolumeRequest, VolumeChange, VolumeCommand, VolumeCopy, volume_command::Action,
-};
+use skep_proto::skep::{RemoveLocalVolumeRequest, VolumeChange, VolumeCopy};
 use skep_resources::{
     delete, stored,
     volumes::{hostname, is_pinned_on},
@@ -21,13 +19,14 @@ use crate::{
 impl Volumes {
     /// Removes a volume from the node that the request names, unless it is pinned or used there.
     pub async fn remove(&self, request: &RemoveLocalVolumeRequest) -> Result<VolumeChange> {
-        let RemoveLocalVolumeRequest { name, node_id, forget, dry_run } = request;
+        let RemoveLocalVolumeRequest { name, node_id, forget, dry_run, purge } = request;
         let hostname = hostname(&self.store.view(), node_id).to_owned();
         check_unused(&self.store.view(), name, node_id)?;
         let exists = if *forget {
             stored::<VolumeCopy>(&self.store.view(), &[name, node_id]).is_some()
         } else {
-            self.inspect(node_id, name).await?.exists
+            let facts = self.inspect(node_id, name).await?;
+            facts.exists || *purge && !facts.kept.is_empty()
         };
         if !exists {
             return Err(VolumeError::not_found(
@@ -36,6 +35,7 @@ impl Volumes {
                 format!("{name} on {hostname}"),
             ));
         }
+        let mut kept = None;
         if !dry_run {
             // The inspection may have taken long. This write also proves that the state is current.
             let remove_record = |tx: &mut Tx| -> Result<()> {
@@ -44,7 +44,7 @@ impl Volumes {
             };
             self.store.update(remove_record).await?;
             if !forget {
-                self.ask(node_id, VolumeCommand::new(Action::Remove, name, 0)).await?;
+                kept = self.remove_on_node(node_id, name, *purge).await?;
             }
             // A new replica may wait for the removal of an old copy.
             self.store
@@ -53,7 +53,7 @@ impl Volumes {
                 })
                 .await?;
         }
-        Ok(VolumeChange { hostname, warnings: Vec::new() })
+        Ok(VolumeChange { hostname, warnings: Vec::new(), kept, is_purged: *purge })
     }
 }
 

@@ -10,6 +10,7 @@ use skep_objects::{
     names,
     quote::bare,
     service::is_global,
+    settings::ServiceSettings,
     task::{is_alive, is_on_worker},
     task_source::TaskSource,
     volumes::{Mounted, is_valid_name, of_slot, of_task, slots},
@@ -45,6 +46,12 @@ impl User {
 
     pub fn mounts(&self, name: &str) -> bool {
         self.volumes.iter().any(|volume| volume.name == name)
+    }
+
+    /// Whether a good run of it counts as a backup of this volume.
+    pub fn backs_up(&self, name: &str) -> bool {
+        ServiceSettings::of_service(&self.service).backup.get() == Some(true)
+            && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
     }
 
     pub fn may_be_on(&self, node_id: &str) -> bool {

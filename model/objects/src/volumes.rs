@@ -34,6 +34,15 @@ pub fn mounts_any(task: &Task, names: &[String]) -> bool {
     of_task(task).iter().any(|volume| names.contains(&volume.name))
 }
 
+/// Whether the task creates this volume with options, such as a device that has the data.
+pub fn has_driver_options(task: &Task, volume: &str) -> bool {
+    mounts(task.spec.as_deref()).iter().any(|mount| {
+        let driver = mount.volume_options.as_ref().and_then(|all| all.driver_config.as_ref());
+        driver.is_some_and(|driver| !driver.options.is_empty())
+            && name(mount, service_name(task), task.slot).is_some_and(|name| name == volume)
+    })
+}
+
 /// The slots of a service at its present size. One that is scaled to 0 has its first slot.
 pub fn slots(spec: &ServiceSpec) -> std::ops::RangeInclusive<u64> {
     match spec.mode {

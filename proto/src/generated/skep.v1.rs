@@ -1605,6 +1605,118 @@ pub struct VolumePin {
     /// Set while no task may use the volume.
     #[prost(message, optional, tag = "6")]
     pub lock: ::core::option::Option<VolumeLock>,
+    /// Not set until the volume has been seen with data. A leader of version 0.4 drops it when it
+    /// changes the pin; the node's mark then restores it.
+    #[prost(message, optional, tag = "7")]
+    pub data: ::core::option::Option<PinnedData>,
+}
+/// The data that the node of a pin must have.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinnedData {
+    /// Empty, with generation 0, until the first mark.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(enumeration = "pinned_data::State", tag = "3")]
+    pub state: i32,
+}
+/// Nested message and enum types in `PinnedData`.
+pub mod pinned_data {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The node is said to have the data, and has not been asked yet.
+        Claimed = 0,
+        /// The node's mark has this ID and generation.
+        Matching = 1,
+        /// The node gets this mark, whatever data it has.
+        Accepted = 2,
+        /// The same, and the volume need not exist yet.
+        AcceptedEmpty = 3,
+        /// A move has raised the generation. The node gets it before a task starts.
+        Raised = 4,
+        /// The pin is from a backup of the swarm. The node must confirm it before a task starts.
+        Restored = 5,
+        /// The volume is gone.
+        Missing = 6,
+        /// The volume has an earlier generation, or a move has left it behind.
+        Old = 7,
+        /// The volume has files without this ID.
+        Other = 8,
+        /// The pin was forced onto a node without the data.
+        Awaited = 9,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Claimed => "STATE_CLAIMED",
+                Self::Matching => "STATE_MATCHING",
+                Self::Accepted => "STATE_ACCEPTED",
+                Self::AcceptedEmpty => "STATE_ACCEPTED_EMPTY",
+                Self::Raised => "STATE_RAISED",
+                Self::Restored => "STATE_RESTORED",
+                Self::Missing => "STATE_MISSING",
+                Self::Old => "STATE_OLD",
+                Self::Other => "STATE_OTHER",
+                Self::Awaited => "STATE_AWAITED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_CLAIMED" => Some(Self::Claimed),
+                "STATE_MATCHING" => Some(Self::Matching),
+                "STATE_ACCEPTED" => Some(Self::Accepted),
+                "STATE_ACCEPTED_EMPTY" => Some(Self::AcceptedEmpty),
+                "STATE_RAISED" => Some(Self::Raised),
+                "STATE_RESTORED" => Some(Self::Restored),
+                "STATE_MISSING" => Some(Self::Missing),
+                "STATE_OLD" => Some(Self::Old),
+                "STATE_OTHER" => Some(Self::Other),
+                "STATE_AWAITED" => Some(Self::Awaited),
+                _ => None,
+            }
+        }
+    }
+}
+/// What a node keeps beside the data of a volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataMark {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Whether tasks must not use this copy: it was left behind, or its move has not ended.
+    #[prost(bool, tag = "3")]
+    pub is_old: bool,
+}
+/// What a node has under the name of a volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundData {
+    #[prost(bool, tag = "1")]
+    pub exists: bool,
+    #[prost(message, optional, tag = "2")]
+    pub mark: ::core::option::Option<DataMark>,
+    #[prost(bool, tag = "3")]
+    pub is_empty: bool,
+    /// Whether a container runs on it. Only set for an old copy.
+    #[prost(bool, tag = "4")]
+    pub is_in_use: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeLock {
@@ -1866,6 +1978,43 @@ pub struct ListLocalVolumesResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "3")]
     pub cluster_volumes: ::prost::alloc::vec::Vec<ClusterVolume>,
+    /// Also of volumes that were removed.
+    #[prost(message, repeated, tag = "4")]
+    pub kept: ::prost::alloc::vec::Vec<KeptData>,
+}
+/// The former data of a volume, which its node keeps for some days.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptData {
+    /// The name of the volume.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Whether the volume was removed. Otherwise its data was replaced.
+    #[prost(bool, tag = "3")]
+    pub is_removed: bool,
+    /// Not set until it is measured.
+    #[prost(uint64, optional, tag = "4")]
+    pub size_bytes: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub kept_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// A full disk ends it earlier.
+    #[prost(message, optional, tag = "6")]
+    pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The transfer that has replaced it.
+    #[prost(uint64, tag = "7")]
+    pub transfer_id: u64,
+    /// The engine's volume that has the data.
+    #[prost(string, tag = "8")]
+    pub docker_volume: ::prost::alloc::string::String,
+    /// The manager sets the remaining fields.
+    #[prost(string, tag = "9")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub hostname: ::prost::alloc::string::String,
+    /// The services that use the volume on this node, now or when they next run.
+    #[prost(string, repeated, tag = "11")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A cluster volume in a list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1938,6 +2087,18 @@ pub struct PinVolumeRequest {
     pub dry_run: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Also if the volume is missing or has no files.
+    #[prost(bool, tag = "3")]
+    pub empty: bool,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnpinVolumeRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -1957,6 +2118,84 @@ pub struct RemoveLocalVolumeRequest {
     pub forget: bool,
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
+    /// Do not keep the data, and also delete what was kept of this volume before.
+    #[prost(bool, tag = "5")]
+    pub purge: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUnusedVolumesRequest {
+    /// Empty for all.
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnusedVolumes {
+    /// By name, and the old copies of a volume before its pinned ones. They are removed in this order.
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<UnusedVolume>,
+    /// The removed sticky services that have no pin apart from those of these volumes.
+    #[prost(string, repeated, tag = "2")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnusedVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub hostname: ::prost::alloc::string::String,
+    /// Not set if the node was not asked, or does not have the volume.
+    #[prost(uint64, optional, tag = "4")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// The service that has pinned it, or else its stack.
+    #[prost(string, tag = "5")]
+    pub owner: ::prost::alloc::string::String,
+    /// Why the node cannot delete it.
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PruneStickySlotsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PruneStickySlotsResponse {
+    /// Those whose records were removed.
+    #[prost(string, repeated, tag = "1")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNodeDataRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// False for a drain.
+    #[prost(bool, tag = "2")]
+    pub is_removal: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListNodeDataResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub data: ::prost::alloc::vec::Vec<NodeData>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeData {
+    /// Empty if it belongs to no service.
+    #[prost(string, tag = "1")]
+    pub service_name: ::prost::alloc::string::String,
+    /// Empty if it belongs to no running task.
+    #[prost(string, tag = "2")]
+    pub task_id: ::prost::alloc::string::String,
+    /// A sentence.
+    #[prost(string, tag = "3")]
+    pub warning: ::prost::alloc::string::String,
+    /// What the task leaves behind, such as "the anonymous volume at /data"; empty if nothing.
+    #[prost(string, tag = "4")]
+    pub left_behind: ::prost::alloc::string::String,
+    /// The cluster volume with which the task cannot leave its node, if any.
+    #[prost(string, tag = "5")]
+    pub blocking_volume: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeChange {
@@ -1964,6 +2203,12 @@ pub struct VolumeChange {
     pub hostname: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the node keeps of a removed volume.
+    #[prost(message, optional, tag = "3")]
+    pub kept: ::core::option::Option<KeptData>,
+    /// Confirms purge, which older managers ignore.
+    #[prost(bool, tag = "4")]
+    pub is_purged: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveVolumesRequest {
@@ -1977,7 +2222,7 @@ pub struct MoveVolumesRequest {
     pub to_node_id: ::prost::alloc::string::String,
     #[prost(bool, tag = "4")]
     pub replace: bool,
-    /// Also move tasks that write to bind mounts.
+    /// Also move tasks that write to bind mounts or anonymous volumes.
     #[prost(bool, tag = "5")]
     pub leave_data_behind: bool,
     #[prost(message, optional, tag = "6")]
@@ -2023,11 +2268,42 @@ pub struct UploadVolumeRequest {
     pub node_id: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "3")]
     pub data: ::prost::bytes::Bytes,
+    /// The folder of the archive whose content the volume gets; empty for the whole archive.
+    #[prost(string, tag = "4")]
+    pub from_folder: ::prost::alloc::string::String,
+    /// Accept an archive whose entries are all in one top folder.
+    #[prost(bool, tag = "5")]
+    pub keep_top_folder: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadVolumeResponse {
     #[prost(uint64, tag = "1")]
     pub transfer_id: u64,
+    /// Whether the node has applied the options about folders, and verified the checksum if there is
+    /// one. False if the manager or the node is older.
+    #[prost(bool, tag = "2")]
+    pub is_checked: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Empty for the newest.
+    #[prost(string, tag = "3")]
+    pub kept_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub stop: bool,
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreVolumeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub operation: ::core::option::Option<VolumeOperation>,
+    #[prost(message, optional, tag = "2")]
+    pub restored: ::core::option::Option<KeptData>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImportVolumeRequest {
@@ -2074,6 +2350,22 @@ pub struct VolumeCommand {
     pub image: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub registry_auth: ::prost::alloc::string::String,
+    /// For MARK, and for the COMMIT of a move.
+    #[prost(message, optional, tag = "8")]
+    pub mark: ::core::option::Option<DataMark>,
+    #[prost(message, optional, tag = "9")]
+    pub expected_mark: ::core::option::Option<DataMark>,
+    /// For UNPACK.
+    #[prost(string, tag = "10")]
+    pub from_folder: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub refuse_top_folder: bool,
+    /// For BEGIN_RESTORE.
+    #[prost(string, tag = "12")]
+    pub kept_id: ::prost::alloc::string::String,
+    /// For REMOVE.
+    #[prost(bool, tag = "13")]
+    pub purge: bool,
 }
 /// Nested message and enum types in `VolumeCommand`.
 pub mod volume_command {
@@ -2090,14 +2382,21 @@ pub mod volume_command {
         Send = 4,
         SendLast = 5,
         Receive = 6,
-        /// The answer, or the input, is a tar archive.
+        /// The answer, or the input, is a tar archive. The answer of UNPACK is an UploadVolumeResponse.
         Pack = 7,
         Unpack = 8,
         /// Gives the volume the data of the temporary one, in one step. It can be repeated.
         Commit = 9,
         /// Ends a transfer, and removes its temporary volume.
         Discard = 10,
+        /// The answer is a KeptData, or empty if nothing is kept.
         Remove = 11,
+        /// The answer is a FoundData.
+        Identify = 12,
+        /// Replaces expected_mark with mark.
+        Mark = 13,
+        /// Begins a transfer whose data is kept data. It stays kept until COMMIT.
+        BeginRestore = 14,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2118,6 +2417,9 @@ pub mod volume_command {
                 Self::Commit => "ACTION_COMMIT",
                 Self::Discard => "ACTION_DISCARD",
                 Self::Remove => "ACTION_REMOVE",
+                Self::Identify => "ACTION_IDENTIFY",
+                Self::Mark => "ACTION_MARK",
+                Self::BeginRestore => "ACTION_BEGIN_RESTORE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2135,6 +2437,9 @@ pub mod volume_command {
                 "ACTION_COMMIT" => Some(Self::Commit),
                 "ACTION_DISCARD" => Some(Self::Discard),
                 "ACTION_REMOVE" => Some(Self::Remove),
+                "ACTION_IDENTIFY" => Some(Self::Identify),
+                "ACTION_MARK" => Some(Self::Mark),
+                "ACTION_BEGIN_RESTORE" => Some(Self::BeginRestore),
                 _ => None,
             }
         }
@@ -2153,7 +2458,7 @@ pub struct VolumeFacts {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// What a transfer may take of the disk.
+    /// What a transfer may take of the disk. That includes the space of kept data.
     #[prost(uint64, tag = "5")]
     pub free_bytes: u64,
     #[prost(uint64, tag = "6")]
@@ -2164,12 +2469,36 @@ pub struct VolumeFacts {
     /// The running containers that use it, and are not tasks.
     #[prost(string, repeated, tag = "8")]
     pub other_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the node keeps data that is replaced or removed. False in older versions.
+    #[prost(bool, tag = "9")]
+    pub keeps_data: bool,
+    /// What it keeps of this volume, the newest first.
+    #[prost(message, repeated, tag = "10")]
+    pub kept: ::prost::alloc::vec::Vec<KeptData>,
+    /// Those of the tasks that mount it, also of ended ones. Older versions do not set it.
+    #[prost(message, repeated, tag = "20")]
+    pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
+    /// Like other_containers, but not running.
+    #[prost(string, repeated, tag = "21")]
+    pub stopped_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An anonymous volume of a task's container that has files.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnonymousVolume {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    /// In the container.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
 }
 /// The named volumes of a node that have the driver local.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeReport {
     #[prost(message, repeated, tag = "1")]
     pub volumes: ::prost::alloc::vec::Vec<ReportedVolume>,
+    /// The newest first.
+    #[prost(message, repeated, tag = "2")]
+    pub kept: ::prost::alloc::vec::Vec<KeptData>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportedVolume {
@@ -2178,13 +2507,25 @@ pub struct ReportedVolume {
     /// Not set until it is measured.
     #[prost(uint64, optional, tag = "2")]
     pub size_bytes: ::core::option::Option<u64>,
+    /// False in older versions, and if the data is not in the engine's folder.
+    #[prost(bool, tag = "3")]
+    pub can_have_mark: bool,
+    #[prost(message, optional, tag = "4")]
+    pub mark: ::core::option::Option<DataMark>,
 }
 crate::grpc::impl_wire!(ListLocalVolumesRequest);
 crate::grpc::impl_wire!(ListLocalVolumesResponse);
 crate::grpc::impl_wire!(PinVolumeRequest);
 crate::grpc::impl_wire!(VolumeChange);
 crate::grpc::impl_wire!(UnpinVolumeRequest);
+crate::grpc::impl_wire!(AcceptVolumeRequest);
 crate::grpc::impl_wire!(RemoveLocalVolumeRequest);
+crate::grpc::impl_wire!(ListUnusedVolumesRequest);
+crate::grpc::impl_wire!(UnusedVolumes);
+crate::grpc::impl_wire!(PruneStickySlotsRequest);
+crate::grpc::impl_wire!(PruneStickySlotsResponse);
+crate::grpc::impl_wire!(ListNodeDataRequest);
+crate::grpc::impl_wire!(ListNodeDataResponse);
 crate::grpc::impl_wire!(DetachVolumeRequest);
 crate::grpc::impl_wire!(MoveVolumesRequest);
 crate::grpc::impl_wire!(VolumeOperations);
@@ -2194,6 +2535,8 @@ crate::grpc::impl_wire!(ExportVolumeResponse);
 crate::grpc::impl_wire!(UploadVolumeRequest);
 crate::grpc::impl_wire!(UploadVolumeResponse);
 crate::grpc::impl_wire!(ImportVolumeRequest);
+crate::grpc::impl_wire!(RestoreVolumeRequest);
+crate::grpc::impl_wire!(RestoreVolumeResponse);
 crate::grpc::impl_wire!(ListVolumeOperationsRequest);
 crate::grpc::impl_wire!(CancelVolumeOperationsRequest);
 /// The client of `LocalVolumes`.
@@ -2237,12 +2580,57 @@ pub mod local_volumes_client {
                 .unary("/skep.v1.LocalVolumes/UnpinVolume", request.into_request())
                 .await
         }
+        /// Declares the data that the pinned node has to be the right one.
+        pub async fn accept_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/AcceptVolume", request.into_request())
+                .await
+        }
         pub async fn remove_local_volume(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveLocalVolumeRequest>,
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
             self.caller
                 .unary("/skep.v1.LocalVolumes/RemoveLocalVolume", request.into_request())
+                .await
+        }
+        /// The volumes of former services that nothing uses. It asks their nodes.
+        pub async fn list_unused_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUnusedVolumesRequest>,
+        ) -> Result<tonic::Response<super::UnusedVolumes>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/ListUnusedVolumes", request.into_request())
+                .await
+        }
+        /// Removes an unused volume and its pin.
+        pub async fn prune_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveLocalVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/PruneVolume", request.into_request())
+                .await
+        }
+        /// Removes the records of the slots of removed services that have no pin left.
+        pub async fn prune_sticky_slots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PruneStickySlotsRequest>,
+        ) -> Result<tonic::Response<super::PruneStickySlotsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/PruneStickySlots", request.into_request())
+                .await
+        }
+        /// What a drain or the removal of nodes does to data that is not in named local volumes.
+        pub async fn list_node_data(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNodeDataRequest>,
+        ) -> Result<tonic::Response<super::ListNodeDataResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/ListNodeData", request.into_request())
                 .await
         }
         /// Starts to detach a cluster volume without waiting for the node. ListLocalVolumes shows the result.
@@ -2309,6 +2697,15 @@ pub mod local_volumes_client {
                 .unary("/skep.v1.LocalVolumes/ImportVolume", request.into_request())
                 .await
         }
+        /// Starts an import of data that the node has kept.
+        pub async fn restore_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreVolumeRequest>,
+        ) -> Result<tonic::Response<super::RestoreVolumeResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/RestoreVolume", request.into_request())
+                .await
+        }
         pub async fn list_volume_operations(
             &mut self,
             request: impl tonic::IntoRequest<super::ListVolumeOperationsRequest>,
@@ -2353,10 +2750,35 @@ pub mod local_volumes_server {
             &self,
             request: tonic::Request<super::UnpinVolumeRequest>,
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// Declares the data that the pinned node has to be the right one.
+        async fn accept_volume(
+            &self,
+            request: tonic::Request<super::AcceptVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
         async fn remove_local_volume(
             &self,
             request: tonic::Request<super::RemoveLocalVolumeRequest>,
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// The volumes of former services that nothing uses. It asks their nodes.
+        async fn list_unused_volumes(
+            &self,
+            request: tonic::Request<super::ListUnusedVolumesRequest>,
+        ) -> Result<tonic::Response<super::UnusedVolumes>, tonic::Status>;
+        /// Removes an unused volume and its pin.
+        async fn prune_volume(
+            &self,
+            request: tonic::Request<super::RemoveLocalVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// Removes the records of the slots of removed services that have no pin left.
+        async fn prune_sticky_slots(
+            &self,
+            request: tonic::Request<super::PruneStickySlotsRequest>,
+        ) -> Result<tonic::Response<super::PruneStickySlotsResponse>, tonic::Status>;
+        /// What a drain or the removal of nodes does to data that is not in named local volumes.
+        async fn list_node_data(
+            &self,
+            request: tonic::Request<super::ListNodeDataRequest>,
+        ) -> Result<tonic::Response<super::ListNodeDataResponse>, tonic::Status>;
         /// Starts to detach a cluster volume without waiting for the node. ListLocalVolumes shows the result.
         async fn detach_volume(
             &self,
@@ -2390,6 +2812,11 @@ pub mod local_volumes_server {
             &self,
             request: tonic::Request<super::ImportVolumeRequest>,
         ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+        /// Starts an import of data that the node has kept.
+        async fn restore_volume(
+            &self,
+            request: tonic::Request<super::RestoreVolumeRequest>,
+        ) -> Result<tonic::Response<super::RestoreVolumeResponse>, tonic::Status>;
         async fn list_volume_operations(
             &self,
             request: tonic::Request<super::ListVolumeOperationsRequest>,
@@ -2432,12 +2859,37 @@ pub mod local_volumes_server {
                 "/skep.v1.LocalVolumes/UnpinVolume" => {
                     self.0.unary(request, |service, call| T::unpin_volume(service, call))
                 }
+                "/skep.v1.LocalVolumes/AcceptVolume" => {
+                    self.0
+                        .unary(request, |service, call| T::accept_volume(service, call))
+                }
                 "/skep.v1.LocalVolumes/RemoveLocalVolume" => {
                     self.0
                         .unary(
                             request,
                             |service, call| T::remove_local_volume(service, call),
                         )
+                }
+                "/skep.v1.LocalVolumes/ListUnusedVolumes" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_unused_volumes(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/PruneVolume" => {
+                    self.0.unary(request, |service, call| T::prune_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/PruneStickySlots" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::prune_sticky_slots(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/ListNodeData" => {
+                    self.0
+                        .unary(request, |service, call| T::list_node_data(service, call))
                 }
                 "/skep.v1.LocalVolumes/DetachVolume" => {
                     self.0
@@ -2470,6 +2922,10 @@ pub mod local_volumes_server {
                 "/skep.v1.LocalVolumes/ImportVolume" => {
                     self.0
                         .unary(request, |service, call| T::import_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/RestoreVolume" => {
+                    self.0
+                        .unary(request, |service, call| T::restore_volume(service, call))
                 }
                 "/skep.v1.LocalVolumes/ListVolumeOperations" => {
                     self.0
@@ -2509,6 +2965,9 @@ pub struct NodeReport {
     /// Not set by older versions, and until the node has listed them.
     #[prost(message, optional, tag = "6")]
     pub volumes: ::core::option::Option<VolumeReport>,
+    /// Of the running tasks. Older versions do not set it.
+    #[prost(message, repeated, tag = "7")]
+    pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {
@@ -7324,6 +7783,22 @@ pub mod authentication_server {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanWritersRequest {
+    /// The service to be updated; empty for one to be created.
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
+    /// The names of other services of the same Compose file. They may share its volumes.
+    #[prost(string, repeated, tag = "3")]
+    pub services_of_file: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanWritersResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// The node that has the data of a slot. It is stored under the name of the service, and outlasts the service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StickySlot {
@@ -7579,6 +8054,8 @@ impl JobRunState {
 }
 crate::grpc::impl_wire!(ReleaseSlotsRequest);
 crate::grpc::impl_wire!(ReleaseSlotsResponse);
+crate::grpc::impl_wire!(PlanWritersRequest);
+crate::grpc::impl_wire!(PlanWritersResponse);
 crate::grpc::impl_wire!(PromoteCanariesRequest);
 crate::grpc::impl_wire!(CanariesResponse);
 crate::grpc::impl_wire!(AbortCanariesRequest);
@@ -7621,6 +8098,15 @@ pub mod workloads_client {
         ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status> {
             self.caller
                 .unary("/skep.v1.Workloads/PlanRelease", request.into_request())
+                .await
+        }
+        /// Warns if a service with this spec would begin to write to a volume beside another one. Changes nothing.
+        pub async fn plan_writers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanWritersRequest>,
+        ) -> Result<tonic::Response<super::PlanWritersResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/PlanWriters", request.into_request())
                 .await
         }
         /// Takes canary updates to their next step, all or none.
@@ -7695,6 +8181,11 @@ pub mod workloads_server {
             &self,
             request: tonic::Request<super::ReleaseSlotsRequest>,
         ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status>;
+        /// Warns if a service with this spec would begin to write to a volume beside another one. Changes nothing.
+        async fn plan_writers(
+            &self,
+            request: tonic::Request<super::PlanWritersRequest>,
+        ) -> Result<tonic::Response<super::PlanWritersResponse>, tonic::Status>;
         /// Takes canary updates to their next step, all or none.
         async fn promote_canaries(
             &self,
@@ -7748,6 +8239,9 @@ pub mod workloads_server {
                 }
                 "/skep.v1.Workloads/PlanRelease" => {
                     self.0.unary(request, |service, call| T::plan_release(service, call))
+                }
+                "/skep.v1.Workloads/PlanWriters" => {
+                    self.0.unary(request, |service, call| T::plan_writers(service, call))
                 }
                 "/skep.v1.Workloads/PromoteCanaries" => {
                     self.0

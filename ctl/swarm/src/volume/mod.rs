@@ -1,13 +1,17 @@
 //! `skep volume`.
 
+mod accept;
 mod detach;
 mod export;
 mod follow;
 mod import;
+mod kept;
 mod list;
 pub(crate) mod moves;
 mod pin;
+mod prune;
 mod remove;
+mod restore;
 
 use std::time::Duration;
 
@@ -30,11 +34,14 @@ pub enum Command {
     Inspect(list::Inspect),
     Pin(pin::Pin),
     Unpin(pin::Unpin),
+    Accept(accept::Accept),
     Move(moves::Move),
     Cancel(moves::Cancel),
     Export(export::Export),
     Import(import::Import),
+    Restore(restore::Restore),
     Detach(detach::Detach),
+    Prune(prune::Prune),
     #[command(name = "rm", visible_alias = "remove")]
     Remove(remove::Remove),
 }
@@ -46,11 +53,14 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Inspect(inspect) => inspect.run(session).await,
         Command::Pin(pin) => pin.run(session).await,
         Command::Unpin(unpin) => unpin.run(session).await,
+        Command::Accept(accept) => accept.run(session).await,
         Command::Move(moves) => moves.run(session).await,
         Command::Cancel(cancel) => cancel.run(session).await,
         Command::Export(export) => export.run(session).await,
         Command::Import(import) => import.run(session).await,
+        Command::Restore(restore) => restore.run(session).await,
         Command::Detach(detach) => detach.run(session).await,
+        Command::Prune(prune) => prune.run(session).await,
         Command::Remove(remove) => remove.run(session).await,
     }
 }

@@ -35,10 +35,11 @@ pub struct Move {
     to: String,
     #[command(flatten)]
     node: NodeOption,
-    /// Delete the data that the target has under these names, such as an old copy
+    /// Replace the data that the target has under these names, such as an old copy; see 'skep
+    /// volume restore'
     #[arg(long)]
     replace: bool,
-    /// Also move tasks that write to bind mounts, without that data
+    /// Also move tasks that write to bind mounts or anonymous volumes, without that data
     #[arg(long)]
     leave_data_behind: bool,
     /// Give up when the tasks have been stopped for this time [default: 15m]

@@ -21,7 +21,7 @@ pub struct Pin {
     /// Keep the pins on other nodes, for tasks that have a volume of this name each
     #[arg(long)]
     add: bool,
-    /// Pin it also on a node that does not have its data
+    /// Pin it also on a node that does not have its data; if it had data, tasks wait for a restore
     #[arg(long)]
     force: bool,
     /// Only check the request

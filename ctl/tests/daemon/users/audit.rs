@@ -18,7 +18,8 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     SubscribeLogs Watch ListAuditRecords GetSignInOptions GetSignInUrl GetDeviceCode GetIdentity \
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
-    WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease \
+    WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
+    ListUnusedVolumes ListNodeData \
     ListLocalVolumes ListVolumeOperations ListCertificates ListReceivers ListServiceHealth";
 
 const CLUSTER_VOLUME: &str =

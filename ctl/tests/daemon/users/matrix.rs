@@ -40,13 +40,14 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
-         ListVolumeOperations ListCertificates",
+         ListVolumeOperations ListNodeData ListCertificates",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),
     (
         Role::Operator,
-        "RemoveTask UpdateService CancelDeployments Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun",
+        "RemoveTask UpdateService CancelDeployments Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun \
+        PlanWriters",
     ),
     (
         Role::Deployer,

@@ -1,40 +1,75 @@
-//! No task runs without the data of its pinned volume, and that has no writers on two nodes.
+//! No task reads less from its pinned volume than was acknowledged, unless the operator has said
+//! so. Two databases of the stack never run on the same files.
 //!
 //! This looks at what the workers run, not at what the store says. In each step, each worker with a
 //! running task writes to its disk, and must find the last write of the whole swarm there.
 
-use skep_proto::swarmkit::TaskState;
+use std::collections::BTreeSet;
+
+use skep_proto::{
+    ids::TaskId,
+    swarmkit::{Task, TaskState},
+};
+use skep_scheduler::data_check::was_skipped;
 
 use crate::{
     Violation,
-    operator::ledger::Ledger,
+    operator::{ledger::Ledger, specs::STACK},
     world::{Program, World},
 };
 
 #[derive(Default)]
 pub struct Volumes {
     writes: u64,
+    /// How many of the losses that the operator has accepted have happened.
+    losses: u32,
+    /// Tasks that ran on a silent node when the operator gave up its data.
+    abandoned: BTreeSet<TaskId>,
+    /// Tasks that started while their node did not answer, as the manual says they do.
+    unchecked: BTreeSet<TaskId>,
 }
 
 impl Volumes {
     pub fn check(&mut self, world: &World, ledger: &Ledger) -> Result<(), Violation> {
-        for (machine, worker) in world.workers().filter(|_| !ledger.has_unpinned) {
+        for (machine, worker) in world.workers() {
             let Program::Worker(process) = &machine.program else { continue };
             let Some(disk) = &process.disk else { continue };
-            let running =
-                worker.node().tasks().into_iter().find(|(_, state)| *state == TaskState::Running);
-            let Some((task, _)) = running else { continue };
+            let mut running = worker.node().tasks();
+            running.retain(|(task, state)| {
+                *state == TaskState::Running && !self.abandoned.contains(&task.id)
+            });
+            disk.set_in_use(!running.is_empty());
+            let names = running.iter().map(|(task, _)| &task.service_name);
+            let databases = BTreeSet::from_iter(names.filter(|name| name.starts_with(STACK)));
+            if databases.len() > 1 {
+                return Err(violation!("{databases:?} overwrite each other's data"));
+            }
+            let Some((task, _)) = running.first() else { continue };
             let found = disk.write(self.writes + 1);
-            if found != self.writes {
-                return Err(violation!(
-                    "{} runs on {} with write {found} of {}",
-                    task.service_name,
-                    machine.host.name,
-                    self.writes
-                ));
+            if found != self.writes && !ledger.has_unpinned {
+                self.note_unchecked(world);
+                if self.losses < ledger.accepted_losses {
+                    self.losses += 1;
+                } else if !running.iter().any(|(task, _)| self.unchecked.contains(&task.id)) {
+                    return Err(violation!(
+                        "{} runs on {} with write {found} of {}",
+                        task.service_name,
+                        machine.host.name,
+                        self.writes
+                    ));
+                }
+                let others = world.workers().filter(|(other, _)| other.host.id != machine.host.id);
+                let tasks = others.flat_map(|(_, other)| other.node().tasks());
+                self.abandoned.extend(tasks.map(|(task, _)| task.id));
             }
             self.writes += 1;
         }
         Ok(())
+    }
+
+    fn note_unchecked(&mut self, world: &World) {
+        let tasks = world.committed().into_iter().flat_map(|tables| tables.all::<Task>());
+        let skipped = tasks.filter(|task| was_skipped(task));
+        self.unchecked.extend(skipped.filter_map(|task| skep_objects::task::id(task)));
     }
 }

@@ -12,7 +12,7 @@ use skep_proto::{
         AbortCanariesRequest, CancelVolumeOperationsRequest, DeploymentRequest,
         DeploymentRequestPart, DetachVolumeRequest, DrainRequest, MoveVolumesRequest,
         PromoteCanariesRequest, RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest,
-        SnapshotVolumeRequest, StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
+        AcceptVolumeRequest, PinVolumeRequest, SnapshotVolumeRequest, StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
         deployments_client::DeploymentsClient, local_volumes_client::LocalVolumesClient,
         moves_client::MovesClient, raft_admin_client::RaftAdminClient,
         workloads_client::WorkloadsClient,
@@ -60,6 +60,8 @@ pub enum Request {
     SnapshotVolume,
     CancelVolumeOperations,
     UnpinVolume(String),
+    PinVolume(PinVolumeRequest),
+    AcceptVolume(AcceptVolumeRequest),
     CreateDriverSecret(Box<SecretSpec>),
     CreateVolume(Box<VolumeSpec>),
     UpdateVolume(Box<UpdateVolumeRequest>),
@@ -172,6 +174,13 @@ impl Request {
                         dry_run: false,
                     })
                     .await?;
+            }
+            Request::PinVolume(request) => {
+                volumes.pin_volume(request).await?;
+            }
+            Request::AcceptVolume(request) => {
+                ledger.lock().accepted_losses += 1;
+                volumes.accept_volume(request).await?;
             }
             Request::CreateDriverSecret(spec) => {
                 control.create_secret(CreateSecretRequest { spec: Some(*spec) }).await?;

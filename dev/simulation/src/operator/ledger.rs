@@ -15,6 +15,8 @@ pub struct Ledger {
     pub released: BTreeSet<(String, u64)>,
     /// Whether the operator has given up the data of the volume.
     pub has_unpinned: bool,
+    /// How often the operator has told tasks to start on other data, whatever the answer.
+    pub accepted_losses: u32,
 }
 
 impl Ledger {
@@ -24,6 +26,9 @@ impl Ledger {
         *self = Ledger {
             unwanted_services,
             released: std::mem::take(&mut self.released),
+            has_unpinned: self.has_unpinned,
+            // If the newer node is away, the restore returns to the data that was given up.
+            accepted_losses: self.accepted_losses + u32::from(self.accepted_losses > 0),
             ..at_backup.clone()
         };
     }

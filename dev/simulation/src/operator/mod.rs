@@ -60,8 +60,13 @@ pub enum Operation {
     Restore,
     /// Promote or abort a canary, return to a revision, release a sticky slot, or start a run.
     UseFeature,
-    /// Move or export the volume, or add a service that uses it. Only histories about volumes do.
+    /// Move, export or pin the volume, or add or rename a service that uses it. Only histories
+    /// about volumes do.
     UseVolume,
+    /// Remove all services, prune the volume, and create the database again.
+    PruneVolume,
+    /// Let tasks start on a volume that lacks its data.
+    AcceptVolume,
     /// Add a service with a cluster volume, or change the availability of one.
     UseClusterVolume,
 }
@@ -111,6 +116,8 @@ pub struct Operator {
     round: Vec<JoinHandle<()>>,
     random_calls: Vec<JoinHandle<()>>,
     next_round: Duration,
+    /// Whether the services are being removed, to prune their volume.
+    is_pruning: bool,
     /// Counts operations, to make names and images unique.
     number: u32,
     rng: StdRng,
@@ -128,6 +135,7 @@ impl Operator {
             round: Vec::new(),
             random_calls: Vec::new(),
             next_round: Duration::ZERO,
+            is_pruning: false,
             number: 0,
             rng: plan.rng("operator"),
         }
@@ -197,7 +205,16 @@ impl Operator {
     fn operate(&mut self, world: &mut World) -> Option<Call> {
         let Operator { members, rng, .. } = self;
         self.number += 1;
+        if self.is_pruning {
+            self.is_pruning = !volumes::prune(world);
+            return (!self.is_pruning).then(|| volumes::create_database(rng));
+        }
         match *self.operations.choose(rng)? {
+            Operation::PruneVolume => {
+                self.is_pruning = true;
+                None
+            }
+            Operation::AcceptVolume => volumes::accept(world, world.committed()?),
             Operation::Promote => members.set_role(NodeRole::Manager, world, rng),
             Operation::Demote => members.set_role(NodeRole::Worker, world, rng),
             Operation::Reinstall => members.reinstall(world, rng).and(None),
@@ -212,6 +229,9 @@ impl Operator {
         let mut calls = self.members.remove_stale_nodes(world, tables, self.phase == Phase::Repair);
         match self.phase {
             Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
+            Phase::Random { .. } if self.is_pruning => {
+                calls.extend(tables.all::<Service>().map(|service| Call::remove_service(service)))
+            }
             Phase::Random { .. } => calls.extend(cluster_volumes::detach_from_lost(world, tables)),
             Phase::Repair => calls.extend(repairs(world, tables, self.number)),
             Phase::Cleanup => {
@@ -262,7 +282,7 @@ fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
     };
     let mut calls: Vec<Call> =
         workers.map(Arc::as_ref).filter(|node| !is_active(node)).map(activate).collect();
-    calls.extend(volumes::repair(tables));
+    calls.extend(volumes::repair(tables).or_else(|| volumes::accept(world, tables)));
     calls.extend(cluster_volumes::repairs(tables));
     for service in tables.all::<Service>() {
         if specs::is_failing(service.spec.as_ref().and_then(|spec| spec.task.as_deref())) {

@@ -1,10 +1,12 @@
 //! Services that share one pinned volume, and the operations on it.
 
+use std::time::Duration;
+
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
-use skep_objects::{labels, names::hostname, node::is_ours};
+use skep_objects::{labels, names::hostname, node::is_ours, pinned_data::is_wrong};
 use skep_proto::{
-    skep::MoveVolumesRequest,
-    swarmkit::{Mount, Node, Service, ServiceSpec, mount::Type, restart_policy::RestartCondition},
+    skep::{AcceptVolumeRequest, DataMark, DeploymentRequest, MoveVolumesRequest, PinVolumeRequest, StackFile, StackService, deployment_request::Source, pinned_data::State},
+    swarmkit::{Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition},
 };
 use skep_resources::volumes::{active_operation, is_pinned, is_pinned_on, pins};
 use skep_store::{By, Tables};
@@ -13,11 +15,11 @@ use super::{
     calls::{Call, Request},
     specs,
 };
-use crate::{plan::pick, world::volumes::VOLUME};
+use crate::{plan::pick, timeline, world::{Program, World, volumes::{Disk, VOLUME}}};
 
 /// Creates the sticky database, which pins the volume.
 pub fn setup(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
-    (!is_pinned(tables, VOLUME)).then(|| create(user("db", 1, true, rng)))
+    (!is_pinned(tables, VOLUME)).then(|| create_database(rng))
 }
 
 pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Call> {
@@ -25,12 +27,23 @@ pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Cal
     let targets = tables.all::<Node>().filter(|node| {
         !is_ours(node.description.as_ref()) && !is_pinned_on(tables, VOLUME, &node.id)
     });
-    Some(match rng.random_range(0..12) {
+    Some(match rng.random_range(0..16) {
         0 => Call::new("cancel the operation", Request::CancelVolumeOperations),
         1 => Call::new("export with a stop", Request::SnapshotVolume),
         2 if lacks("db") => create(user(&format!("db-{number}"), 1, true, rng)),
         3 | 4 if lacks("app") => create(user("app", 2, false, rng)),
         5 | 6 if lacks("backup") => create(backup(rng)),
+        7 | 8 => deploy_database(number, rng),
+        9 => {
+            let target = targets.choose(rng)?;
+            let request = PinVolumeRequest {
+                name: VOLUME.into(),
+                node_id: target.id.clone(),
+                force: true,
+                ..Default::default()
+            };
+            Call::new(format!("pin by force: {}", hostname(target)), Request::PinVolume(request))
+        }
         _ => {
             let target = targets.choose(rng)?;
             let request = MoveVolumesRequest {
@@ -44,6 +57,72 @@ pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Cal
                 Request::MoveVolumes(request),
             )
         }
+    })
+}
+
+/// A stack whose database often has another name than before.
+fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
+    let name = format!("{}_{}", specs::STACK, pick(rng, &["db", "postgres"]));
+    let mut spec = with_volume(user(&name, 1, true, rng));
+    specs::set_label(&mut spec, labels::STACK, specs::STACK);
+    specs::set_image(&mut spec, number, pick(rng, &specs::WORKING_SCRIPTS));
+    let services = vec![StackService { spec: Some(spec), after: Vec::new() }];
+    let request = DeploymentRequest {
+        stack: specs::STACK.to_owned(),
+        source: Some(Source::File(StackFile { services, ..Default::default() })),
+        prune: rng.random(),
+        progress_deadline: Duration::from_secs(60).try_into().ok(),
+    };
+    Call::new(format!("deploy {name}, prune: {}", request.prune), Request::Deploy(request))
+}
+
+/// Removes the volume from all workers, once no task is left. Returns whether it has done so.
+///
+/// Data without a mark is spared: it gets one within seconds of its first write.
+pub fn prune(world: &World) -> bool {
+    let has_tasks = world.committed().is_none_or(|tables| tables.count::<Task>() > 0)
+        || world.workers().any(|(_, worker)| !worker.node().tasks().is_empty());
+    if has_tasks {
+        return false;
+    }
+    timeline::record("operator", "prune the volumes of all workers");
+    disks(world).filter(|(_, disk)| disk.found().mark.is_some()).for_each(|(_, disk)| disk.prune());
+    true
+}
+
+/// Creates the database again, as the next deployment does.
+pub fn create_database(rng: &mut StdRng) -> Call {
+    create(user("db", 1, true, rng))
+}
+
+/// Accepts what the pinned node has, unless another one has newer data, which Skep must find.
+pub fn accept(world: &World, tables: &Tables) -> Option<Call> {
+    let pins = pins(tables, VOLUME).ok().filter(|_| active_operation(tables, VOLUME).is_none())?;
+    let pin = pins.into_iter().find(is_wrong)?;
+    let data = pin.data.as_ref()?;
+    let is_newer = |mark: DataMark| {
+        !mark.is_old && mark.id == data.id && mark.generation > data.generation
+    };
+    if data.state() != State::Awaited
+        && disks(world).any(|(_, disk)| disk.found().mark.is_some_and(is_newer))
+    {
+        return None;
+    }
+    let (_, disk) = disks(world).find(|(node_id, _)| *node_id == pin.node_id)?;
+    let request = AcceptVolumeRequest {
+        name: VOLUME.into(),
+        node_id: pin.node_id,
+        empty: !disk.found().exists,
+        dry_run: false,
+    };
+    Some(Call::new(format!("accept the volume on {}", pin.hostname), Request::AcceptVolume(request)))
+}
+
+/// The disks of the workers that are not lost, with the IDs of their nodes.
+fn disks(world: &World) -> impl Iterator<Item = (&str, &Disk)> {
+    world.workers().filter_map(|(machine, worker)| match &machine.program {
+        Program::Worker(process) => Some((worker.id(), process.disk.as_ref()?)),
+        _ => None,
     })
 }
 
@@ -90,7 +169,7 @@ fn backup(rng: &mut StdRng) -> ServiceSpec {
     spec
 }
 
-fn create(mut spec: ServiceSpec) -> Call {
+fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
     let mount = Mount {
         r#type: Type::Volume.into(),
         source: VOLUME.into(),
@@ -98,6 +177,11 @@ fn create(mut spec: ServiceSpec) -> Call {
         ..Default::default()
     };
     specs::container_of(&mut spec).mounts.push(mount);
+    spec
+}
+
+fn create(spec: ServiceSpec) -> Call {
+    let spec = with_volume(spec);
     Call::new(
         format!("create: {}", skep_objects::volumes::spec_name(&spec)),
         Request::CreateService(spec.into()),

@@ -97,6 +97,8 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
         | Operation::Promote
         | Operation::Demote
         | Operation::Reinstall
+        | Operation::PruneVolume
+        | Operation::AcceptVolume
         | Operation::Restore => return None,
     })
 }

@@ -1,5 +1,5 @@
 //! One volume on the simulated workers. Its data is the number of its last write, and the workers
-//! answer the managers' commands with that number.
+//! answer the managers' commands with that number. They keep a mark beside it as real nodes do.
 //!
 //! A real node refuses a last round while a container runs. These do not, so that the managers
 //! alone must get it right.
@@ -12,7 +12,7 @@ use rand::Rng as _;
 use skep_agent::{fleet::Worker, link::REPORT_INTERVAL};
 use skep_client::containers::{FrameReceiver, FrameSender};
 use skep_proto::skep::{
-    ContainerFailure, NodeCommand, NodeReport, ReportedVolume, VolumeCommand, VolumeFacts,
+    ContainerFailure, DataMark, FoundData, NodeCommand, NodeReport, ReportedVolume, VolumeCommand, VolumeFacts,
     VolumeReport, container_frame::Kind, node_links_client::NodeLinksClient,
     volume_command::Action,
 };
@@ -27,16 +27,40 @@ pub struct Disk(Arc<Mutex<Content>>);
 
 #[derive(Default)]
 struct Content {
-    /// 0 for an empty volume.
+    /// 0 if there is no volume.
     last_write: u64,
+    mark: Option<DataMark>,
+    is_in_use: bool,
     /// The data of the temporary volume, by the ID of its transfer.
     incoming: BTreeMap<u64, u64>,
+}
+
+impl Content {
+    fn found(&self) -> FoundData {
+        let (exists, mark) = (self.last_write > 0, self.mark.clone());
+        FoundData { exists, mark, is_empty: false, is_in_use: self.is_in_use }
+    }
 }
 
 impl Disk {
     /// Writes, and returns the number of the write before.
     pub fn write(&self, number: u64) -> u64 {
         std::mem::replace(&mut self.0.lock().last_write, number)
+    }
+
+    pub fn set_in_use(&self, is_in_use: bool) {
+        self.0.lock().is_in_use = is_in_use;
+    }
+
+    /// Removes the volume, as `docker volume prune -a` does.
+    pub fn prune(&self) {
+        let mut content = self.0.lock();
+        (content.last_write, content.mark) = (0, None);
+    }
+
+    /// What the node has.
+    pub fn found(&self) -> FoundData {
+        self.0.lock().found()
     }
 
     /// Reports the volume, and answers commands. Never returns.
@@ -49,10 +73,15 @@ impl Disk {
         );
         let reporting = async move {
             loop {
-                let volume = (self.0.lock().last_write > 0)
-                    .then(|| ReportedVolume { name: VOLUME.into(), size_bytes: None });
+                let FoundData { exists, mark, .. } = self.found();
+                let volume = exists.then(|| ReportedVolume {
+                    name: VOLUME.into(),
+                    can_have_mark: true,
+                    mark,
+                    ..Default::default()
+                });
                 report.send_modify(|report| {
-                    report.volumes = Some(VolumeReport { volumes: Vec::from_iter(volume) })
+                    report.volumes = Some(VolumeReport { volumes: Vec::from_iter(volume), kept: Vec::new() })
                 });
                 sleep(REPORT_INTERVAL).await;
             }
@@ -92,8 +121,18 @@ impl Disk {
             let duration = Duration::from_millis(rand::rng().random_range(0..600));
             sleep(duration).await;
         }
-        let Content { last_write, incoming } = &mut *self.0.lock();
+        let mut content = self.0.lock();
+        let found = content.found();
+        let Content { last_write, mark, incoming, .. } = &mut *content;
         match command.action() {
+            Action::Identify => return Ok(found.encode_to_vec()),
+            Action::Mark | Action::Send | Action::SendLast if !found.exists => {
+                return Err(Status::not_found("it has no such volume"));
+            }
+            Action::Mark if *mark != command.expected_mark => {
+                return Err(Status::unavailable("the mark has changed"));
+            }
+            Action::Mark => mark.clone_from(&command.mark),
             Action::Inspect => {
                 return Ok(
                     VolumeFacts { exists: *last_write > 0, ..Default::default() }.encode_to_vec()
@@ -108,7 +147,10 @@ impl Disk {
                 *incoming.get_mut(&id).ok_or_else(lost)? =
                     u64::from_le_bytes(received.try_into().map_err(|_| lost())?)
             }
-            Action::Commit => *last_write = incoming.remove(&id).ok_or_else(lost)?,
+            Action::Commit => {
+                *last_write = incoming.remove(&id).ok_or_else(lost)?;
+                *mark = command.mark.clone().or(found.mark.filter(|mark| !mark.is_old));
+            }
             Action::Discard => drop(incoming.remove(&id)),
             _ => {}
         }

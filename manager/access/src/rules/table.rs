@@ -145,13 +145,19 @@ rules! {
         ListLocalVolumes => needs(View).filters::<skep::ListLocalVolumesResponse>();
         ListVolumeOperations => needs(View).filters::<skep::VolumeOperations>();
         PinVolume => admin().names::<skep::PinVolumeRequest>();
+        AcceptVolume => admin().names::<skep::AcceptVolumeRequest>();
         UnpinVolume => admin().names::<skep::UnpinVolumeRequest>();
         RemoveLocalVolume => admin().names::<skep::RemoveLocalVolumeRequest>();
+        ListUnusedVolumes => admin();
+        PruneVolume => admin().names::<skep::RemoveLocalVolumeRequest>();
+        PruneStickySlots => admin().names::<skep::PruneStickySlotsRequest>();
+        ListNodeData => needs(View).filters::<skep::ListNodeDataResponse>();
         DetachVolume => admin().names::<skep::DetachVolumeRequest>();
         MoveVolumes => admin().names::<skep::MoveVolumesRequest>();
         SnapshotVolume => admin().names::<skep::SnapshotVolumeRequest>();
         ExportVolume => admin().names::<skep::ExportVolumeRequest>();
         ImportVolume => admin().names::<skep::ImportVolumeRequest>();
+        RestoreVolume => admin().names::<skep::RestoreVolumeRequest>();
         CancelVolumeOperations => admin().names::<skep::CancelVolumeOperationsRequest>();
         UploadVolume => admin().names::<skep::UploadVolumeRequest>().only_first();
     }
@@ -206,6 +212,7 @@ rules! {
     "skep.v1.Workloads" {
         ReleaseSlots => needs(Deploy).checks::<skep::ReleaseSlotsRequest>();
         PlanRelease => needs(Deploy).checks::<skep::ReleaseSlotsRequest>();
+        PlanWriters => needs(Operate).checks::<skep::PlanWritersRequest>().filters::<skep::PlanWritersResponse>();
         PromoteCanaries => needs(Operate).checks::<skep::PromoteCanariesRequest>().filters::<skep::CanariesResponse>();
         AbortCanaries => needs(Operate).checks::<skep::AbortCanariesRequest>().filters::<skep::CanariesResponse>();
         ListRevisions => needs(View).checks::<skep::ListRevisionsRequest>().filters::<skep::ListRevisionsResponse>();

@@ -16,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey, key_file::KeyFileState};
+use skep_objects::pinned_data::RESTORED_LABEL;
 use skep_proto::{
     ids::ClusterId,
     prost_types,
@@ -197,6 +198,8 @@ fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, 
     let mut former = former_members(&cluster);
     former.extend(old.members.iter().map(FormerMember::new));
     set_former_members(&mut cluster, &former);
+    let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
+    annotations.labels.insert(RESTORED_LABEL.to_owned(), "true".to_owned());
 
     let member = RaftMember {
         raft_id: own.raft_id.0,

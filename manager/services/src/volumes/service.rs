@@ -6,18 +6,24 @@ use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_control::query::QueryPool;
+use skep_csi::members;
 use skep_proto::skep::{
-    CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest, ExportVolumeResponse,
-    ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
-    ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, RemoveLocalVolumeRequest,
-    SnapshotVolumeRequest, UnpinVolumeRequest, UploadVolumeRequest, UploadVolumeResponse,
-    VolumeChange, VolumeOperations, local_volumes_server::LocalVolumes,
+    AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
+    ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
+    ListNodeDataRequest, ListNodeDataResponse, ListUnusedVolumesRequest,
+    ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest,
+    PruneStickySlotsResponse, RemoveLocalVolumeRequest, RestoreVolumeRequest,
+    RestoreVolumeResponse, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes,
+    UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
+    local_volumes_server::LocalVolumes,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tx, UpdateError};
-use skep_volumes::{VolumeError, Volumes, cancel, listing, pins};
+use skep_volumes::{VolumeError, Volumes, cancel, kept, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
+
+use super::node_data;
 
 /// Concurrent queries.
 const QUERIES_MAX: usize = 2;
@@ -32,7 +38,7 @@ pub struct VolumesService {
 }
 
 impl VolumesService {
-    /// `rng` makes the IDs of uploads.
+    /// `rng` makes the IDs of uploads and restores.
     pub fn new(volumes: Volumes, group: Arc<dyn RaftGroup>, rng: StdRng) -> VolumesService {
         VolumesService {
             queries: QueryPool::new(volumes.store.clone(), group, QUERIES_MAX),
@@ -67,6 +73,7 @@ impl LocalVolumes for VolumesService {
                 Ok(ListLocalVolumesResponse {
                     volumes,
                     cluster_volumes,
+                    kept: kept::list(&view, &samples, &names),
                     warnings: listing::warnings(&view, &samples),
                 })
             })
@@ -78,8 +85,24 @@ impl LocalVolumes for VolumesService {
         self.write(|tx| pins::pin(tx, &samples, request.get_ref())).await
     }
 
+    async fn accept_volume(&self, request: Request<AcceptVolumeRequest>) -> Reply<VolumeChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.accept(request.get_ref()).await?))
+    }
+
     async fn unpin_volume(&self, request: Request<UnpinVolumeRequest>) -> Reply<VolumeChange> {
-        self.write(|tx| pins::unpin(tx, request.get_ref())).await
+        let request = request.get_ref();
+        self.write(|tx| {
+            // A local volume may have the name of a cluster volume.
+            if skep_resources::volumes::is_pinned(tx, &request.name)
+                || !request.node_id.is_empty()
+                || members::kept_volume(tx, &request.name).is_none()
+            {
+                return pins::unpin(tx, request);
+            }
+            members::release(tx, request).map_err(|error| VolumeError::Refused(error.to_string()))
+        })
+        .await
     }
 
     async fn detach_volume(&self, request: Request<DetachVolumeRequest>) -> Reply<VolumeChange> {
@@ -96,6 +119,43 @@ impl LocalVolumes for VolumesService {
     ) -> Reply<VolumeChange> {
         self.queries.read_barrier().await?;
         Ok(Response::new(self.volumes.remove(request.get_ref()).await?))
+    }
+
+    async fn list_unused_volumes(
+        &self,
+        request: Request<ListUnusedVolumesRequest>,
+    ) -> Reply<UnusedVolumes> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.unused(&request.get_ref().stack).await?))
+    }
+
+    async fn prune_volume(
+        &self,
+        request: Request<RemoveLocalVolumeRequest>,
+    ) -> Reply<VolumeChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.prune(request.get_ref()).await?))
+    }
+
+    async fn prune_sticky_slots(
+        &self,
+        request: Request<PruneStickySlotsRequest>,
+    ) -> Reply<PruneStickySlotsResponse> {
+        self.queries.read_barrier().await?;
+        let service_names = self.volumes.prune_slots(&request.get_ref().service_names).await?;
+        Ok(Response::new(PruneStickySlotsResponse { service_names }))
+    }
+
+    async fn list_node_data(
+        &self,
+        request: Request<ListNodeDataRequest>,
+    ) -> Reply<ListNodeDataResponse> {
+        let (request, samples) = (request.into_inner(), self.volumes.reports.samples());
+        self.queries
+            .run(move |view| {
+                Ok(ListNodeDataResponse { data: node_data::list(&view, &samples, &request) })
+            })
+            .await
     }
 
     async fn move_volumes(&self, request: Request<MoveVolumesRequest>) -> Reply<VolumeOperations> {
@@ -119,6 +179,15 @@ impl LocalVolumes for VolumesService {
         Ok(Response::new(self.volumes.import(request.get_ref()).await?))
     }
 
+    async fn restore_volume(
+        &self,
+        request: Request<RestoreVolumeRequest>,
+    ) -> Reply<RestoreVolumeResponse> {
+        self.queries.read_barrier().await?;
+        let transfer_id = self.rng.lock().random_range(1..u64::MAX);
+        Ok(Response::new(self.volumes.restore(request.get_ref(), transfer_id).await?))
+    }
+
     async fn export_volume(
         &self,
         request: Request<ExportVolumeRequest>,
@@ -135,12 +204,10 @@ impl LocalVolumes for VolumesService {
         request: Request<Streaming<UploadVolumeRequest>>,
     ) -> Reply<UploadVolumeResponse> {
         let mut parts = request.into_inner();
-        let UploadVolumeRequest { name, node_id, .. } = parts.message().await?.unwrap_or_default();
+        let first = parts.message().await?.unwrap_or_default();
         let transfer_id = self.rng.lock().random_range(1..u64::MAX);
-        self.volumes
-            .upload(&name, &node_id, transfer_id, parts.map_ok(|part| part.data).boxed())
-            .await?;
-        Ok(Response::new(UploadVolumeResponse { transfer_id }))
+        let archive = parts.map_ok(|part| part.data).boxed();
+        Ok(Response::new(self.volumes.upload(&first, transfer_id, archive).await?))
     }
 
     async fn list_volume_operations(

@@ -54,7 +54,8 @@ impl Runner {
             .limit(async {
                 self.round(Action::SendLast).await?;
                 if self.operation.kind() == Kind::Move {
-                    self.commit(sources).await
+                    self.commit(sources).await?;
+                    self.mark_source_as_old().await
                 } else {
                     Ok(())
                 }
@@ -71,6 +72,7 @@ impl Runner {
         self.await_turn().await?;
         self.discard().await;
         let sources = self.volumes.check_nodes(&self.operation).await?;
+        self.check_source().await?;
         if self.operation.kind() == Kind::Move {
             self.pull_images(|user| !skep_objects::service::is_job(&user.service)).await?;
         }
@@ -180,7 +182,9 @@ impl Runner {
             self.set(|operation| operation.may_replace = true).await?;
         }
         for (name, VolumeFacts { labels, .. }) in self.operation.volumes.iter().zip(sources) {
+            let is_move = self.operation.kind() == Kind::Move;
             let command = VolumeCommand {
+                mark: if is_move { self.mark_of_copy(name)? } else { None },
                 may_replace,
                 labels,
                 ..VolumeCommand::new(Action::Commit, name, transfer_id)

@@ -21,7 +21,10 @@ use skep_proto::{
     swarmkit::{Service, Task, TaskState, TaskStatus},
 };
 use skep_resources::volumes::{active_operation, is_pinned_on};
-use skep_scheduler::data::{self, DataWait};
+use skep_scheduler::{
+    data::{self, DataWait},
+    data_check,
+};
 use skep_store::{Store, Tables, Tx};
 use skep_work::{Failure, Next, Worker};
 use tokio::time::{sleep, timeout};
@@ -43,7 +46,8 @@ pub fn waiting_tasks(tables: &Tables) -> BTreeSet<TaskId> {
     };
     let jobs = tables.all::<Service>().filter(|service| has_label(service));
     let tasks = jobs.flat_map(|job| tasks_of(tables, job));
-    tasks.filter(|task| is_alive(task) && data::is_waiting(task)).filter_map(id).collect()
+    let waiting = tasks.filter(|task| is_alive(task) && data::is_waiting(task));
+    waiting.filter(|task| data_check::requested(task).is_none()).filter_map(id).collect()
 }
 
 /// Creates the operation that a job's task waits for. Also has the scheduler look again at a task
@@ -121,7 +125,8 @@ impl Runner {
                 }
                 Ok(())
             })
-            .await
+            .await?;
+        self.accept_restored().await
     }
 
     fn has_job_tasks(&self) -> bool {

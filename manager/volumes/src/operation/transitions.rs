@@ -9,6 +9,7 @@ use skep_proto::{
     ids::TaskId,
     skep::{
         VolumeCopy, VolumeLock, VolumeOperation, VolumePin,
+        pinned_data::State,
         volume_operation::{Kind, Phase},
     },
     swarmkit::Task,
@@ -19,7 +20,7 @@ use skep_resources::{
 };
 use skep_store::Tx;
 
-use super::tasks_on;
+use super::{marks, tasks_on};
 use crate::{
     error::{Result, VolumeError, refuse},
     plan::checks,
@@ -39,6 +40,7 @@ pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     replace_tasks(tx, operation, &ids)?;
     lock(tx, operation, "")?;
     operation.stopped_at = Some(tx.now());
+    operation.since_version = tx.version();
     enter(operation, Phase::Stopping);
     Ok(())
 }
@@ -60,6 +62,11 @@ pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
         checks::pins(tx, operation)?;
         checks::restart(tx, operation)?;
         move_pins(tx, operation, &operation.node_id, &operation.to_node_id)?;
+    }
+    if operation.kind() == Kind::Import {
+        for name in &operation.volumes {
+            marks::raise(tx, name, &operation.node_id, State::Accepted)?;
+        }
     }
     operation.since_version = tx.version();
     unlock(tx, operation, Phase::Starting)
@@ -89,6 +96,7 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
     for name in &operation.volumes {
         let pin = own_pin(tx, name, from)?;
         relocate(tx, &pin, to.parse().ok())?;
+        marks::raise(tx, name, to, State::Raised)?;
         for (node_id, is_old) in [(from, true), (to, false)] {
             record_copy(
                 tx,

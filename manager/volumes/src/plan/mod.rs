@@ -21,6 +21,7 @@ pub use self::room::total_bytes;
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
+    identity::refuse_if_wrong,
     pins::{add_own_pin, check_idle},
     users::{self, locate, nodes_in_use, service_names},
 };
@@ -66,6 +67,11 @@ impl Volumes {
         operation.volumes.iter().try_for_each(|name| check_idle(&self.store.view(), name))?;
         if operation.max_downtime.is_some_and(|limit| limit.seconds < 1) {
             return refuse("--max-downtime must be at least 1s");
+        }
+        if operation.kind() != Kind::Import {
+            for name in &operation.volumes {
+                refuse_if_wrong(&self.store.view(), name, &operation.node_id)?;
+            }
         }
         self.check_store(operation).await?;
         operation.size_bytes = total_bytes(&self.check_nodes(operation).await?);

@@ -1,6 +1,7 @@
 //! Volumes on real engines.
 
 pub mod archives;
+mod identity;
 mod postgres;
 mod restic;
 

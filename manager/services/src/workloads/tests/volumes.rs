@@ -1,7 +1,5 @@
 //! Tasks follow their pinned volumes.
 
-mod operations;
-
 use skep_proto::skep::{PinVolumeRequest, UnpinVolumeRequest, VolumePin};
 use skep_resources::Typed as _;
 use skep_volumes::pins;

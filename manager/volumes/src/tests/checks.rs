@@ -1,0 +1,157 @@
+//! The refusals that protect data.
+
+use futures::{StreamExt as _, stream};
+
+use super::*;
+
+impl Swarm {
+    /// Imports an archive with this many writes into the pinned volume.
+    pub async fn import(&self, writes: u64, replace: bool, stop: bool) -> Result<VolumeOperations> {
+        let (name, node_id) = ("data".to_owned(), self.pins()[0].node_id.clone());
+        let archive = stream::iter([Ok(writes.to_le_bytes().to_vec().into())]).boxed();
+        let unpack = VolumeCommand::new(Action::Unpack, &name, 1);
+        self.volumes.execute(&node_id, unpack, archive).await?;
+        let request = ImportVolumeRequest { name, node_id, transfer_id: 1, replace, stop, dry_run: false };
+        self.volumes.import(&request).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_is_refused_if_a_task_could_not_follow() {
+    let swarm = Swarm::with(service("db").never_restarted()).await;
+    let app = || service("app").on("node1");
+    for (app, reason) in [
+        (app(), "app cannot run on node2"),
+        (app().volume("other"), "name them all: data other"),
+        (app().mode(Mode::Global(GlobalService {})), "app is global"),
+        (app().mount(mount::Type::Bind, "/srv"), "also writes to /srv"),
+    ] {
+        swarm.create(app).await;
+        assert_refused(swarm.start_move().await, reason);
+        swarm.remove("app").await;
+    }
+    swarm.set_availability("node1", Availability::Pause).await;
+    assert_refused(swarm.start_move().await, "which is paused or being drained");
+    swarm.set_availability("node1", Availability::Active).await;
+    swarm.lose("node2").await;
+    assert_refused(swarm.start_move().await, "node node2 is not ready");
+    swarm.create(service("db").never_restarted().image(MISSING)).await;
+    assert_refused(swarm.start_move().await, "an update of db has not ended");
+    assert_eq!((swarm.starts("db"), swarm.pins()), (vec![0], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_its_stack_may_not_start_again_is_not_stopped() {
+    let swarm = Swarm::with(database().label("com.docker.stack.namespace=shop")).await;
+    let digest = skep_resources::blocked::digest(&swarm.tasks("db")[0]).into();
+    let specs = vec![BlockedSpec { service_name: "db".into(), digest, ..Default::default() }];
+    let blocked = BlockedSpecs { stack: "shop".into(), specs };
+    swarm.store.update(|tx| skep_resources::save(tx, &blocked)).await.unwrap();
+    assert_refused(swarm.start_move().await, "db could not start again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_is_refused_for_what_the_nodes_say() {
+    type Change = fn(&mut VolumeFacts);
+    let cases: [(&str, Change, &str); 7] = [
+        ("node1", |facts| facts.exists = false, "node node1 has no volume data"),
+        ("node1", |facts| facts.other_containers.push("psql".into()), "psql on node1 uses"),
+        ("node2", |facts| facts.other_containers.push("psql".into()), "psql on node2 uses"),
+        ("node2", |facts| facts.files = 1, "on node2 has data; --replace"),
+        ("node2", |facts| facts.id_mapping = "1.1".into(), "differ in userns-remap"),
+        ("node1", |facts| facts.size_bytes = 1, "has room for 0 MiB"),
+        ("node2", |facts| facts.free_files = 0, "has room for 0 files"),
+    ];
+    let swarm = Swarm::with(database()).await;
+    for (node, change, reason) in cases {
+        swarm.nodes.disk(node).inspection = Some(change);
+        assert_refused(swarm.start_move().await, reason);
+        swarm.nodes.disk(node).inspection = None;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_copy_that_tasks_use_is_moved_and_none_is_replaced() {
+    let move_from = async |swarm: &Swarm, from: &str, to: &str| {
+        let from_node_ids = vec![from.into()];
+        let request = MoveVolumesRequest { from_node_ids, replace: true, ..Swarm::move_request(to) };
+        swarm.volumes.start_moves(&request).await
+    };
+    let swarm = Swarm::with(service("db")).await;
+    swarm.nodes.disk("node2").writes = Some(5);
+    assert_refused(move_from(&swarm, "node2", "node3").await, "is not in use on node2");
+    swarm.create(service("app").on("node2")).await;
+    assert_refused(move_from(&swarm, "node1", "node2").await, "already pinned or in use on node2");
+    swarm.remove("app").await;
+    swarm.pin("node1", false).await.unwrap();
+    assert_refused(move_from(&swarm, "node2", "node3").await, "is not pinned on node2");
+    let (name, node_id) = ("data".into(), "node2".into());
+    swarm.pin_with(PinVolumeRequest { name, node_id, add: true, ..Default::default() }).await.unwrap();
+    assert_refused(move_from(&swarm, "node1", "node2").await, "already pinned or in use on node2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_needs_options_to_stop_tasks_and_to_replace_data() {
+    let swarm = Swarm::with(database()).await;
+    assert_refused(swarm.import(7, true, false).await, "add --stop");
+    assert_refused(swarm.import(7, false, true).await, "has data; --replace");
+    swarm.import(7, true, true).await.unwrap();
+    swarm.until(Phase::Stopped).await;
+    let cancelled = swarm.store.update(|tx| crate::cancel(tx, "data")).await;
+    assert_refused(cancelled.map_err(Into::into), "its data is being replaced");
+    swarm.assert_end(Phase::Done, "", "node1").await;
+    assert_eq!(swarm.starts("db"), [0, 7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pin_does_not_leave_its_data_or_its_tasks() {
+    let swarm = Swarm::with(database()).await;
+    assert_refused(swarm.pin("node2", false).await, "node2 has no known copy");
+    assert_refused(swarm.pin("node2", true).await, "in use by db");
+    assert_refused(swarm.pin("gone", true).await, "node gone was removed");
+    assert_refused(swarm.unpin().await, "db is sticky");
+    swarm.start_move().await.unwrap();
+    assert_refused(swarm.pin("node3", true).await, "is busy");
+    assert_refused(swarm.unpin().await, "is busy");
+    assert_refused(swarm.remove_volume("node2").await, "is busy");
+    swarm.until(Phase::Done).await;
+    assert_refused(swarm.pin("node1", false).await, "node1 has only an old copy");
+
+    let swarm = Swarm::with(database()).await;
+    swarm.set_availability("node3", Availability::Pause).await;
+    swarm.create(database().replicas(2)).await;
+    swarm.create(database().replicas(0)).await;
+    assert_refused(swarm.pin("node3", true).await, "is pinned on several nodes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_is_used_or_pinned_is_not_removed() {
+    let swarm = Swarm::with(service("db")).await;
+    assert_refused(swarm.remove_volume("node1").await, "db uses volume data");
+    swarm.remove("db").await;
+    // The pin appears while the node is asked.
+    let (removed, _) = tokio::join!(swarm.remove_volume("node1"), swarm.pin("node1", false));
+    assert_refused(removed, "is pinned on node1");
+    assert_eq!(swarm.nodes.disk("node1").writes, Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_stays_old_if_its_removal_fails() {
+    let swarm = Swarm::with(database()).await;
+    swarm.complete_move().await;
+    *swarm.nodes.fault.lock() = Some((Action::Remove, Some(Status::failed_precondition("busy"))));
+    assert_refused(swarm.remove_volume("node1").await, "busy");
+    assert_eq!(swarm.listed(), ["node1: old copy", "node2: "]);
+    *swarm.nodes.fault.lock() = None;
+    swarm.remove_volume("node1").await.unwrap();
+    pass(1).await;
+    assert_eq!(swarm.listed(), ["node2: "]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_export_names_the_tasks_that_write_meanwhile() {
+    let swarm = Swarm::with(database()).await;
+    let request = ExportVolumeRequest { name: "data".into(), ..Default::default() };
+    let first = swarm.volumes.export(&request).await.unwrap().next().await.unwrap().unwrap();
+    assert!(first.warning.starts_with("db may write meanwhile"), "{first:?}");
+}

@@ -1,0 +1,109 @@
+//! Nodes whose volume `data` is a counter of writes.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use prost::Message as _;
+
+use super::*;
+use crate::{Data, Nodes};
+
+#[derive(Default)]
+pub struct FakeNodes {
+    /// This command fails with this status, or never ends.
+    pub fault: Mutex<Option<(Action, Option<Status>)>>,
+    disks: Mutex<BTreeMap<String, Disk>>,
+}
+
+#[derive(Default)]
+pub struct Disk {
+    /// `None` without a volume, and 0 for an empty one.
+    pub writes: Option<u64>,
+    pub mark: Option<DataMark>,
+    /// Whether its `skepd` is stopped.
+    pub is_silent: bool,
+    /// Changes the answer to an inspection.
+    pub inspection: Option<fn(&mut VolumeFacts)>,
+    incoming: u64,
+}
+
+impl Disk {
+    pub fn prune(&mut self) {
+        (self.writes, self.mark) = (None, None);
+    }
+
+    pub fn report(&self) -> NodeReport {
+        let volume = self.writes.map(|_| ReportedVolume {
+            name: "data".into(),
+            can_have_mark: true,
+            mark: self.mark.clone(),
+            ..Default::default()
+        });
+        let volumes = VolumeReport { volumes: Vec::from_iter(volume), ..Default::default() };
+        NodeReport { volumes: Some(volumes), ..Default::default() }
+    }
+
+    fn execute(&mut self, command: VolumeCommand, input: &[u8]) -> std::result::Result<Vec<u8>, Status> {
+        let (exists, files) = (self.writes.is_some(), self.writes.unwrap_or(0));
+        match command.action() {
+            Action::Inspect => {
+                let mut facts = VolumeFacts { exists, files, free_files: 99, ..Default::default() };
+                self.inspection.inspect(|change| change(&mut facts));
+                return Ok(facts.encode_to_vec());
+            }
+            Action::Identify => {
+                let (mark, is_empty) = (self.mark.clone(), exists && files == 0);
+                return Ok(FoundData { exists, mark, is_empty, is_in_use: false }.encode_to_vec());
+            }
+            Action::Mark if self.mark != command.expected_mark => {
+                return Err(Status::unavailable("the mark has changed"));
+            }
+            Action::Mark => self.mark = command.mark,
+            Action::Send | Action::SendLast => return Ok(files.to_le_bytes().into()),
+            Action::Receive | Action::Unpack => {
+                self.incoming = u64::from_le_bytes(input.try_into().unwrap());
+            }
+            Action::Commit => {
+                self.writes = Some(self.incoming);
+                self.mark = command.mark.or(self.mark.take().filter(|mark| !mark.is_old));
+            }
+            Action::Remove => self.prune(),
+            _ => {}
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl FakeNodes {
+    pub fn disk(&self, node: &str) -> MappedMutexGuard<'_, Disk> {
+        MutexGuard::map(self.disks.lock(), |disks| disks.entry(node.into()).or_default())
+    }
+}
+
+#[async_trait::async_trait]
+impl Nodes for FakeNodes {
+    async fn call(
+        &self,
+        node: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> std::result::Result<Data, Status> {
+        if self.disk(node).is_silent {
+            return Err(Status::unavailable("no link"));
+        }
+        if !matches!(command.action(), Action::Identify | Action::Mark) {
+            pass(1).await;
+        }
+        let fault = self.fault.lock().clone().filter(|(action, _)| *action == command.action());
+        if let Some((_, status)) = fault {
+            return status.map_or(Ok(stream::pending().boxed()), Err);
+        }
+        let input = input.try_collect::<Vec<_>>().await?.concat();
+        if command.name != "data" {
+            return Ok(stream::empty().boxed());
+        }
+        let answer = self.disk(node).execute(command, &input)?;
+        Ok(stream::iter([Ok(answer.into())]).boxed())
+    }
+}

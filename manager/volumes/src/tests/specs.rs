@@ -1,0 +1,99 @@
+//! Services that mount the volume `data`.
+
+use skep_proto::swarmkit::{restart_policy::RestartCondition, task_spec::Runtime};
+
+use super::*;
+
+/// The images that workers treat specially. Any other runs until it is stopped.
+pub const EXITS: &str = "exits";
+pub const CRASHES: &str = "crashes";
+pub const MISSING: &str = "missing";
+/// Exits without having written.
+pub const IDLES: &str = "idles";
+
+pub const STICKY: &str = "skep.sticky=true";
+pub const STOPS: &str = "skep.stop-volume-users=60s";
+
+pub struct Spec(pub ServiceSpec);
+
+pub fn service(name: &str) -> Spec {
+    let task = TaskSpec { runtime: Some(Runtime::Container(Default::default())), ..Default::default() };
+    let spec = ServiceSpec {
+        annotations: Some(Annotations { name: name.into(), ..Default::default() }),
+        task: Some(task.into()),
+        ..Default::default()
+    };
+    Spec(spec).image("image").replicas(1).volume("data")
+}
+
+pub fn database() -> Spec {
+    service("db").label(STICKY)
+}
+
+/// A job that only reads the volume.
+pub fn job(name: &str, image: &str) -> Spec {
+    writing_job(name, image).container(|container| container.mounts[0].readonly = true)
+}
+
+pub fn writing_job(name: &str, image: &str) -> Spec {
+    let mode = Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 1, total_completions: 1 });
+    service(name).image(image).mode(mode).never_restarted()
+}
+
+/// The restore job of the manual.
+pub fn restore_job(image: &str) -> Spec {
+    writing_job("restore", image).label(STOPS).label("skep.cron=@yearly").label("skep.cron.suspend=true")
+}
+
+impl Spec {
+    /// Takes `KEY=VALUE`.
+    pub fn label(mut self, text: &str) -> Spec {
+        let (key, value) = text.split_once('=').unwrap();
+        self.0.annotations.get_or_insert_default().labels.insert(key.into(), value.into());
+        self
+    }
+
+    pub fn mode(mut self, mode: Mode) -> Spec {
+        self.0.mode = Some(mode);
+        self
+    }
+
+    pub fn replicas(self, replicas: u64) -> Spec {
+        self.mode(Mode::Replicated(ReplicatedService { replicas }))
+    }
+
+    pub fn image(self, image: &str) -> Spec {
+        self.container(|container| container.image = image.into())
+    }
+
+    pub fn volume(self, name: &str) -> Spec {
+        self.mount(mount::Type::Volume, name)
+    }
+
+    pub fn mount(self, kind: mount::Type, source: &str) -> Spec {
+        let target = format!("/mnt/{}", source.trim_start_matches('/'));
+        let mount = Mount { r#type: kind.into(), source: source.into(), target, ..Default::default() };
+        self.container(|container| container.mounts.push(mount))
+    }
+
+    pub fn on(self, node: &str) -> Spec {
+        let constraint = format!("node.id=={node}");
+        self.task(|task| task.placement.get_or_insert_default().constraints.push(constraint))
+    }
+
+    pub fn never_restarted(self) -> Spec {
+        self.task(|task| task.restart.get_or_insert_default().set_condition(RestartCondition::None))
+    }
+
+    fn task(mut self, change: impl FnOnce(&mut TaskSpec)) -> Spec {
+        change(self.0.task.as_mut().unwrap());
+        self
+    }
+
+    fn container(self, change: impl FnOnce(&mut ContainerSpec)) -> Spec {
+        self.task(|task| match &mut task.runtime {
+            Some(Runtime::Container(container)) => change(container),
+            _ => unreachable!("all specs are of containers"),
+        })
+    }
+}

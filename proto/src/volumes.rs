@@ -1,8 +1,7 @@
 //! The words for operations on volumes, and the commands for nodes.
 
 use crate::skep::{
-    LocalVolume, VolumeCommand, VolumeOperation,
-    PinnedData,
+    LocalVolume, PinnedData, VolumeCommand, VolumeOperation,
     local_volume::State,
     pinned_data::State as DataState,
     volume_command::Action,

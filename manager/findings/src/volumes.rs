@@ -16,7 +16,9 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::needs_local_data,
-    skep::{LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase},
+    skep::{
+        LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase,
+    },
     swarmkit::Service,
 };
 
@@ -139,7 +141,8 @@ fn wrong_data(volume: &LocalVolume) -> Option<Finding> {
         _ => (Id::VolumeData, title!("the data of a volume is not confirmed")),
     };
     let what = format!("volume {} {cause}, so no task starts on it", volume.name);
-    let finding = Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
+    let finding =
+        Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
     Some(finding.actions([Action::skep(ActionKind::Run, accept.iter().map(String::as_str))]))
 }
 

@@ -27,7 +27,8 @@ pub fn pins(tables: &Tables, task: &Task, node: NodeId) -> Vec<VolumePin> {
     let has_skepd = || tables.get::<Node>(&node).is_some_and(|node| partner_id(node).is_some());
     let has_id = |pin: &VolumePin| pin.data.as_ref().is_some_and(|data| !data.id.is_empty());
     let volumes = of_task(task).into_iter();
-    let pins = volumes.filter_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?);
+    let pins =
+        volumes.filter_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?);
     pins.filter(|pin| has_id(pin) || has_skepd()).collect()
 }
 

@@ -14,6 +14,7 @@ use skep_proto::skep::{
 use crate::{
     Data, Volumes,
     error::Result,
+    identity::refuse_if_wrong,
     nodes::no_input,
     users::{self, User, locate, service_names},
 };
@@ -26,25 +27,32 @@ impl Volumes {
     ) -> Result<BoxStream<'static, Result<ExportVolumeResponse>>> {
         let ExportVolumeRequest { name, node_id, transfer_id } = request;
         let node_id = locate(&self.store.view(), name, node_id)?;
+        // With a node, the operator asks for that copy, and may have no quorum.
+        let wrong = refuse_if_wrong(&self.store.view(), name, &node_id).err();
+        if let Some(error) = wrong.clone().filter(|_| request.node_id.is_empty()) {
+            return Err(error);
+        }
         let users = users::of_volumes(&self.store.view(), std::slice::from_ref(name), &node_id);
         let writes = |user: &&User| {
             user.is_active()
                 && user.volumes.iter().any(|mounted| mounted.name == *name && !mounted.is_read_only)
         };
         let writers = service_names(users.iter().filter(writes));
-        let warning = (*transfer_id == 0 && !writers.is_empty()).then(|| {
-            let warning = format!(
+        let of_writers = (*transfer_id == 0 && !writers.is_empty()).then(|| {
+            format!(
                 "{} may write meanwhile, so the archive may be inconsistent; --stop prevents that",
                 shortened(&writers)
-            );
-            Ok(ExportVolumeResponse { warning, ..Default::default() })
+            )
         });
+        let warnings = wrong.map(|error| error.to_string()).into_iter().chain(of_writers);
+        let warnings =
+            warnings.map(|warning| Ok(ExportVolumeResponse { warning, ..Default::default() }));
         let archive = self
             .call(&node_id, VolumeCommand::new(Action::Pack, name, *transfer_id), no_input())
             .await?;
         let parts = archive.map_ok(|data| ExportVolumeResponse { data, ..Default::default() });
         let end = Ok(ExportVolumeResponse { is_end: true, ..Default::default() });
-        Ok(stream::iter(warning).chain(parts).chain(stream::iter([end])).boxed())
+        Ok(stream::iter(warnings).chain(parts).chain(stream::iter([end])).boxed())
     }
 
     /// Unpacks an archive into a temporary volume, which an import can then name by `transfer_id`.

@@ -9,7 +9,10 @@ use skep_proto::{
     skep::VolumeCopy,
     swarmkit::{Node, Task},
 };
-use skep_resources::{RecordError, Typed as _, delete, get, list, volumes::{is_pinned, is_pinned_on, record_copy}};
+use skep_resources::{
+    RecordError, Typed as _, delete, get, list,
+    volumes::{is_pinned, is_pinned_on, record_copy},
+};
 use skep_store::{Tables, Tx};
 use skep_usage::Samples;
 use tokio::time::sleep;
@@ -85,9 +88,13 @@ fn old_copies(tables: &Tables, samples: &Samples) -> Vec<VolumeCopy> {
     for node in machines(tables) {
         let report = samples.of_node(node).and_then(|report| report.volumes.as_ref());
         let reported = report.into_iter().flat_map(|report| &report.volumes);
-        for volume in reported.filter(|volume| volume.mark.as_ref().is_some_and(|mark| mark.is_old)) {
-            let copy = VolumeCopy { name: volume.name.clone(), node_id: node.id.clone(), is_old: true };
-            if is_pinned(tables, &copy.name) && get(tables, &copy.key()).ok().flatten().as_ref() != Some(&copy) {
+        for volume in reported.filter(|volume| volume.mark.as_ref().is_some_and(|mark| mark.is_old))
+        {
+            let copy =
+                VolumeCopy { name: volume.name.clone(), node_id: node.id.clone(), is_old: true };
+            if is_pinned(tables, &copy.name)
+                && get(tables, &copy.key()).ok().flatten().as_ref() != Some(&copy)
+            {
                 copies.push(copy);
             }
         }

@@ -116,7 +116,11 @@ impl Volumes {
     }
 
     /// Runs a quick command, also on a node that has not reported yet, as after a reboot.
-    pub(crate) async fn ask_at_once(&self, node_id: &str, command: VolumeCommand) -> Result<Vec<u8>> {
+    pub(crate) async fn ask_at_once(
+        &self,
+        node_id: &str,
+        command: VolumeCommand,
+    ) -> Result<Vec<u8>> {
         let node = self.node(node_id)?;
         let answer = async { read_whole(self.call_node(&node, command, no_input()).await?).await };
         timeout(QUICK_TIMEOUT, answer).await.unwrap_or_else(|_| {

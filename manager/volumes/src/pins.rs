@@ -1,7 +1,11 @@
 //! `skep volume pin` and `unpin`. Neither stops a task.
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{pinned_data::{self, in_state, is_wrong}, service::is_global, sticky::is_sticky};
+use skep_objects::{
+    pinned_data::{self, in_state, is_wrong},
+    service::is_global,
+    sticky::is_sticky,
+};
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
     skep::{
@@ -73,9 +77,12 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     };
     let obstacle = match &volume.pin {
         Some(pin) => pinned_data::obstacle(pin),
-        None => state.and_then(|state| pinned_data::obstacle_in(&new_pin(tx, name, node_id), state)),
+        None => {
+            state.and_then(|state| pinned_data::obstacle_in(&new_pin(tx, name, node_id), state))
+        }
     };
-    warnings.extend(obstacle.map(|obstacle| format!("tasks wait, because volume {name} {obstacle}")));
+    warnings
+        .extend(obstacle.map(|obstacle| format!("tasks wait, because volume {name} {obstacle}")));
     if !request.dry_run {
         match replaced {
             Some(pin) => relocate(tx, &pin, node_id.parse().ok())?,
@@ -94,7 +101,12 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
 }
 
 /// Whether an empty volume would be a loss: the former pin had data, or a backup has saved some.
-fn has_had_data(tables: &Tables, samples: &Samples, name: &str, former: Option<&VolumePin>) -> bool {
+fn has_had_data(
+    tables: &Tables,
+    samples: &Samples,
+    name: &str,
+    former: Option<&VolumePin>,
+) -> bool {
     let had_data = |pin: &VolumePin| match pinned_data::state(pin) {
         Some(state) => state != DataState::AcceptedEmpty,
         // An earlier version has made the pin, and its node may not have answered since.

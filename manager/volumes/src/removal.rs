@@ -1,11 +1,11 @@
 //! `skep volume rm`.
 
-use skep_objects::{task::is_on_worker, volumes::service_name};
+use skep_objects::{pinned_data::is_wrong, task::is_on_worker, volumes::service_name};
 use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::skep::{RemoveLocalVolumeRequest, VolumeChange, VolumeCopy};
 use skep_resources::{
-    delete, stored,
-    volumes::{hostname, is_pinned_on},
+    delete, get, stored,
+    volumes::{hostname, is_pinned_on, pin},
 };
 use skep_store::{Tables, Tx};
 
@@ -17,10 +17,15 @@ use crate::{
 };
 
 impl Volumes {
-    /// Removes a volume from the node that the request names, unless it is pinned or used there.
+    /// Removes a volume from the node that the request names, unless it is used there, or has the
+    /// data of a pin.
     pub async fn remove(&self, request: &RemoveLocalVolumeRequest) -> Result<VolumeChange> {
         let RemoveLocalVolumeRequest { name, node_id, forget, dry_run, purge } = request;
         let hostname = hostname(&self.store.view(), node_id).to_owned();
+        if is_pinned_on(&self.store.view(), name, node_id) {
+            // The right data may have returned since the last check.
+            self.check_data(name, node_id).await?;
+        }
         check_unused(&self.store.view(), name, node_id)?;
         let exists = if *forget {
             stored::<VolumeCopy>(&self.store.view(), &[name, node_id]).is_some()
@@ -38,20 +43,25 @@ impl Volumes {
         let mut kept = None;
         if !dry_run {
             // The inspection may have taken long. This write also proves that the state is current.
-            let remove_record = |tx: &mut Tx| -> Result<()> {
+            let begin = |tx: &mut Tx| -> Result<()> {
                 check_unused(tx, name, node_id)?;
-                Ok(delete::<VolumeCopy>(tx, &[name, node_id])?)
+                // An old copy must stay one if the removal fails. Any other must attract no task.
+                let copy = get::<VolumeCopy>(tx, &[name, node_id]).ok().flatten();
+                if copy.is_none_or(|copy| !copy.is_old) {
+                    delete::<VolumeCopy>(tx, &[name, node_id])?;
+                }
+                Ok(())
             };
-            self.store.update(remove_record).await?;
+            self.store.update(begin).await?;
             if !forget {
                 kept = self.remove_on_node(node_id, name, *purge).await?;
             }
-            // A new replica may wait for the removal of an old copy.
-            self.store
-                .update(|tx| -> Result<()> {
-                    Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
-                })
-                .await?;
+            let finish = |tx: &mut Tx| -> Result<()> {
+                delete::<VolumeCopy>(tx, &[name, node_id])?;
+                // A new replica may wait for the removal of an old copy.
+                Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
+            };
+            self.store.update(finish).await?;
         }
         Ok(VolumeChange { hostname, warnings: Vec::new(), kept, is_purged: *purge })
     }
@@ -63,7 +73,7 @@ fn check_unused(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     if let Some(task) = tasks_on(tables, &names, node_id).find(|task| is_on_worker(task)) {
         return refuse(format!("{} uses volume {name} on {host}", service_name(task)));
     }
-    if is_pinned_on(tables, name, node_id) {
+    if pin(tables, name, node_id)?.is_some_and(|pin| !is_wrong(&pin)) {
         return refuse(format!(
             "volume {name} is pinned on {host}; to delete its data, unpin it first"
         ));

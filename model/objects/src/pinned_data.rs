@@ -95,10 +95,9 @@ pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
         State::Awaited => {
             (format!("awaits its data on {hostname}"), format!("{fill}. To start without data"))
         }
-        State::Old => (
-            format!("is an old copy on {hostname}"),
-            format!("{fill}. To go back to the old copy"),
-        ),
+        State::Old => {
+            (format!("is an old copy on {hostname}"), format!("{fill}. To go back to the old copy"))
+        }
         State::Other => (
             format!("has files on {hostname} that are not its pinned data"),
             format!("{fill}. To use these files"),

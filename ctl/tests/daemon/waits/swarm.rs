@@ -14,7 +14,7 @@ use skep_agent::{
 };
 use skep_client::containers::FrameSender;
 use skep_proto::skep::{
-    NodeCommand, NodeReport, VolumeFacts, container_frame::Kind,
+    ContainerFailure, NodeCommand, NodeReport, VolumeFacts, container_frame::Kind,
     node_links_client::NodeLinksClient, volume_command::Action,
 };
 use skep_testkit::{
@@ -138,6 +138,12 @@ async fn answer(call: NodeCommand, channel: Channel) {
     let (output, frames) = FrameSender::new(Kind::AnswerTo(call.call_id));
     let _input = NodeLinksClient::new(channel).answer(frames).await;
     let data = match call.volume.map(|command| command.action()) {
+        // These workers keep no marks, like those of version 0.4.
+        Some(Action::Identify) => {
+            let code = tonic::Code::Unimplemented.into();
+            output.send(Kind::Failure(ContainerFailure { code, message: String::new() })).await;
+            return pending().await;
+        }
         Some(Action::Inspect) => {
             let kept = vec![Default::default()];
             VolumeFacts { exists: true, keeps_data: true, kept, ..Default::default() }

@@ -9,13 +9,13 @@ use skep_client::channel::Channel;
 use skep_objects::names::hostname;
 use skep_proto::{
     skep::{
-        AbortCanariesRequest, CancelVolumeOperationsRequest, DeploymentRequest,
-        DeploymentRequestPart, DetachVolumeRequest, DrainRequest, MoveVolumesRequest,
-        PromoteCanariesRequest, RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest,
-        AcceptVolumeRequest, PinVolumeRequest, SnapshotVolumeRequest, StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
-        deployments_client::DeploymentsClient, local_volumes_client::LocalVolumesClient,
-        moves_client::MovesClient, raft_admin_client::RaftAdminClient,
-        workloads_client::WorkloadsClient,
+        AbortCanariesRequest, AcceptVolumeRequest, CancelVolumeOperationsRequest,
+        DeploymentRequest, DeploymentRequestPart, DetachVolumeRequest, DrainRequest,
+        MoveVolumesRequest, PinVolumeRequest, PromoteCanariesRequest, RebalanceRequest,
+        ReleaseSlotsRequest, RestoreRevisionRequest, SnapshotVolumeRequest, StartRunRequest,
+        TransferLeadershipRequest, UnpinVolumeRequest, deployments_client::DeploymentsClient,
+        local_volumes_client::LocalVolumesClient, moves_client::MovesClient,
+        raft_admin_client::RaftAdminClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, update_service_request::Rollback, *},
 };

@@ -5,8 +5,13 @@ use std::time::Duration;
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_objects::{labels, names::hostname, node::is_ours, pinned_data::is_wrong};
 use skep_proto::{
-    skep::{AcceptVolumeRequest, DataMark, DeploymentRequest, MoveVolumesRequest, PinVolumeRequest, StackFile, StackService, deployment_request::Source, pinned_data::State},
-    swarmkit::{Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition},
+    skep::{
+        AcceptVolumeRequest, DataMark, DeploymentRequest, MoveVolumesRequest, PinVolumeRequest,
+        StackFile, StackService, deployment_request::Source, pinned_data::State,
+    },
+    swarmkit::{
+        Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition,
+    },
 };
 use skep_resources::volumes::{active_operation, is_pinned, is_pinned_on, pins};
 use skep_store::{By, Tables};
@@ -15,7 +20,14 @@ use super::{
     calls::{Call, Request},
     specs,
 };
-use crate::{plan::pick, timeline, world::{Program, World, volumes::{Disk, VOLUME}}};
+use crate::{
+    plan::pick,
+    timeline,
+    world::{
+        Program, World,
+        volumes::{Disk, VOLUME},
+    },
+};
 
 /// Creates the sticky database, which pins the volume.
 pub fn setup(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
@@ -100,9 +112,8 @@ pub fn accept(world: &World, tables: &Tables) -> Option<Call> {
     let pins = pins(tables, VOLUME).ok().filter(|_| active_operation(tables, VOLUME).is_none())?;
     let pin = pins.into_iter().find(is_wrong)?;
     let data = pin.data.as_ref()?;
-    let is_newer = |mark: DataMark| {
-        !mark.is_old && mark.id == data.id && mark.generation > data.generation
-    };
+    let is_newer =
+        |mark: DataMark| !mark.is_old && mark.id == data.id && mark.generation > data.generation;
     if data.state() != State::Awaited
         && disks(world).any(|(_, disk)| disk.found().mark.is_some_and(is_newer))
     {
@@ -115,7 +126,10 @@ pub fn accept(world: &World, tables: &Tables) -> Option<Call> {
         empty: !disk.found().exists,
         dry_run: false,
     };
-    Some(Call::new(format!("accept the volume on {}", pin.hostname), Request::AcceptVolume(request)))
+    Some(Call::new(
+        format!("accept the volume on {}", pin.hostname),
+        Request::AcceptVolume(request),
+    ))
 }
 
 /// The disks of the workers that are not lost, with the IDs of their nodes.

@@ -12,8 +12,8 @@ use rand::Rng as _;
 use skep_agent::{fleet::Worker, link::REPORT_INTERVAL};
 use skep_client::containers::{FrameReceiver, FrameSender};
 use skep_proto::skep::{
-    ContainerFailure, DataMark, FoundData, NodeCommand, NodeReport, ReportedVolume, VolumeCommand, VolumeFacts,
-    VolumeReport, container_frame::Kind, node_links_client::NodeLinksClient,
+    ContainerFailure, DataMark, FoundData, NodeCommand, NodeReport, ReportedVolume, VolumeCommand,
+    VolumeFacts, VolumeReport, container_frame::Kind, node_links_client::NodeLinksClient,
     volume_command::Action,
 };
 use tokio::{sync::watch, time::sleep};
@@ -81,7 +81,8 @@ impl Disk {
                     ..Default::default()
                 });
                 report.send_modify(|report| {
-                    report.volumes = Some(VolumeReport { volumes: Vec::from_iter(volume), kept: Vec::new() })
+                    report.volumes =
+                        Some(VolumeReport { volumes: Vec::from_iter(volume), kept: Vec::new() })
                 });
                 sleep(REPORT_INTERVAL).await;
             }

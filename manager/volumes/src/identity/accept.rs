@@ -26,7 +26,9 @@ impl Volumes {
         let pin = idle_pin(&self.store.view(), name, node_id)?;
         let mut change = VolumeChange { hostname: pin.hostname.clone(), ..Default::default() };
         if obstacle(&pin).is_none() {
-            change.warnings.push(format!("nothing keeps tasks from volume {name}, so it stays as it is"));
+            change
+                .warnings
+                .push(format!("nothing keeps tasks from volume {name}, so it stays as it is"));
             return Ok(change);
         }
         match self.identify(node_id, name).await {

@@ -68,7 +68,8 @@ impl Worker for Admission {
 
     async fn pass(&mut self) -> std::result::Result<Next, Failure> {
         let admitted = self.admit().await;
-        admitted.map_err(|error| Failure::new("cannot check the data of a task; retrying", error))?;
+        admitted
+            .map_err(|error| Failure::new("cannot check the data of a task; retrying", error))?;
         Ok(Next::Gone)
     }
 }
@@ -77,21 +78,25 @@ impl Admission {
     async fn admit(&self) -> Result<()> {
         let view = self.volumes.store.view();
         let Some((task, node)) = request(&view, self.id) else { return Ok(()) };
-        let names = Vec::from_iter(data_check::pins(&view, task, node).into_iter().map(|pin| pin.name));
+        let names =
+            Vec::from_iter(data_check::pins(&view, task, node).into_iter().map(|pin| pin.name));
         let is_restart = tasks_on(&view, &names, node.as_str()).any(|other| other.id != task.id);
         let deadline = Instant::now() + if is_restart { RESTART_TIMEOUT } else { START_TIMEOUT };
         let task_name = names::task(task);
         drop(view);
 
         let checks = names.iter().map(|name| self.until_answered(name, node));
-        let has_answered = timeout_at(deadline, try_join_all(checks)).await.ok().transpose()?.is_some();
+        let has_answered =
+            timeout_at(deadline, try_join_all(checks)).await.ok().transpose()?.is_some();
         if !has_answered {
             warn!(task = task_name, ?names, "the node has not identified the data of a task");
         }
         let answer = |tx: &mut Tx| -> Result<()> {
             if request(tx, self.id).is_some_and(|(_, current)| current == node) {
                 let now = tx.now();
-                tx.modify::<Task>(&self.id, |task| data_check::answer(task, node, has_answered, now))?;
+                tx.modify::<Task>(&self.id, |task| {
+                    data_check::answer(task, node, has_answered, now)
+                })?;
             }
             Ok(())
         };

@@ -109,7 +109,8 @@ impl Volumes {
     }
 
     pub(crate) async fn identify(&self, node_id: &str, name: &str) -> Result<FoundData> {
-        let answer = self.ask_at_once(node_id, VolumeCommand::new(Action::Identify, name, 0)).await?;
+        let answer =
+            self.ask_at_once(node_id, VolumeCommand::new(Action::Identify, name, 0)).await?;
         FoundData::decode(&*answer).or_else(|error| refuse(error.to_string()))
     }
 

@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::{
     node::{machines, runs_tasks},
     pinned_data::{self, in_state, is_unconfirmed, is_wrong, may_be_new},
-    task::{is_alive, is_on_worker, state},
     service::is_global,
+    task::{is_alive, is_on_worker, state},
     volumes::has_driver_options,
 };
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
@@ -200,7 +200,8 @@ impl Review {
 
     fn all_nodes_report(&self) -> bool {
         let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
-        let mut workers = machines(&view).filter(|node| runs_tasks(node, node.description.as_ref()));
+        let mut workers =
+            machines(&view).filter(|node| runs_tasks(node, node.description.as_ref()));
         workers.all(|node| samples.of_node(node).is_some_and(|report| report.volumes.is_some()))
     }
 
@@ -208,7 +209,8 @@ impl Review {
     fn newest_copy(&self, pin: &VolumePin) -> Option<(String, DataMark)> {
         let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
         let data = pin.data.as_ref()?;
-        let others = machines(&view).filter(|node| !volumes::is_pinned_on(&view, &pin.name, &node.id));
+        let others =
+            machines(&view).filter(|node| !volumes::is_pinned_on(&view, &pin.name, &node.id));
         let marks = others.filter_map(|node| {
             Some((node.id.clone(), reported(&view, &samples, &pin.name, &node.id)??.mark.clone()?))
         });
@@ -250,7 +252,8 @@ impl Review {
             let Some(moved) = volumes::pin(tx, &pin.name, &node_id)? else { return Ok(false) };
             let DataMark { id, generation, .. } = mark;
             set_data(tx, &moved, PinnedData { id, generation, state: State::Restored.into() })?;
-            let copy = VolumeCopy { name: pin.name.clone(), node_id: node_id.clone(), is_old: false };
+            let copy =
+                VolumeCopy { name: pin.name.clone(), node_id: node_id.clone(), is_old: false };
             volumes::record_copy(tx, &copy)?;
             update_waiting_tasks(tx, names)?;
             Ok(true)

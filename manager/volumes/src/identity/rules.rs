@@ -49,7 +49,8 @@ fn accepted(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
 
 /// Only the copy that the move has made or left becomes the next generation.
 fn raised(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
-    let is_earlier = |found: &DataMark| found.id == pinned.id && found.generation < pinned.generation;
+    let is_earlier =
+        |found: &DataMark| found.id == pinned.id && found.generation < pinned.generation;
     found.is_some_and(is_earlier).then(|| Step::Mark(mark(pinned)))
 }
 
@@ -62,14 +63,18 @@ fn claimed(pinned: &PinnedData, found: &FoundData) -> Option<Step> {
         Some(old) if old.is_old => {
             (is_first && found.is_in_use).then(|| Step::Accept(after(pinned, old)))
         }
-        Some(other) => (other.id != pinned.id).then(|| Step::Store(of_mark(other, State::Matching))),
+        Some(other) => {
+            (other.id != pinned.id).then(|| Step::Store(of_mark(other, State::Matching)))
+        }
     }
 }
 
 fn compared(pinned: &PinnedData, found: &FoundData) -> PinnedData {
     match &found.mark {
         // A higher generation means that the store is from a backup.
-        Some(mark) if mark.id == pinned.id && !mark.is_old && mark.generation >= pinned.generation => {
+        Some(mark)
+            if mark.id == pinned.id && !mark.is_old && mark.generation >= pinned.generation =>
+        {
             of_mark(mark, State::Matching)
         }
         _ if pinned.state() == State::Awaited => pinned.clone(),
@@ -100,9 +105,12 @@ mod tests {
 
     /// `a5` is generation 5 of the data `a`, and `a5-` an old copy of it.
     fn found(text: &str) -> FoundData {
-        let mark = text.chars().nth(1).and_then(|digit| digit.to_digit(10)).map(|generation| {
-            DataMark { id: text[..1].into(), generation: generation.into(), is_old: text.contains('-') }
-        });
+        let mark =
+            text.chars().nth(1).and_then(|digit| digit.to_digit(10)).map(|generation| DataMark {
+                id: text[..1].into(),
+                generation: generation.into(),
+                is_old: text.contains('-'),
+            });
         FoundData {
             exists: text != "gone",
             mark,
@@ -124,7 +132,8 @@ mod tests {
                 Step::Mark(mark) => found.mark = Some(mark),
                 Step::Accept(PinnedData { id, generation, .. }) => {
                     let id = if id.is_empty() { "n".into() } else { id };
-                    data = Some(PinnedData { id, generation: generation + 1, state: Accepted.into() });
+                    data =
+                        Some(PinnedData { id, generation: generation + 1, state: Accepted.into() });
                 }
                 Step::Done => {
                     let Some(data) = data else { return "None".into() };

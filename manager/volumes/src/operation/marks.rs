@@ -24,7 +24,9 @@ impl Runner {
         for name in volumes {
             let checked = self.volumes.check_data(name, node_id).await?;
             refuse_if_wrong(&self.volumes.store.view(), name, node_id)?;
-            if checked == Checked::NoAnswer || self.source_pin(name)?.is_some_and(|pin| is_unconfirmed(&pin)) {
+            if checked == Checked::NoAnswer
+                || self.source_pin(name)?.is_some_and(|pin| is_unconfirmed(&pin))
+            {
                 return Err(VolumeError::Interrupted(format!(
                     "node {hostname} has not identified the data of volume {name}"
                 )));
@@ -35,7 +37,8 @@ impl Runner {
 
     /// The mark of the target's copy until the pin is there.
     pub(super) fn mark_of_copy(&self, name: &str) -> Result<Option<DataMark>> {
-        let data = self.source_pin(name)?.and_then(|pin| pin.data).filter(|data| !data.id.is_empty());
+        let data =
+            self.source_pin(name)?.and_then(|pin| pin.data).filter(|data| !data.id.is_empty());
         Ok(data.map(|data| DataMark { id: data.id, generation: 0, is_old: true }))
     }
 
@@ -69,7 +72,12 @@ impl Runner {
                 continue;
             }
             // A node without skepd cannot tell, so the job's exit code decides.
-            if self.volumes.identify(&node_id, &name).await.is_ok_and(|found| !found.exists || found.is_empty) {
+            if self
+                .volumes
+                .identify(&node_id, &name)
+                .await
+                .is_ok_and(|found| !found.exists || found.is_empty)
+            {
                 return refuse(format!("the job has left volume {name} empty"));
             }
             self.write(|tx, _| raise(tx, &name, &node_id, State::Accepted)).await?;

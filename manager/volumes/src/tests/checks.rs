@@ -11,7 +11,8 @@ impl Swarm {
         let archive = stream::iter([Ok(writes.to_le_bytes().to_vec().into())]).boxed();
         let unpack = VolumeCommand::new(Action::Unpack, &name, 1);
         self.volumes.execute(&node_id, unpack, archive).await?;
-        let request = ImportVolumeRequest { name, node_id, transfer_id: 1, replace, stop, dry_run: false };
+        let request =
+            ImportVolumeRequest { name, node_id, transfer_id: 1, replace, stop, dry_run: false };
         self.volumes.import(&request).await
     }
 }
@@ -74,7 +75,8 @@ async fn a_move_is_refused_for_what_the_nodes_say() {
 async fn only_the_copy_that_tasks_use_is_moved_and_none_is_replaced() {
     let move_from = async |swarm: &Swarm, from: &str, to: &str| {
         let from_node_ids = vec![from.into()];
-        let request = MoveVolumesRequest { from_node_ids, replace: true, ..Swarm::move_request(to) };
+        let request =
+            MoveVolumesRequest { from_node_ids, replace: true, ..Swarm::move_request(to) };
         swarm.volumes.start_moves(&request).await
     };
     let swarm = Swarm::with(service("db")).await;
@@ -86,7 +88,10 @@ async fn only_the_copy_that_tasks_use_is_moved_and_none_is_replaced() {
     swarm.pin("node1", false).await.unwrap();
     assert_refused(move_from(&swarm, "node2", "node3").await, "is not pinned on node2");
     let (name, node_id) = ("data".into(), "node2".into());
-    swarm.pin_with(PinVolumeRequest { name, node_id, add: true, ..Default::default() }).await.unwrap();
+    swarm
+        .pin_with(PinVolumeRequest { name, node_id, add: true, ..Default::default() })
+        .await
+        .unwrap();
     assert_refused(move_from(&swarm, "node1", "node2").await, "already pinned or in use on node2");
 }
 

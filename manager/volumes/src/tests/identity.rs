@@ -33,7 +33,8 @@ impl Swarm {
                 skep_resources::delete::<VolumeCopy>(tx, &["data", node])?;
             }
             tx.modify::<Cluster>(&"cluster".parse().unwrap(), |cluster| {
-                let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
+                let annotations =
+                    cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
                 annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
             })?;
             Ok(())
@@ -93,7 +94,10 @@ async fn other_files_are_neither_used_nor_copied_until_they_are_accepted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_move_checks_its_source_before_and_after_the_copy() {
-    for (phase, message) in [(Phase::Preparing, "not its pinned data"), (Phase::Stopped, "was replaced during the move")] {
+    for (phase, message) in [
+        (Phase::Preparing, "not its pinned data"),
+        (Phase::Stopped, "was replaced during the move"),
+    ] {
         let swarm = Swarm::stopped().await;
         swarm.start_move().await.unwrap();
         swarm.until(phase).await;
@@ -185,7 +189,9 @@ async fn the_first_start_after_a_forced_pin_needs_no_command() {
 async fn a_forced_pin_admits_only_a_restore_that_succeeds() {
     let swarm = Swarm::stopped().await;
     swarm.lose("node1").await;
-    assert!(swarm.pin("node2", true).await.unwrap().warnings[0].contains("awaits its data on node2"));
+    assert!(
+        swarm.pin("node2", true).await.unwrap().warnings[0].contains("awaits its data on node2")
+    );
     swarm.create(database()).await;
     swarm.create(writing_job("migrate", EXITS).label(STOPS)).await;
     swarm.assert_waits("migrate", "awaits its data on node2");
@@ -246,7 +252,8 @@ async fn a_restored_pin_follows_the_data_that_has_moved() {
         }
         swarm.restore(&earlier).await;
         swarm.create(database()).await;
-        for (node, reason) in [("node1", "has not confirmed"), ("node2", "skep volume pin --node")] {
+        for (node, reason) in [("node1", "has not confirmed"), ("node2", "skep volume pin --node")]
+        {
             pass(120).await;
             swarm.assert_waits("db", reason);
             swarm.nodes.disk(node).is_silent = false;

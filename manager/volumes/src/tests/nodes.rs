@@ -44,7 +44,11 @@ impl Disk {
         NodeReport { volumes: Some(volumes), ..Default::default() }
     }
 
-    fn execute(&mut self, command: VolumeCommand, input: &[u8]) -> std::result::Result<Vec<u8>, Status> {
+    fn execute(
+        &mut self,
+        command: VolumeCommand,
+        input: &[u8],
+    ) -> std::result::Result<Vec<u8>, Status> {
         let (exists, files) = (self.writes.is_some(), self.writes.unwrap_or(0));
         match command.action() {
             Action::Inspect => {

@@ -22,7 +22,9 @@ async fn task_on_target(swarm: &Swarm) -> Task {
 
 #[tokio::test(start_paused = true)]
 async fn a_move_survives_a_change_of_leader_in_each_phase() {
-    for phase in [Phase::Preparing, Phase::Copying, Phase::Stopping, Phase::Stopped, Phase::Starting] {
+    for phase in
+        [Phase::Preparing, Phase::Copying, Phase::Stopping, Phase::Stopped, Phase::Starting]
+    {
         let mut swarm = plain().await;
         swarm.start_move().await.unwrap();
         assert_eq!(swarm.until(phase).await.phase(), phase);
@@ -63,9 +65,10 @@ async fn a_cancelled_move_starts_the_task_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_move_is_undone_only_if_nothing_has_run_on_the_target() {
-    for (end, message, node) in
-        [(TaskState::Rejected, "stay on node1", "node1"), (TaskState::Failed, "is on node2 now", "")]
-    {
+    for (end, message, node) in [
+        (TaskState::Rejected, "stay on node1", "node1"),
+        (TaskState::Failed, "is on node2 now", ""),
+    ] {
         let swarm = plain().await;
         swarm.start_move().await.unwrap();
         swarm.end(&task_on_target(&swarm).await, end).await;
@@ -121,7 +124,10 @@ async fn an_undone_move_leaves_a_sticky_service_with_one_pin() {
         // A replacement that was made for the target, and is assigned after the undo.
         let (view, waiting) = (swarm.store.view(), Task { node_id: String::new(), ..new });
         let service = skep_objects::containers::service(&view, "db").unwrap();
-        assert_eq!(skep_scheduler::data::node_for(&view, service, &waiting), Ok("node1".parse().ok()));
+        assert_eq!(
+            skep_scheduler::data::node_for(&view, service, &waiting),
+            Ok("node1".parse().ok())
+        );
     }
 }
 

@@ -17,7 +17,8 @@ pub const STOPS: &str = "skep.stop-volume-users=60s";
 pub struct Spec(pub ServiceSpec);
 
 pub fn service(name: &str) -> Spec {
-    let task = TaskSpec { runtime: Some(Runtime::Container(Default::default())), ..Default::default() };
+    let task =
+        TaskSpec { runtime: Some(Runtime::Container(Default::default())), ..Default::default() };
     let spec = ServiceSpec {
         annotations: Some(Annotations { name: name.into(), ..Default::default() }),
         task: Some(task.into()),
@@ -42,7 +43,10 @@ pub fn writing_job(name: &str, image: &str) -> Spec {
 
 /// The restore job of the manual.
 pub fn restore_job(image: &str) -> Spec {
-    writing_job("restore", image).label(STOPS).label("skep.cron=@yearly").label("skep.cron.suspend=true")
+    writing_job("restore", image)
+        .label(STOPS)
+        .label("skep.cron=@yearly")
+        .label("skep.cron.suspend=true")
 }
 
 impl Spec {
@@ -72,7 +76,8 @@ impl Spec {
 
     pub fn mount(self, kind: mount::Type, source: &str) -> Spec {
         let target = format!("/mnt/{}", source.trim_start_matches('/'));
-        let mount = Mount { r#type: kind.into(), source: source.into(), target, ..Default::default() };
+        let mount =
+            Mount { r#type: kind.into(), source: source.into(), target, ..Default::default() };
         self.container(|container| container.mounts.push(mount))
     }
 

@@ -59,7 +59,8 @@ impl Swarm {
         let store = Store::new(Arc::new(move || time.now()), StdRng::seed_from_u64(1));
         let (_solo, nodes) = (lead_alone(&store), Arc::<FakeNodes>::default());
         store.update(create_swarm).await.unwrap();
-        let volumes = Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
+        let volumes =
+            Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
         let (starts, loops) = (Starts::default(), JoinSet::new());
         let mut swarm = Swarm { store, volumes, nodes, starts, clock, loops, leaders: 0, _solo };
         swarm.change_leader();
@@ -71,7 +72,8 @@ impl Swarm {
     pub fn change_leader(&mut self) {
         let (store, clock) = (|| self.store.clone(), || self.clock.clone());
         let (allocator, rng) = (AllocatorStatus::default(), StdRng::seed_from_u64(self.leaders));
-        let no_metrics: skep_orchestrator::MetricQuery = Arc::new(|_, _| Box::pin(std::future::pending()));
+        let no_metrics: skep_orchestrator::MetricQuery =
+            Arc::new(|_, _| Box::pin(std::future::pending()));
         let mut loops = JoinSet::new();
         loops.spawn(skep_orchestrator::run(store(), allocator.cache(), clock(), rng.clone()));
         loops.spawn(skep_orchestrator::supervise_updates(store(), no_metrics));
@@ -120,7 +122,10 @@ impl Swarm {
     }
 
     pub async fn set_availability(&self, id: &str, availability: Availability) {
-        self.change_node(id, |node| node.spec.get_or_insert_default().set_availability(availability)).await;
+        self.change_node(id, |node| {
+            node.spec.get_or_insert_default().set_availability(availability)
+        })
+        .await;
     }
 
     pub async fn lose(&self, id: &str) {
@@ -199,14 +204,16 @@ impl Swarm {
     /// All tasks of a service, by slot.
     pub fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
         let view = self.store.view();
-        let mut tasks = Vec::from_iter(view.all::<Task>().filter(|task| task.service_id == name).cloned());
+        let mut tasks =
+            Vec::from_iter(view.all::<Task>().filter(|task| task.service_id == name).cloned());
         tasks.sort_by_key(|task| task.slot);
         tasks
     }
 
     /// The nodes of the running tasks, by slot.
     pub fn nodes_of(&self, name: &str) -> String {
-        let running = self.tasks(name).into_iter().filter(|task| is_alive(task) && is_running(task));
+        let running =
+            self.tasks(name).into_iter().filter(|task| is_alive(task) && is_running(task));
         Vec::from_iter(running.map(|task| task.node_id.clone())).join(" ")
     }
 
@@ -255,7 +262,8 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
         sleep(INTERVAL).await;
         clock.advance(INTERVAL);
         let advance = |tx: &mut Tx| {
-            let tasks = tx.all::<Task>().filter(|task| is_on_worker(task) && !is_on_lost_node(tx, task));
+            let tasks =
+                tx.all::<Task>().filter(|task| is_on_worker(task) && !is_on_lost_node(tx, task));
             for mut task in Vec::from_iter(tasks.map(|task| Task::clone(task))) {
                 let Some(next) = next_state(&task) else { continue };
                 if next == TaskState::Running {

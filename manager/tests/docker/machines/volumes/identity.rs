@@ -57,7 +57,10 @@ impl<'a> Shop<'a> {
         manager.sh(&format!(
             "docker volume create shop_data && chown nobody docker/volumes/shop_data/_data && {DEPLOY} -c db.yml shop"
         ));
-        manager.sh_until(&format!("{psql} 'create table if not exists orders ()' && echo created"), "created");
+        manager.sh_until(
+            &format!("{psql} 'create table if not exists orders ()' && echo created"),
+            "created",
+        );
         let shop = Shop { manager, worker, psql };
         shop.order(1);
         shop
@@ -93,14 +96,20 @@ impl<'a> Shop<'a> {
 
     fn restore_a_backup_from_before_a_move(&self) {
         let (manager, target) = (self.manager, self.worker.host().name());
-        manager.sh(&format!("skep backup create swarm.backup && skep volume move shop_data --to {target}"));
+        manager.sh(&format!(
+            "skep backup create swarm.backup && skep volume move shop_data --to {target}"
+        ));
         self.order(4);
         manager.kill_skepd();
         manager.sh("mv skep skep.damaged");
         manager.start_skepd(&[]);
         manager.sh("skep backup restore swarm.backup");
-        manager.sh_until("skep volume ls --format '{{.Node}} {{.Pinned}}'", &format!("{target} yes"));
-        manager.sh_until("skep service ps --format '{{.Node}} {{.CurrentState}}' shop_postgres", &format!("{target} Running"));
+        manager
+            .sh_until("skep volume ls --format '{{.Node}} {{.Pinned}}'", &format!("{target} yes"));
+        manager.sh_until(
+            "skep service ps --format '{{.Node}} {{.CurrentState}}' shop_postgres",
+            &format!("{target} Running"),
+        );
         self.order(5);
     }
 
@@ -117,6 +126,9 @@ impl<'a> Shop<'a> {
         worker.sh("docker volume create shop_data && chown nobody docker/volumes/shop_data/_data");
         manager.refuses("skep volume accept shop_data", 1, "add --empty");
         manager.sh("skep volume accept --empty shop_data");
-        manager.sh_until(&format!("{} 'create table orders ()' && echo created", self.psql), "created");
+        manager.sh_until(
+            &format!("{} 'create table orders ()' && echo created", self.psql),
+            "created",
+        );
     }
 }

@@ -23,10 +23,11 @@ use crate::{
 type Event = (&'static str, fn(&mut Swarm<'_>) -> anyhow::Result<Wait>);
 
 /// Each one begins where the last has ended.
-const EVENTS: [Event; 5] = [
+const EVENTS: [Event; 6] = [
     ("deploy", |swarm| swarm.deploy()),
     ("update", |swarm| swarm.update()),
     ("crash", |swarm| swarm.crash()),
+    ("sticky crash", |swarm| swarm.crash_sticky_task()),
     ("power cut", |swarm| swarm.cut_power()),
     ("lost node", |swarm| swarm.lose_node()),
 ];

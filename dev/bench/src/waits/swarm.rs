@@ -112,12 +112,48 @@ impl<'s> Swarm<'s> {
             .containers(SERVICE_LABEL, false)?
             .pop()
             .context("the last machine has no container")?;
-        let pid =
-            self.hosts[last].docker(&["inspect", "--format", "{{.State.Pid}}", victim.id()])?;
-        let start = Timestamp::now();
-        self.machine(last).sh(&format!("kill -9 {}", pid.trim()))?;
+        let start = self.kill_process(last, victim.id())?;
         self.wait_for_containers(&[victim.id().to_owned()])?;
         self.wait_since(start, Some("RUNNING->FAILED"))
+    }
+
+    /// The same for a further service with a pinned volume, whose data is checked before each task.
+    pub fn crash_sticky_task(&mut self) -> anyhow::Result<Wait> {
+        let last = self.hosts.len() - 1;
+        let create = format!(
+            "service create --detach --no-resolve-image --name db --label skep.sticky=true \
+             --constraint node.hostname=={} --mount src=data,dst=/data --restart-delay 0s \
+             --stop-signal KILL {IMAGE} sleep 9999",
+            self.hosts[last].name()
+        );
+        self.docker(0, &create)?;
+        let victim = self.wait_for_database("")?;
+        let start = self.kill_process(last, &victim)?;
+        self.wait_for_database(&victim)?;
+        let wait = self.wait_since(start, Some("RUNNING->FAILED"))?;
+        self.docker(0, "service rm db")?;
+        self.wait_for_containers(&[])?;
+        Ok(wait)
+    }
+
+    /// Kills the process of a container, and returns the time of that.
+    fn kill_process(&self, place: usize, container: &str) -> anyhow::Result<Timestamp> {
+        let pid =
+            self.hosts[place].docker(&["inspect", "--format", "{{.State.Pid}}", container])?;
+        let start = Timestamp::now();
+        self.machine(place).sh(&format!("kill -9 {}", pid.trim()))?;
+        Ok(start)
+    }
+
+    /// Waits until the service `db` runs in another container than the `old` one, and returns it.
+    fn wait_for_database(&self, old: &str) -> anyhow::Result<String> {
+        let container = until_blocking("the database to run", WAIT_LIMIT, || {
+            sleep(POLL_INTERVAL);
+            let running = self.containers(&format!("{SERVICE_LABEL}=db"))?;
+            running.into_iter().find(|id| id != old).context("it has no new container")
+        })?;
+        sleep(REST);
+        Ok(container)
     }
 
     /// All machines lose power, and start again together.

@@ -1,5 +1,5 @@
 //! Prepares the pins of a swarm that was restored from a backup. The data may have moved since, so
-//! the nodes must confirm them. Until this has run, the scheduler holds all tasks of pinned volumes.
+//! the nodes must confirm them. Until this has run, the scheduler holds the tasks of all pins.
 
 use skep_objects::{
     cluster,

@@ -10,7 +10,7 @@ pub enum Step {
     Done,
     /// The pin gets this data.
     Store(PinnedData),
-    /// The pin gets the state `Accepted` with a generation after this one, and an ID if it has none.
+    /// The pin gets the state `Accepted`, a generation after this one, and an ID if it has none.
     Accept(PinnedData),
     /// The node gets this mark.
     Mark(DataMark),

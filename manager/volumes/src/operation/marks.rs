@@ -49,7 +49,12 @@ impl Runner {
         for name in &volumes {
             let data = self.source_pin(name)?.and_then(|pin| pin.data);
             let Some(data) = data.filter(|data| data.state() == State::Matching) else { continue };
-            if self.volumes.identify(&node_id, name).await?.mark != Some(mark(&data)) {
+            let found = match self.volumes.identify(&node_id, name).await {
+                // Its skepd was replaced by an older one.
+                Err(VolumeError::Refused(_)) => continue,
+                found => found?,
+            };
+            if found.mark != Some(mark(&data)) {
                 return refuse(format!("volume {name} on {hostname} was replaced during the move"));
             }
             self.write(|tx, operation| raise(tx, name, &operation.node_id, State::Raised)).await?;

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::{
     containers::{is_running, service, tasks_of},
     names,
+    pinned_data::is_wrong,
     task::{ended_by_itself, id, is_of_job, is_wanted, state},
     volumes::{mounts_any, must_stop},
 };
@@ -15,6 +16,7 @@ use skep_proto::{
     sticky::required_node,
     swarmkit::{Task, TaskState},
 };
+use skep_resources::volumes::{is_pinned_on, pin};
 use skep_store::{Tables, Tx};
 use tokio::time::{Instant, sleep};
 
@@ -114,15 +116,18 @@ fn could_not_start(task: &Task) -> bool {
 /// The obstacle with the shortest timeout.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     let host = &operation.to_hostname;
-    if !operation
-        .volumes
-        .iter()
-        .all(|name| skep_resources::volumes::is_pinned_on(tables, name, &operation.to_node_id))
-    {
+    if !operation.volumes.iter().all(|name| is_pinned_on(tables, name, &operation.to_node_id)) {
         return Some(Obstacle {
             text: format!("its tasks did not start on {host}"),
             timeout: Duration::ZERO,
         });
+    }
+    let lacks_data = |name: &String| {
+        pin(tables, name, &operation.node_id).is_ok_and(|pin| pin.as_ref().is_some_and(is_wrong))
+    };
+    // After a failed restore, the tasks wait as before, and the next attempt must not.
+    if operation.kind() == Kind::Job && operation.volumes.iter().any(lacks_data) {
+        return None;
     }
     let services = operation.service_names.iter().filter_map(|name| service(tables, name));
     let tasks = services.flat_map(|service| tasks_of(tables, service)).filter(|task| {

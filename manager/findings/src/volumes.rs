@@ -130,9 +130,14 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
 /// A pinned volume on which no task may start. A move confirms its data within moments.
 fn wrong_data(volume: &LocalVolume) -> Option<Finding> {
     let pin = volume.pin.as_ref().filter(|_| !volume.service_names.is_empty())?;
-    let Obstacle { cause, advice, accept } = pinned_data::obstacle(pin)?;
+    let state = match pinned_data::state(pin)? {
+        // The pin follows the node's report within seconds.
+        DataState::Matching if volume.state() == State::Missing => DataState::Missing,
+        state => state,
+    };
+    let Obstacle { cause, advice, accept } = pinned_data::obstacle_in(pin, state)?;
     let is_busy = volume.operation.as_ref().is_some_and(|operation| !operation.has_ended());
-    let (id, title) = match pinned_data::state(pin)? {
+    let (id, title) = match state {
         DataState::Missing => (Id::VolumeMissing, title!("the data of a volume is gone")),
         DataState::Awaited => (Id::VolumeData, title!("a volume awaits its data")),
         DataState::Old => (Id::VolumeData, title!("a volume is an old copy")),

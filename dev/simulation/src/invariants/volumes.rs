@@ -23,21 +23,26 @@ pub struct Volumes {
     writes: u64,
     /// How many of the losses that the operator has accepted have happened.
     losses: u32,
-    /// Tasks that ran on a silent node when the operator gave up its data.
-    abandoned: BTreeSet<TaskId>,
+    /// Tasks whose writes do not count. They ran on a silent node when the operator gave up its
+    /// data, or they have ended: a simulated worker repeats the state that a restored store has.
+    ignored: BTreeSet<TaskId>,
+    /// The tasks that ran in the last step.
+    running: BTreeSet<TaskId>,
     /// Tasks that started while their node did not answer, as the manual says they do.
     unchecked: BTreeSet<TaskId>,
 }
 
 impl Volumes {
     pub fn check(&mut self, world: &World, ledger: &Ledger) -> Result<(), Violation> {
+        let ran = std::mem::take(&mut self.running);
         for (machine, worker) in world.workers() {
             let Program::Worker(process) = &machine.program else { continue };
             let Some(disk) = &process.disk else { continue };
             let mut running = worker.node().tasks();
             running.retain(|(task, state)| {
-                *state == TaskState::Running && !self.abandoned.contains(&task.id)
+                *state == TaskState::Running && !self.ignored.contains(&task.id)
             });
+            self.running.extend(running.iter().map(|(task, _)| task.id));
             disk.set_in_use(!running.is_empty());
             let names = running.iter().map(|(task, _)| &task.service_name);
             let databases = BTreeSet::from_iter(names.filter(|name| name.starts_with(STACK)));
@@ -60,10 +65,11 @@ impl Volumes {
                 }
                 let others = world.workers().filter(|(other, _)| other.host.id != machine.host.id);
                 let tasks = others.flat_map(|(_, other)| other.node().tasks());
-                self.abandoned.extend(tasks.map(|(task, _)| task.id));
+                self.ignored.extend(tasks.map(|(task, _)| task.id));
             }
             self.writes += 1;
         }
+        self.ignored.extend(ran.difference(&self.running));
         Ok(())
     }
 

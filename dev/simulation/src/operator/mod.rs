@@ -63,7 +63,7 @@ pub enum Operation {
     /// Move, export or pin the volume, or add or rename a service that uses it. Only histories
     /// about volumes do.
     UseVolume,
-    /// Remove all services, prune the volume, and create the database again.
+    /// Stop all services, prune the volume, and create the database again.
     PruneVolume,
     /// Let tasks start on a volume that lacks its data.
     AcceptVolume,
@@ -116,7 +116,7 @@ pub struct Operator {
     round: Vec<JoinHandle<()>>,
     random_calls: Vec<JoinHandle<()>>,
     next_round: Duration,
-    /// Whether the services are being removed, to prune their volume.
+    /// Whether the services are being stopped, to prune their volume.
     is_pruning: bool,
     /// Counts operations, to make names and images unique.
     number: u32,
@@ -218,6 +218,11 @@ impl Operator {
             Operation::Promote => members.set_role(NodeRole::Manager, world, rng),
             Operation::Demote => members.set_role(NodeRole::Worker, world, rng),
             Operation::Reinstall => members.reinstall(world, rng).and(None),
+            Operation::Restore
+                if world.committed().is_some_and(|tables| volumes::lacks_identity(tables)) =>
+            {
+                None
+            }
             Operation::Restore => members.back_up_or_restore(world, &self.ledger, rng).and(None),
             operation => workload::call(operation, self.number, world.committed()?, rng),
         }
@@ -229,9 +234,7 @@ impl Operator {
         let mut calls = self.members.remove_stale_nodes(world, tables, self.phase == Phase::Repair);
         match self.phase {
             Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
-            Phase::Random { .. } if self.is_pruning => {
-                calls.extend(tables.all::<Service>().map(|service| Call::remove_service(service)))
-            }
+            Phase::Random { .. } if self.is_pruning => calls.extend(volumes::stop_services(tables)),
             Phase::Random { .. } => calls.extend(cluster_volumes::detach_from_lost(world, tables)),
             Phase::Repair => calls.extend(repairs(world, tables, self.number)),
             Phase::Cleanup => {

@@ -7,7 +7,7 @@ use skep_objects::{labels, names::hostname, node::is_ours, pinned_data::is_wrong
 use skep_proto::{
     skep::{
         AcceptVolumeRequest, DataMark, DeploymentRequest, MoveVolumesRequest, PinVolumeRequest,
-        StackFile, StackService, deployment_request::Source, pinned_data::State,
+        StackFile, StackService, VolumePin, deployment_request::Source, pinned_data::State,
     },
     swarmkit::{
         Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition,
@@ -86,6 +86,26 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
         progress_deadline: Duration::from_secs(60).try_into().ok(),
     };
     Call::new(format!("deploy {name}, prune: {}", request.prune), Request::Deploy(request))
+}
+
+/// Stops all tasks. The stack keeps its services, because its history names them.
+pub fn stop_services(tables: &Tables) -> Vec<Call> {
+    let stop = |service: &Service| {
+        if !specs::is_of_stack(service) {
+            return Some(Call::remove_service(service));
+        }
+        let stopped = Some(specs::replicated(0));
+        (service.spec.as_ref()?.mode != stopped)
+            .then(|| Call::update_service("scale to 0", service, |spec| spec.mode = stopped))
+    };
+    tables.all::<Service>().filter_map(|service| stop(service)).collect()
+}
+
+/// Whether the volume is pinned, and Skep has not yet given its data an ID. The simulated workers
+/// do not look like nodes with `skepd`, so they would not be asked after a restore of that state.
+pub fn lacks_identity(tables: &Tables) -> bool {
+    let lacks = |pin: &VolumePin| pin.data.as_ref().is_none_or(|data| data.id.is_empty());
+    pins(tables, VOLUME).is_ok_and(|pins| pins.iter().any(lacks))
 }
 
 /// Removes the volume from all workers, once no task is left. Returns whether it has done so.

@@ -77,15 +77,20 @@ impl Volumes {
         Ok(Checked::NoAnswer)
     }
 
-    /// A node that cannot take a mark must not keep the tasks of a move waiting.
+    /// A node that cannot take a mark must not keep tasks waiting for one.
     async fn without_answer(&self, pin: &VolumePin, error: VolumeError) -> Result<Checked> {
         debug!(%error, volume = pin.name, "cannot identify the data of a volume");
         if matches!(error, VolumeError::Interrupted(_)) {
             return Ok(Checked::NoAnswer);
         }
-        if let Some(data) = pin.data.as_ref().filter(|data| data.state() == State::Raised) {
-            self.update_data(pin, |_| in_state(data, State::Accepted)).await?;
-        }
+        let Some(data) = &pin.data else { return Ok(Checked::Unsupported) };
+        let state = match data.state() {
+            State::Raised => State::Accepted,
+            // The data never had a mark.
+            State::Restored if data.id.is_empty() => State::Claimed,
+            _ => return Ok(Checked::Unsupported),
+        };
+        self.update_data(pin, |_| in_state(data, state)).await?;
         Ok(Checked::Unsupported)
     }
 

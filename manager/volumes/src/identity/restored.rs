@@ -7,8 +7,9 @@ use skep_objects::{
 };
 use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
+    pairing::partner_id,
     skep::{PinnedData, VolumeOperation, VolumePin, pinned_data::State},
-    swarmkit::Cluster,
+    swarmkit::{Cluster, Node},
 };
 use skep_resources::{list, save, volumes};
 use skep_store::{Store, Tx};
@@ -53,18 +54,23 @@ async fn prepare_all(store: &Store) -> Result<()> {
 
 fn prepare_pin(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
     let Some(pin) = volumes::pin(tx, &pin.name, &pin.node_id)? else { return Ok(()) };
-    let data = Some(restored(&pin.data.clone().unwrap_or_default()));
+    let has_skepd =
+        tx.get_text::<Node>(&pin.node_id).is_some_and(|node| partner_id(node).is_some());
+    let data = Some(restored(&pin.data.clone().unwrap_or_default(), has_skepd));
     replace_unstarted_tasks(tx, &pin)?;
     Ok(save(tx, &VolumePin { data, ..pin })?)
 }
 
 /// What the operator had accepted then says nothing about the data that the node has now.
-fn restored(data: &PinnedData) -> PinnedData {
+fn restored(data: &PinnedData, has_skepd: bool) -> PinnedData {
     let state = match data.state() {
         state @ (State::Missing | State::Old | State::Other) => state,
         State::Awaited => State::Missing,
-        // The node may have no skepd, and could then never confirm it.
-        _ if data.id.is_empty() => return PinnedData::default(),
+        _ if data.id.is_empty() => {
+            // A node without skepd could never confirm it.
+            let state = if has_skepd { State::Restored } else { State::Claimed };
+            return in_state(&PinnedData::default(), state);
+        }
         _ => State::Restored,
     };
     in_state(data, state)

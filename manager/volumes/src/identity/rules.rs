@@ -27,6 +27,8 @@ pub fn next(data: Option<&PinnedData>, found: &FoundData) -> Step {
         State::Accepted | State::AcceptedEmpty => accepted(&pinned, found.mark.as_ref()),
         State::Raised => raised(&pinned, found.mark.as_ref()),
         State::Claimed => claimed(&pinned, found),
+        // The backup is older than the first mark.
+        State::Restored if pinned.id.is_empty() => claimed(&pinned, found),
         _ => None,
     };
     step.unwrap_or_else(|| match compared(&pinned, found) {
@@ -180,6 +182,9 @@ mod tests {
         ] {
             assert_eq!(outcome(None, text), expected, "{text}");
         }
+        let restored = || Some(in_state(&PinnedData::default(), Restored));
+        let outcomes = ["gone", "files", "a5", "a5-"].map(|text| outcome(restored(), text));
+        assert_eq!(outcomes, ["Missing 0", "Matching n1", "Matching a5", "Old a5"]);
         assert_eq!(outcome(pinned(Claimed), "a5-used"), "Old a5");
         assert_eq!(outcome(Some(PinnedData::default()), "gone"), "Missing 0");
     }

@@ -9,20 +9,22 @@ use skep_diagnosis::{
 use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::replicas,
-    containers::service,
+    containers::{is_running, service},
     names,
     pinned_data::{self, Obstacle},
     service::{is_global, is_job},
+    task::is_of_job,
+    volumes::mounts_any,
 };
 use skep_proto::{
     local_data::needs_local_data,
     skep::{
         LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase,
     },
-    swarmkit::Service,
+    swarmkit::{Service, Task},
 };
 
-use skep_store::Tables;
+use skep_store::{By, Tables};
 use skep_volumes::listing;
 
 use super::{Facts, LISTED_MAX, actions, objects};
@@ -43,7 +45,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
         let of_copies = copies.iter().flat_map(|copy| {
             [
                 misplaced(tables, copy),
-                wrong_data(copy).or_else(|| missing(copy)),
+                wrong_data(tables, copy).or_else(|| missing(copy)),
                 backup(tables, copy, now),
                 operation(copy, now),
             ]
@@ -128,7 +130,7 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
 }
 
 /// A pinned volume on which no task may start. A move confirms its data within moments.
-fn wrong_data(volume: &LocalVolume) -> Option<Finding> {
+fn wrong_data(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     let pin = volume.pin.as_ref().filter(|_| !volume.service_names.is_empty())?;
     let state = match pinned_data::state(pin)? {
         // The pin follows the node's report within seconds.
@@ -145,10 +147,20 @@ fn wrong_data(volume: &LocalVolume) -> Option<Finding> {
         _ if is_busy => return None,
         _ => (Id::VolumeData, title!("the data of a volume is not confirmed")),
     };
-    let what = format!("volume {} {cause}, so no task starts on it", volume.name);
+    let mut what = format!("volume {} {cause}, so no task starts on it", volume.name);
+    if let Some(task) = running_task(tables, volume).filter(|_| pinned_data::is_wrong(pin)) {
+        let task = names::task(task);
+        what += &format!("; {task} has started before this was known, and runs without that data");
+    }
     let finding =
         Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
     Some(finding.actions([Action::skep(ActionKind::Run, accept.iter().map(String::as_str))]))
+}
+
+fn running_task<'t>(tables: &'t Tables, volume: &LocalVolume) -> Option<&'t Task> {
+    let tasks = tables.find::<Task>(By::Node(volume.node_id.parse().ok()?)).map(|task| &**task);
+    let names = std::slice::from_ref(&volume.name);
+    tasks.filter(|task| !is_of_job(task)).find(|task| is_running(task) && mounts_any(task, names))
 }
 
 fn missing(volume: &LocalVolume) -> Option<Finding> {

@@ -10,7 +10,9 @@ use skep_objects::{
     task::state,
 };
 use skep_proto::{
-    skep::{LocalVolume, VolumeCopy, VolumePin, local_volume::State, volume_operation::Phase},
+    skep::{
+        DataMark, LocalVolume, VolumeCopy, VolumePin, local_volume::State, volume_operation::Phase,
+    },
     swarmkit::{Node, Service, Task, TaskState},
 };
 use skep_resources::{get, job_schedule, list, volumes};
@@ -82,14 +84,21 @@ pub(crate) fn describe(
     };
     let pin = volumes::pin(tables, name, node_id).ok().flatten();
     let former_hostname = pin.as_ref().map_or(node_id, |pin| &pin.hostname);
+    let is_recorded_as_old = get::<VolumeCopy>(tables, &[name, node_id])
+        .is_ok_and(|copy| copy.is_some_and(|copy| copy.is_old));
+    // The record follows the marks only after some seconds.
+    let mark = reported.and_then(|volume| volume.mark.as_ref());
+    let is_superseded = |mark: &DataMark| {
+        let mut pinned = list::<VolumePin>(tables, &[name]).flatten().filter_map(|pin| pin.data);
+        pinned.any(|data| data.id == mark.id && data.generation > mark.generation)
+    };
     LocalVolume {
         name: name.to_owned(),
         node_id: node_id.to_owned(),
         hostname: node.map_or(former_hostname, |node| names::hostname(node)).to_owned(),
         state: state.into(),
         size_bytes: reported.and_then(|volume| volume.size_bytes),
-        is_old: get::<VolumeCopy>(tables, &[name, node_id])
-            .is_ok_and(|copy| copy.is_some_and(|copy| copy.is_old)),
+        is_old: is_recorded_as_old || pin.is_none() && mark.is_some_and(is_superseded),
         pin,
         ..Default::default()
     }

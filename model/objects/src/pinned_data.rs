@@ -12,6 +12,10 @@ use crate::{cluster, settings::ServiceSettings, volumes::of_task};
 /// Label of a cluster that was restored from a backup, until its pins are in the state `Restored`.
 pub const RESTORED_LABEL: &str = "skep.restored-pins";
 
+/// The beginning of the advice for a volume that lacks its data.
+const FILL_ADVICE: &str =
+    "bring the data back with a restore job, 'skep volume import' or 'skep volume restore'";
+
 /// Whether the cluster has [`RESTORED_LABEL`].
 pub fn is_just_restored(tables: &Tables) -> bool {
     cluster::get(tables).is_some_and(|cluster| cluster::label(cluster, RESTORED_LABEL).is_some())
@@ -75,6 +79,11 @@ pub struct Obstacle {
     pub accept: Vec<String>,
 }
 
+/// Whether the status of a task has the [`Obstacle`] of a volume that lacks its data.
+pub fn asks_for_data(status: &str) -> bool {
+    status.contains(FILL_ADVICE)
+}
+
 /// `None` if the state of the pin lets tasks start.
 pub fn obstacle(pin: &VolumePin) -> Option<Obstacle> {
     state(pin).and_then(|state| obstacle_in(pin, state))
@@ -84,8 +93,7 @@ pub fn obstacle(pin: &VolumePin) -> Option<Obstacle> {
 pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
     let VolumePin { name, hostname, .. } = pin;
     let fill = format!(
-        "run its restore job or 'skep volume import {name}', or name the node that has the data \
-         with 'skep volume pin --node NODE {name}'"
+        "{FILL_ADVICE}, or name the node that has it with 'skep volume pin --node NODE {name}'"
     );
     let (cause, advice) = match state {
         State::Missing => (

@@ -6,6 +6,7 @@
 mod deadline;
 mod display;
 mod follow;
+mod lost_data;
 
 pub use skep_deployer::convergence::Operation;
 
@@ -24,6 +25,7 @@ use skep_input::duration::duration;
 use skep_proto::swarmkit::Service;
 use tokio::time::Instant;
 
+pub use self::lost_data::LostData;
 use self::{deadline::Deadline, follow::ServiceWatcher};
 
 /// How often the display is brought up to date when nothing happens: it counts seconds.
@@ -57,6 +59,11 @@ impl WaitOptions {
     /// Whether the command ends without waiting.
     pub fn is_detached(&self) -> bool {
         self.detach == Some(true)
+    }
+
+    /// What ends the wait if a task lacks its data.
+    pub fn lost_data(&self) -> LostData {
+        LostData::new(self.wait.is_none())
     }
 
     /// Whether progress is not shown.
@@ -97,6 +104,7 @@ impl WaitOptions {
         let mut watcher = ServiceWatcher::new(connection.clone(), &service.id);
         let mut stability = Stability::default();
         let mut default_deadline = Deadline::new(Instant::now());
+        let mut lost_data = self.lost_data();
         let poll = async || {
             let now = Instant::now();
             let next = stability.over_at(now).map_or(now + TICK, |over| over.min(now + TICK));
@@ -136,6 +144,10 @@ impl WaitOptions {
                 }
                 (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
                 _ => display.show(&progress, None, now),
+            }
+            let troubles = progress.slots.iter().map(|slot| slot.trouble.as_str());
+            if let Some(trouble) = lost_data.check(troubles, now) {
+                return Err(unfinished(trouble.to_owned()));
             }
             if self.wait.is_none()
                 && let Some(service) = watcher.service()

@@ -22,6 +22,7 @@ use skep_proto::{
     swarmkit::{Service, list_tasks_request::Filters},
 };
 use skep_shapes::time;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 const COLUMNS: &[Column] = &[
@@ -74,7 +75,16 @@ impl Run {
             hint: format!("it continues, {see}"),
             interrupted: format!("interrupted; run {number} continues, {see}"),
         };
-        let poll = async || progress(connection, &service, number).await;
+        let mut lost_data = self.wait.lost_data();
+        let poll = async || {
+            let progress = progress(connection, &service, number).await?;
+            if let Progress::Running(line) = &progress
+                && lost_data.check([line.as_str()], Instant::now()).is_some()
+            {
+                return Err(Failure::Paused(line.clone()));
+            }
+            Ok(progress)
+        };
         let run = self.wait.start().until(messages, poll).await?;
         if run.state() != JobRunState::Succeeded {
             let error = if run.error.is_empty() {

@@ -99,6 +99,7 @@ pub async fn follow(
     let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
     let mut lines = Lines { services, printed: None };
     let mut last = Deployment::default();
+    let mut lost_data = wait.lost_data();
     let poll = async || {
         last = follower.next().await.inspect_err(|_| display.end())?;
         lines.print(&mut session.output, &mut display, &last)?;
@@ -124,6 +125,14 @@ pub async fn follow(
             && (!follower.runs_here() || last.applied.len() == deployed_services(&last))
         {
             return Ok(wait::Progress::Done(()));
+        }
+        let pending = last.progress.iter().filter(|service| !service.has_converged);
+        let troubles = pending.map(|service| service.trouble.as_str());
+        if let Some(trouble) = lost_data.check(troubles, Instant::now()) {
+            display.end();
+            return Err(Failure::Paused(one_line(&format!(
+                "a task is {trouble}. Deployment {number} continues: see 'skep stack status {stack}'"
+            ))));
         }
         Ok(wait::Progress::Streaming)
     };

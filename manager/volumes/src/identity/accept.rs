@@ -1,9 +1,12 @@
 //! `skep volume accept`: the operator declares what a node has to be the data of a pinned volume.
 
-use skep_objects::pinned_data::{obstacle, raised};
+use skep_objects::{
+    pinned_data::{obstacle, raised},
+    task::id,
+};
 use skep_proto::{
     skep::{AcceptVolumeRequest, FoundData, VolumeChange, VolumePin, pinned_data::State},
-    swarmkit::Node,
+    swarmkit::{Node, Task, TaskState, TaskStatus},
 };
 use skep_resources::volumes::{self, hostname};
 use skep_store::{Tables, Tx};
@@ -13,7 +16,7 @@ use crate::{
     Volumes,
     error::{Result, refuse},
     pins::check_idle,
-    users::locate,
+    users::{self, User, locate, service_names},
 };
 
 impl Volumes {
@@ -35,16 +38,46 @@ impl Volumes {
             Ok(found) => check_files(&pin, &found, *empty)?,
             Err(error) => change.warnings.push(format!("the volume was not looked at: {error}")),
         }
+        let jobs = backups(&self.store.view(), name, node_id);
+        change.warnings.extend(service_names(&jobs).into_iter().map(|job| {
+            format!(
+                "the next run of {job} saves this data as the latest backup; if you still want to \
+                 restore an earlier one, run 'skep service update --cron-suspend {job}'"
+            )
+        }));
         if !dry_run {
             let state = if *empty { State::AcceptedEmpty } else { State::Accepted };
             let accept = |tx: &mut Tx| {
                 let pin = idle_pin(tx, name, node_id)?;
-                set_data(tx, &pin, raised(pin.data.as_ref(), state, tx.now()))
+                set_data(tx, &pin, raised(pin.data.as_ref(), state, tx.now()))?;
+                fail_waiting_backups(tx, name, node_id)
             };
             self.store.update(accept).await?;
         }
         Ok(change)
     }
+}
+
+fn backups(tables: &Tables, name: &str, node_id: &str) -> Vec<User> {
+    let mut users = users::of_volumes(tables, &[name.to_owned()], node_id);
+    users.retain(|user| user.backs_up(name));
+    users
+}
+
+/// A run that has waited for the lost data must not save its replacement at once.
+fn fail_waiting_backups(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
+    let status = TaskStatus {
+        state: TaskState::Rejected.into(),
+        timestamp: Some(tx.now()),
+        err: format!("volume {name} did not have its data"),
+        ..Default::default()
+    };
+    for user in backups(tx, name, node_id) {
+        if let Some(id) = id(&user.task).filter(|_| user.task.meta.is_some() && !user.is_active()) {
+            tx.modify::<Task>(&id, |task| task.status = Some(status.clone()))?;
+        }
+    }
+    Ok(())
 }
 
 fn idle_pin(tables: &Tables, name: &str, node_id: &str) -> Result<VolumePin> {

@@ -56,11 +56,10 @@ async fn a_pruned_volume_keeps_its_tasks_and_its_backup_waiting_until_it_is_acce
         swarm.assert_waits(name, "had data on node1, but does not exist there");
     }
     assert_eq!((swarm.starts("db"), swarm.listed()), (vec![0], vec!["node1: missing".into()]));
-    swarm.remove("backup").await;
 
     assert_refused(swarm.accept(false).await, "add --empty");
-    swarm.accept(true).await.unwrap();
-    assert_eq!(swarm.starts("db"), [0, 0]);
+    assert!(swarm.accept(true).await.unwrap().warnings[0].contains("the next run of backup"));
+    assert_eq!([swarm.starts("db"), swarm.starts("backup")], [vec![0, 0], vec![]]);
     // The new data is protected in turn.
     swarm.create(database().replicas(0)).await;
     swarm.nodes.disk("node1").prune();
@@ -289,4 +288,14 @@ async fn a_false_report_takes_no_working_volume() {
     pass(60).await;
     swarm.create(database()).await;
     assert_eq!(swarm.nodes_of("db"), "node1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_is_old_as_soon_as_the_pin_has_a_later_generation() {
+    let swarm = Swarm::stopped().await;
+    swarm.complete_move().await;
+    swarm.pin("node1", true).await.unwrap();
+    let request = AcceptVolumeRequest { name: "data".into(), ..Default::default() };
+    swarm.volumes.accept(&request).await.unwrap();
+    assert_refused(swarm.pin("node2", false).await, "node2 has only an old copy");
 }

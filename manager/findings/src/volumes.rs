@@ -9,17 +9,22 @@ use skep_diagnosis::{
 use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::replicas,
-    containers::service,
+    containers::{is_running, service},
     names,
+    pinned_data::{self, Obstacle},
     service::{is_global, is_job},
+    task::is_of_job,
+    volumes::mounts_any,
 };
 use skep_proto::{
     local_data::needs_local_data,
-    skep::{LocalVolume, local_volume::State, volume_operation::Phase},
-    swarmkit::Service,
+    skep::{
+        LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase,
+    },
+    swarmkit::{Service, Task},
 };
 
-use skep_store::Tables;
+use skep_store::{By, Tables};
 use skep_volumes::listing;
 
 use super::{Facts, LISTED_MAX, actions, objects};
@@ -40,7 +45,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
         let of_copies = copies.iter().flat_map(|copy| {
             [
                 misplaced(tables, copy),
-                missing(copy),
+                wrong_data(tables, copy).or_else(|| missing(copy)),
                 backup(tables, copy, now),
                 operation(copy, now),
             ]
@@ -122,6 +127,40 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
             ),
         ])
     })
+}
+
+/// A pinned volume on which no task may start. A move confirms its data within moments.
+fn wrong_data(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
+    let pin = volume.pin.as_ref().filter(|_| !volume.service_names.is_empty())?;
+    let state = match pinned_data::state(pin)? {
+        // The pin follows the node's report within seconds.
+        DataState::Matching if volume.state() == State::Missing => DataState::Missing,
+        state => state,
+    };
+    let Obstacle { cause, advice, accept } = pinned_data::obstacle_in(pin, state)?;
+    let is_busy = volume.operation.as_ref().is_some_and(|operation| !operation.has_ended());
+    let (id, title) = match state {
+        DataState::Missing => (Id::VolumeMissing, title!("the data of a volume is gone")),
+        DataState::Awaited => (Id::VolumeData, title!("a volume awaits its data")),
+        DataState::Old => (Id::VolumeData, title!("a volume is an old copy")),
+        DataState::Other => (Id::VolumeData, title!("a volume has other data than before")),
+        _ if is_busy => return None,
+        _ => (Id::VolumeData, title!("the data of a volume is not confirmed")),
+    };
+    let mut what = format!("volume {} {cause}, so no task starts on it", volume.name);
+    if let Some(task) = running_task(tables, volume).filter(|_| pinned_data::is_wrong(pin)) {
+        let task = names::task(task);
+        what += &format!("; {task} has started before this was known, and runs without that data");
+    }
+    let finding =
+        Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
+    Some(finding.actions([Action::skep(ActionKind::Run, accept.iter().map(String::as_str))]))
+}
+
+fn running_task<'t>(tables: &'t Tables, volume: &LocalVolume) -> Option<&'t Task> {
+    let tasks = tables.find::<Task>(By::Node(volume.node_id.parse().ok()?)).map(|task| &**task);
+    let names = std::slice::from_ref(&volume.name);
+    tasks.filter(|task| !is_of_job(task)).find(|task| is_running(task) && mounts_any(task, names))
 }
 
 fn missing(volume: &LocalVolume) -> Option<Finding> {

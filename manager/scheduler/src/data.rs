@@ -11,7 +11,7 @@ use skep_objects::{
     settings::ServiceSettings,
     sticky::is_sticky,
     task::{created_at, is_of_job},
-    volumes::{Mounted, of_task, service_name},
+    volumes::{Mounted, of_task, other_data, service_name},
 };
 use skep_proto::{
     ids::NodeId,
@@ -92,7 +92,7 @@ pub fn node_for(
         record => record?,
     };
     let slot = DataOfSlot { tables, task, mounted, is_sticky, record };
-    if let Some(recorded) = slot.recorded_node().filter(|_| is_sticky) {
+    if let Some(recorded) = slot.recorded_node().filter(|node| is_sticky && !slot.has_left(*node)) {
         // The label may be older than a move of the pins.
         let labelled = labelled.filter(|node| !slot.has_pin_on(recorded) || slot.has_pin_on(*node));
         return slot.check_pins(labelled.unwrap_or(recorded)).map(Some);
@@ -194,6 +194,19 @@ impl DataOfSlot<'_> {
         self.mounted
             .iter()
             .any(|volume| volumes::is_pinned_on(self.tables, &volume.name, node.as_str()))
+    }
+
+    /// Whether all data of the slot has moved away from this node. A move cannot update the record
+    /// of a removed service that has only followed the pins of another.
+    fn has_left(&self, node: NodeId) -> bool {
+        let has_moved = |Mounted { name, .. }: &Mounted| {
+            !volumes::is_pinned_on(self.tables, name, node.as_str())
+                && self.binding_pins(name).is_ok_and(|pins| !pins.is_empty())
+                && volumes::holders(self.tables, name).all(|holder| holder.id != node.as_str())
+        };
+        !self.mounted.is_empty()
+            && other_data(self.task.spec.as_deref()).is_none()
+            && self.mounted.iter().all(has_moved)
     }
 
     fn check_pins(&self, node: NodeId) -> Result<NodeId, DataWait> {

@@ -170,3 +170,14 @@ async fn a_service_that_appears_during_the_stop_is_checked_too() {
     swarm.write(service("app").mount(mount::Type::Bind, "/srv")).await;
     swarm.assert_end(Phase::Failed, "app also writes to /srv", "node1").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_was_removed_during_a_move_returns_to_the_moved_data() {
+    let swarm = Swarm::with(database()).await;
+    swarm.remove("db").await;
+    swarm.create(service("renamed").label(STICKY)).await;
+    swarm.remove("renamed").await;
+    swarm.complete_move().await;
+    swarm.create(service("renamed").label(STICKY)).await;
+    assert_eq!((swarm.nodes_of("renamed"), swarm.starts("renamed")), ("node2".into(), vec![1, 2]));
+}

@@ -160,3 +160,118 @@ async fn an_export_names_the_tasks_that_write_meanwhile() {
     let first = swarm.volumes.export(&request).await.unwrap().next().await.unwrap().unwrap();
     assert!(first.warning.starts_with("db may write meanwhile"), "{first:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_prune_spares_a_volume_that_is_needed_again() {
+    let request = RemoveLocalVolumeRequest {
+        name: "data".into(),
+        node_id: "node1".into(),
+        ..Default::default()
+    };
+    // The service returns while the node is asked, or while it removes the volume.
+    for (delay, writes) in [(500, Some(1)), (1_500, None)] {
+        let swarm = Swarm::with(database()).await;
+        swarm.remove("db").await;
+        let create = async {
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+            swarm.write(database().replicas(0)).await;
+        };
+        assert_refused(tokio::join!(swarm.volumes.prune(&request), create).0, "mounts volume data");
+        assert_eq!((swarm.pins().len(), swarm.nodes.disk("node1").writes), (1, writes));
+    }
+    let swarm = Swarm::with(database()).await;
+    swarm.remove("db").await;
+    swarm.start_move().await.unwrap();
+    assert_refused(swarm.volumes.prune(&request).await, "busy with an operation");
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_data_is_restored_only_into_an_idle_pinned_volume() {
+    let swarm = Swarm::with(database()).await;
+    let restore = async |node: &str| {
+        let (name, node_id) = ("data".into(), node.into());
+        let request = RestoreVolumeRequest { name, node_id, stop: true, ..Default::default() };
+        swarm.volumes.restore(&request, 1).await
+    };
+    assert_refused(restore("node2").await, "is pinned on another node than node2");
+    swarm.nodes.disk("node1").inspection =
+        Some(|facts| (facts.keeps_data, facts.kept) = (true, vec![Default::default()]));
+    *swarm.nodes.fault.lock() = Some((Action::BeginRestore, Some(Status::internal("has begun"))));
+    swarm.start_move().await.unwrap();
+    assert_refused(restore("node1").await, "is busy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_needs_an_idle_volume_on_an_existing_node() {
+    let swarm = Swarm::with(database()).await;
+    let accept = async |name: &str| {
+        swarm.volumes.accept(&AcceptVolumeRequest { name: name.into(), ..Default::default() }).await
+    };
+    assert_refused(accept("../data").await, "is not a valid name");
+    assert_refused(swarm.remove_volume("node2").await, "no such volume");
+    swarm.start_move().await.unwrap();
+    assert_refused(accept("data").await, "is busy");
+    swarm.until(Phase::Done).await;
+    swarm.store.update(|tx| tx.remove::<Node>(&"node2".parse().unwrap())).await.unwrap();
+    assert_refused(accept("data").await, "node node2 was removed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_checks_of_a_move_are_repeated_when_it_is_stored() {
+    let swarm = Swarm::with(database()).await;
+    let (first, second) = tokio::join!(swarm.start_move(), swarm.start_move());
+    assert_refused(first.and(second), "is busy");
+
+    let swarm = Swarm::with(service("db")).await;
+    let pin = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        swarm.pin("node3", true).await.unwrap();
+    };
+    assert_refused(tokio::join!(swarm.start_move(), pin).0, "is not pinned on node1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_checks_of_a_move_are_repeated_before_the_stop_and_before_the_start() {
+    let swarm = Swarm::with(database()).await;
+    swarm.start_move().await.unwrap();
+    swarm.until(Phase::Copying).await;
+    swarm.set_availability("node2", Availability::Pause).await;
+    swarm.assert_end(Phase::Failed, "db cannot run on node2", "node1").await;
+    assert_eq!(swarm.starts("db"), [0]);
+
+    let swarm = Swarm::with(database()).await;
+    swarm.start_move().await.unwrap();
+    swarm.until(Phase::Stopped).await;
+    swarm.store.update(|tx| crate::pins::add_own_pin(tx, "data", "node2")).await.unwrap();
+    swarm.assert_end(Phase::Failed, "already pinned or in use on node2", "node1").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_copies_nothing_that_its_source_has_not_identified() {
+    let swarm = Swarm::with(database()).await;
+    *swarm.nodes.fault.lock() = Some((Action::Identify, Some(Status::unavailable("away"))));
+    swarm.start_move().await.unwrap();
+    swarm.assert_end(Phase::Failed, "has not identified the data", "node1").await;
+    assert_eq!(swarm.starts("db"), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_cannot_be_met_says_why() {
+    let swarm = Swarm::with(database()).await;
+    let no_downtime = MoveVolumesRequest {
+        max_downtime: Some(Default::default()),
+        ..Swarm::move_request("node2")
+    };
+    for node in ["node2", "node3"] {
+        swarm.set_availability(node, Availability::Pause).await;
+    }
+    for (request, reason) in [
+        (Swarm::move_request("node1"), "it is on node1 already"),
+        (Swarm::move_request(""), "no other node is active"),
+        (no_downtime, "at least 1s"),
+    ] {
+        assert_refused(swarm.volumes.start_moves(&request).await, reason);
+    }
+    let cancelled = swarm.store.update(|tx| crate::cancel(tx, "data")).await;
+    assert_refused(cancelled.map_err(Into::into), "no operation in progress");
+}

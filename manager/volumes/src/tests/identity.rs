@@ -299,3 +299,14 @@ async fn a_copy_is_old_as_soon_as_the_pin_has_a_later_generation() {
     swarm.volumes.accept(&request).await.unwrap();
     assert_refused(swarm.pin("node2", false).await, "node2 has only an old copy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_was_prepared_at_the_time_of_the_backup_waits_for_its_node() {
+    let mut swarm = Swarm::with(database()).await;
+    swarm.end(&swarm.tasks("db")[0], TaskState::Failed).await;
+    pass(1).await;
+    swarm.nodes.disk("node1").is_silent = true;
+    swarm.restore(&swarm.pins()[0]).await;
+    pass(60).await;
+    assert_eq!(swarm.starts("db"), [0]);
+}

@@ -39,7 +39,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const FIRST_PROBES_MAX: usize = 20;
 /// Maximum concurrent probes. More silent engines are a mass failure, which the brake delays
 /// anyway.
-const PROBES_MAX: usize = 64;
+pub(super) const PROBES_MAX: usize = 64;
 
 /// What is known of an engine's gossip port.
 #[derive(Debug)]

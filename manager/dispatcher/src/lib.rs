@@ -40,6 +40,7 @@ mod node_writes;
 mod rate;
 mod relay_service;
 mod report_writes;
+mod searching_engines;
 mod service;
 mod session_message;
 mod session_stream;
@@ -195,6 +196,7 @@ async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
         liveness_loop::record_unknown(leadership),
         liveness_loop::end_unconfirmed(leadership),
         engine_probe::run(leadership),
+        searching_engines::run(leadership),
         forwarders::run(leadership),
         leadership.driver_secrets.run(&leadership.store, plugins, on_secrets),
     );

@@ -50,6 +50,21 @@ async fn an_engine_that_refuses_connections_has_the_grace_of_a_small_swarm() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_engine_that_is_alive_has_time_to_find_the_only_manager() {
+    let engines = [("searching", "127.79.46.2"), ("dead", "127.79.46.3")];
+    let nodes = engines.map(|(name, _)| (name, State::Ready));
+    let running = Running::with_managers(&["manager1"], &nodes).await;
+    for (name, addr) in engines {
+        running.change(name, |node| node.status.get_or_insert_default().addr = addr.into()).await;
+    }
+    let _port = TcpListener::bind((engines[0].1, GOSSIP_PORT)).await.unwrap();
+    sleep(seconds(150)).await;
+    assert_eq!(engines.map(|(name, _)| running.stored(name).0), [State::Unknown, State::Down]);
+    sleep(seconds(60)).await;
+    assert_eq!(running.stored("searching").0, State::Down);
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_fall_silent_together_keep_their_tasks_until_the_operator_decides() {
     let names: Vec<String> = (0..30).map(|i| format!("w{i}")).collect();
     let nodes: Vec<_> = names.iter().map(|name| (name.as_str(), State::Ready)).collect();

@@ -36,6 +36,10 @@ pub struct Running {
 
 impl Running {
     pub async fn with(nodes: &[(&str, State)]) -> Running {
+        Running::with_managers(&["manager1", "manager2"], nodes).await
+    }
+
+    pub async fn with_managers(managers: &[&str], nodes: &[(&str, State)]) -> Running {
         let store = Store::system();
         let solo = lead_alone(&store);
         let key = |t| EncryptionKey { lamport_time: t, ..Default::default() };
@@ -51,7 +55,7 @@ impl Running {
         for result in store.batch(objects, |tx, node| tx.create(node)).await {
             result.unwrap();
         }
-        let group = Arc::new(TestGroup::of(&["manager1", "manager2"]));
+        let group = Arc::new(TestGroup::of(managers));
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
             store: store.clone(),

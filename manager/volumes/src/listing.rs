@@ -7,6 +7,7 @@ use skep_objects::{
     containers::tasks_of,
     names,
     node::{machines, runs_tasks},
+    pinned_data::supersedes,
     task::state,
 };
 use skep_proto::{
@@ -90,7 +91,7 @@ pub(crate) fn describe(
     let mark = reported.and_then(|volume| volume.mark.as_ref());
     let is_superseded = |mark: &DataMark| {
         let mut pinned = list::<VolumePin>(tables, &[name]).flatten().filter_map(|pin| pin.data);
-        pinned.any(|data| data.id == mark.id && data.generation > mark.generation)
+        pinned.any(|data| supersedes(&data, mark))
     };
     LocalVolume {
         name: name.to_owned(),

@@ -10,9 +10,11 @@ use futures::{
 use prost::Message as _;
 use skep_objects::{containers::reporter, names::hostname};
 use skep_proto::{
+    pairing::partner_id,
     skep::{ContainerAccess, VolumeCommand, VolumeFacts, volume_command::Action},
     swarmkit::Node,
 };
+use skep_store::Tables;
 use skep_usage::Samples;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -49,6 +51,11 @@ pub type Answer = BoxStream<'static, Result<Bytes>>;
 
 pub fn no_input() -> Data {
     stream::empty().boxed()
+}
+
+/// Whether the node is paired with a daemon, which may be stopped.
+pub fn has_skepd(tables: &Tables, node_id: &str) -> bool {
+    tables.get_text::<Node>(node_id).is_some_and(|node| partner_id(node).is_some())
 }
 
 /// Why a node reports no volumes, and what to do.

@@ -142,6 +142,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_slots_of_a_service_that_has_just_returned_stay() {
+        let swarm = Swarm::of(FakeNode::default()).await;
+        swarm.leave("db", "data", "n1").await;
+        swarm.create(idle_service("db", "data", "/data")).await;
+        let store = &swarm.volumes.store;
+        assert!(store.update(|tx| remove_slot(tx, ("db".into(), 1))).await.is_err());
+        assert_eq!(sticky::slots(&store.view(), "db"), [1]);
+    }
+
+    #[tokio::test]
     async fn a_volume_that_its_node_does_not_delete_stays_pinned() {
         let swarm = Swarm::of(FakeNode { cannot_remove: true, ..Default::default() }).await;
         swarm.create(Node { id: "silent".into(), ..Default::default() }).await;

@@ -12,6 +12,7 @@ use skep_store::{Tables, Tx};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
+    identity::Checked,
     operation::tasks_on,
     pins::check_idle,
 };
@@ -24,7 +25,11 @@ impl Volumes {
         let hostname = hostname(&self.store.view(), node_id).to_owned();
         if is_pinned_on(&self.store.view(), name, node_id) {
             // The right data may have returned since the last check.
-            self.check_data(name, node_id).await?;
+            if self.check_data(name, node_id).await? == Checked::NoAnswer && !forget {
+                return refuse(format!(
+                    "volume {name} is pinned on {hostname}, which has not identified its data"
+                ));
+            }
         }
         check_unused(&self.store.view(), name, node_id)?;
         let exists = if *forget {

@@ -68,6 +68,11 @@ pub fn mark(data: &PinnedData) -> DataMark {
     DataMark { id: data.id.clone(), generation: data.generation, is_old: false }
 }
 
+/// Whether the pinned data is a later generation of what has this mark.
+pub fn supersedes(data: &PinnedData, mark: &DataMark) -> bool {
+    data.id == mark.id && data.generation > mark.generation
+}
+
 /// Why no task may start on a pinned volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {

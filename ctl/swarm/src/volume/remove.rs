@@ -7,8 +7,9 @@ use super::{kept, pin::print, slow_request};
 
 /// Remove a volume from one node, such as the old copy after a move
 ///
-/// It must not be pinned or in use there. The containers of its old tasks are removed with it. The
-/// node keeps the data for 7 days, or until its disk needs the room; see 'skep volume restore'.
+/// It must not be in use there, or have the data of a pin. The containers of its old tasks are
+/// removed with it. The node keeps the data for 7 days, or until its disk needs the room; see 'skep
+/// volume restore'.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep volume rm --node node-1 shop_db")]
 pub struct Remove {

@@ -4,7 +4,6 @@ use prost::Message as _;
 use skep_objects::{
     pinned_data::{self, in_state, is_wrong, obstacle, raised, restores},
     task::{id, is_alive, is_on_worker, state},
-    volumes::STOP_LABEL,
 };
 use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
@@ -23,7 +22,7 @@ use super::rules::{self, Step};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
-    operation::tasks_on,
+    operation::{tasks_on, transitions::replace_tasks},
 };
 
 /// The longest path has four steps. The others are for a second check at the same time.
@@ -156,13 +155,7 @@ pub fn replace_unstarted_tasks(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
         is_alive(task) && is_on_worker(task) && state(task) < TaskState::Starting as i32
     });
     let ids: Vec<TaskId> = unstarted.filter(|task| !is_restore(task)).filter_map(id).collect();
-    for id in ids {
-        tx.modify::<Task>(&id, |task| {
-            let labels = &mut task.annotations.get_or_insert_default().labels;
-            labels.insert(STOP_LABEL.to_owned(), "a check of its data".to_owned());
-        })?;
-    }
-    Ok(())
+    replace_tasks(tx, &ids, "a check of its data")
 }
 
 /// A copy of wrong data would look like the right data.

@@ -7,16 +7,15 @@ use skep_objects::{
 };
 use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
-    pairing::partner_id,
     skep::{PinnedData, VolumeOperation, VolumePin, pinned_data::State},
-    swarmkit::{Cluster, Node},
+    swarmkit::Cluster,
 };
 use skep_resources::{list, save, volumes};
 use skep_store::{Store, Tx};
 use skep_work::{Activity, Failure, Next, Worker, Workers};
 
 use super::{BACKOFF, check::replace_unstarted_tasks};
-use crate::error::Result;
+use crate::{error::Result, nodes::has_skepd};
 
 /// Returns when no restored pin is left to prepare. Safe to drop.
 pub async fn prepare(store: &Store) {
@@ -54,8 +53,7 @@ async fn prepare_all(store: &Store) -> Result<()> {
 
 fn prepare_pin(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
     let Some(pin) = volumes::pin(tx, &pin.name, &pin.node_id)? else { return Ok(()) };
-    let has_skepd =
-        tx.get_text::<Node>(&pin.node_id).is_some_and(|node| partner_id(node).is_some());
+    let has_skepd = has_skepd(tx, &pin.node_id);
     let data = Some(restored(&pin.data.clone().unwrap_or_default(), has_skepd));
     replace_unstarted_tasks(tx, &pin)?;
     Ok(save(tx, &VolumePin { data, ..pin })?)

@@ -119,7 +119,7 @@ fn old_mark(
     let old = match &volume.mark {
         Some(mark) if mark.is_old => return None,
         Some(mark) => {
-            newest.find(|data| data.id == mark.id && data.generation > mark.generation)?;
+            newest.find(|data| pinned_data::supersedes(data, mark))?;
             DataMark { is_old: true, ..mark.clone() }
         }
         // A move without marks has left it behind.

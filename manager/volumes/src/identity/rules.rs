@@ -1,6 +1,6 @@
 //! Compares a pin with what its node has.
 
-use skep_objects::pinned_data::{in_state, mark};
+use skep_objects::pinned_data::{in_state, mark, supersedes};
 use skep_proto::skep::{DataMark, FoundData, PinnedData, pinned_data::State};
 
 /// The next step. After each one, the two are compared again.
@@ -51,9 +51,7 @@ fn accepted(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
 
 /// Only the copy that the move has made or left becomes the next generation.
 fn raised(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
-    let is_earlier =
-        |found: &DataMark| found.id == pinned.id && found.generation < pinned.generation;
-    found.is_some_and(is_earlier).then(|| Step::Mark(mark(pinned)))
+    found.is_some_and(|found| supersedes(pinned, found)).then(|| Step::Mark(mark(pinned)))
 }
 
 /// The node is believed, unless its volume is empty or an old copy of data that was marked.

@@ -145,7 +145,7 @@ impl Runner {
             }
             let running = alive_tasks(tx, operation, is_on_worker);
             transitions::lock(tx, operation, "")?;
-            transitions::replace_tasks(tx, operation, &running).map(|()| true)
+            transitions::replace_tasks(tx, &running, &operation.purpose()).map(|()| true)
         });
         if was_running.await? {
             // The services start again in any case.

@@ -15,6 +15,7 @@ use super::{runner::Runner, tasks_on};
 use crate::{
     error::{Result, VolumeError, refuse},
     identity::{Checked, refuse_if_wrong, set_data},
+    nodes::has_skepd,
 };
 
 impl Runner {
@@ -76,14 +77,17 @@ impl Runner {
             if !is_wrong || !has_restored(&self.volumes.store.view(), &self.operation, &name) {
                 continue;
             }
-            // A node without skepd cannot tell, so the job's exit code decides.
-            if self
-                .volumes
-                .identify(&node_id, &name)
-                .await
-                .is_ok_and(|found| !found.exists || found.is_empty)
-            {
-                return refuse(format!("the job has left volume {name} empty"));
+            match self.volumes.identify(&node_id, &name).await {
+                Ok(found) if !found.exists || found.is_empty => {
+                    return refuse(format!("the job has left volume {name} empty"));
+                }
+                Err(error @ VolumeError::Interrupted(_))
+                    if has_skepd(&self.volumes.store.view(), &node_id) =>
+                {
+                    return Err(error);
+                }
+                // If the node can never tell, the job's exit code decides.
+                _ => {}
             }
             self.write(|tx, _| raise(tx, &name, &node_id, State::Accepted)).await?;
         }

@@ -15,7 +15,7 @@ mod runner;
 mod start;
 #[cfg(test)]
 mod tests;
-mod transitions;
+pub mod transitions;
 mod worker;
 
 use std::time::Duration;

@@ -167,7 +167,7 @@ fn undo_if_unused(
         return Ok(());
     }
     let ids: Vec<TaskId> = new_tasks(tx, operation).filter_map(id).collect();
-    transitions::replace_tasks(tx, operation, &ids)?;
+    transitions::replace_tasks(tx, &ids, &operation.purpose())?;
     transitions::move_pins(tx, operation, &operation.to_node_id, &operation.node_id)
 }
 

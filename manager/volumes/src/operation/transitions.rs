@@ -37,7 +37,7 @@ pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
         return Err(VolumeError::Interrupted(format!("job {} has started", service_name(job))));
     }
     let ids: Vec<TaskId> = tasks.into_iter().filter_map(id).collect();
-    replace_tasks(tx, operation, &ids)?;
+    replace_tasks(tx, &ids, &operation.purpose())?;
     lock(tx, operation, "")?;
     operation.stopped_at = Some(tx.now());
     operation.since_version = tx.version();
@@ -108,13 +108,13 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
 }
 
 /// Has the orchestrator replace these tasks, whatever their restart policy.
-pub fn replace_tasks(tx: &mut Tx, operation: &VolumeOperation, ids: &[TaskId]) -> Result<()> {
+pub fn replace_tasks(tx: &mut Tx, ids: &[TaskId], purpose: &str) -> Result<()> {
     for id in ids {
         tx.modify::<Task>(id, |task| {
             task.annotations
                 .get_or_insert_default()
                 .labels
-                .insert(STOP_LABEL.to_owned(), operation.purpose());
+                .insert(STOP_LABEL.to_owned(), purpose.to_owned());
         })?;
     }
     Ok(())

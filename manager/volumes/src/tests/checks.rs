@@ -275,3 +275,30 @@ async fn a_request_that_cannot_be_met_says_why() {
     let cancelled = swarm.store.update(|tx| crate::cancel(tx, "data")).await;
     assert_refused(cancelled.map_err(Into::into), "no operation in progress");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_starts_just_before_the_stop_is_not_stopped() {
+    let swarm = Swarm::with(database()).await;
+    swarm.create(writing_job("migrate", "image")).await;
+    let stop = |tx: &mut skep_store::Tx| {
+        let kind = volume_operation::Kind::Snapshot;
+        let mut operation = crate::plan::new(tx, kind, vec!["data".into()], "node1");
+        crate::operation::transitions::stop(tx, &mut operation)
+    };
+    assert_refused(swarm.store.update(stop).await.map_err(Into::into), "job migrate has started");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_takes_part_in_one_copy_at_a_time() {
+    let swarm = Swarm::with(database()).await;
+    *swarm.nodes.fault.lock() = Some((Action::Send, None));
+    swarm.start_move().await.unwrap();
+    let second = |tx: &mut skep_store::Tx| {
+        let kind = volume_operation::Kind::Snapshot;
+        let mut operation = crate::plan::new(tx, kind, vec!["other".into()], "node2");
+        crate::plan::create(tx, &mut operation)
+    };
+    swarm.store.update(second).await.unwrap();
+    pass(60).await;
+    assert_eq!(swarm.until(Phase::Preparing).await.message, "waiting for an earlier copy");
+}

@@ -213,6 +213,48 @@ async fn a_forced_pin_admits_only_a_restore_that_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restore_job_does_not_count_while_the_daemon_of_its_node_is_silent() {
+    let swarm = Swarm::stopped().await;
+    let pair = |node: &mut Node| {
+        let annotations = node.spec.get_or_insert_default().annotations.get_or_insert_default();
+        annotations.labels.insert(skep_proto::pairing::DAEMON_LABEL.into(), "node2".into());
+    };
+    swarm.change_node("node2", pair).await;
+    swarm.pin("node2", true).await.unwrap();
+    swarm.create(database()).await;
+    swarm.create(restore_job(IDLES)).await;
+    swarm.nodes.disk("node2").is_silent = true;
+    swarm.run("restore").await;
+    pass(300).await;
+    swarm.assert_waits("db", "awaits its data on node2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_volume_is_not_removed_by_its_last_known_state() {
+    let swarm = Swarm::stopped().await;
+    let mark = swarm.nodes.disk("node1").mark.take();
+    pass(20).await;
+    assert_eq!(swarm.listed(), ["node1: other data"]);
+    *swarm.nodes.fault.lock() = Some((Action::Identify, Some(Status::unavailable("busy"))));
+    swarm.nodes.disk("node1").mark = mark;
+    assert_refused(swarm.remove_volume("node1").await, "has not identified its data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_data_uses_up_no_restart_attempt() {
+    let swarm = Swarm::with(database().restart_attempts(1)).await;
+    let (writes, mark) = (Some(1), swarm.nodes.disk("node1").mark.clone());
+    swarm.nodes.disk("node1").prune();
+    swarm.end(&swarm.tasks("db")[0], TaskState::Failed).await;
+    pass(600).await;
+    swarm.assert_waits("db", "had data on node1");
+    swarm.nodes.disk("node1").writes = writes;
+    swarm.nodes.disk("node1").mark = mark;
+    pass(30).await;
+    assert_eq!((swarm.nodes_of("db"), swarm.starts("db")), ("node1".into(), vec![0, 1]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_forced_pin_does_not_start_on_an_old_copy_and_an_import_fills_it() {
     let swarm = Swarm::stopped().await;
     swarm.complete_move().await;

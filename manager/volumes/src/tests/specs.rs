@@ -90,6 +90,10 @@ impl Spec {
         self.task(|task| task.restart.get_or_insert_default().set_condition(RestartCondition::None))
     }
 
+    pub fn restart_attempts(self, attempts: u64) -> Spec {
+        self.task(|task| task.restart.get_or_insert_default().max_attempts = attempts)
+    }
+
     fn task(mut self, change: impl FnOnce(&mut TaskSpec)) -> Spec {
         change(self.0.task.as_mut().unwrap());
         self

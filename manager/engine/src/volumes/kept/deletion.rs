@@ -3,7 +3,7 @@
 use std::{fs::File, io, path::Path, time::Duration};
 
 use skep_folder_copy::is_full;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{debug, info};
 
@@ -12,16 +12,28 @@ use crate::{local_engine::unit, volumes::streams::blocking};
 
 /// Short, because a container can fill the rest of a disk in a few seconds.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+/// Measured by the monotonic clock, so that a wrong time of day can be corrected first.
+const EXPIRY_DELAY: Duration = Duration::from_secs(6 * 60 * 60);
 
 impl KeptVolumes {
     /// Deletes leftovers, and data that has expired.
     pub async fn delete_expired(&self, all: Vec<Kept>) {
         let now = now_millis();
         for kept in all {
-            if kept.current(now).is_none() {
+            if kept.description.is_none() || self.has_stayed_expired(&kept, now) {
                 self.try_delete(kept, "it has expired").await;
             }
         }
+    }
+
+    fn has_stayed_expired(&self, kept: &Kept, now_millis: i64) -> bool {
+        let expired_since = &mut self.state.lock().expired_since;
+        if kept.current(now_millis).is_some() {
+            expired_since.remove(&kept.name);
+            return false;
+        }
+        let since = expired_since.entry(kept.name.clone()).or_insert_with(Instant::now);
+        since.elapsed() >= EXPIRY_DELAY
     }
 
     /// Deletes all kept data of a volume.

@@ -19,6 +19,7 @@ use std::{
 use parking_lot::Mutex;
 use skep_folder_copy::{Size, is_full, measure};
 use skep_proto::skep::KeptData;
+use tokio::time::Instant;
 use tonic::Status;
 
 pub use self::description::Description;
@@ -78,6 +79,8 @@ struct State {
     leased: HashSet<String>,
     /// By the ID of the data.
     sizes: HashMap<String, Size>,
+    /// When each volume was first seen as expired, by its name.
+    expired_since: HashMap<String, Instant>,
     /// The engine's folder for volumes, while it has kept ones.
     disk: Option<PathBuf>,
 }
@@ -118,6 +121,7 @@ impl KeptVolumes {
             all.iter().filter_map(|kept| Some(&kept.description.as_ref()?.id)).collect();
         let mut state = self.state.lock();
         state.sizes.retain(|id, _| ids.contains(id));
+        state.expired_since.retain(|name, _| all.iter().any(|kept| kept.name == *name));
         state.disk = all.first().and_then(|kept| kept.folder.ancestors().nth(2)).map(PathBuf::from);
         Ok(all)
     }

@@ -213,6 +213,11 @@ async fn data_expires_after_seven_days() {
     node.keep("six", 6);
     node.keep("seven", 7);
     assert_eq!(node.kept().await, ["six"]);
+    assert_eq!(node.names().len(), 3, "the time of day may be wrong");
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(6 * 60 * 60)).await;
+    tokio::time::resume();
+    assert_eq!(node.kept().await, ["six"]);
     assert_eq!(node.names().len(), 2);
 }
 

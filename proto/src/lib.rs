@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod backups;
 pub mod canary;
 pub mod codec;
 pub mod containers;

@@ -52,6 +52,9 @@ redacted! {
     skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier, device_code }
     skep::SignInResponse { name; token }
     skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
+    skep::ResticAccess { key_id; url, password, environment, ssh_key }
+    skep::ResticCommand { host, tags, snapshot_id, task_id; command }
+    skep::ReadBackupResponse { is_end; data }
     skep::AcmeAccount { directory, email, profile, url; key }
     skep::AddReceiverRequest { name, format; url }
     skep::NotificationReceiver { name, format; url }

@@ -38,10 +38,17 @@ impl VolumeOperation {
         self.volumes.iter().any(|volume| volume == name)
     }
 
+    /// Whether its volumes and their tasks go to another node.
+    pub fn changes_node(&self) -> bool {
+        self.kind() == Kind::Move || self.node_id != self.to_node_id
+    }
+
     /// What it does, such as `a move to node-2`.
     pub fn purpose(&self) -> String {
         match self.kind() {
             Kind::Move => format!("a move to {}", self.to_hostname),
+            Kind::Snapshot if self.is_for_backup => "a backup".to_owned(),
+            Kind::Import if self.is_for_backup => "a restore".to_owned(),
             Kind::Snapshot => "an export".to_owned(),
             Kind::Import => "an import".to_owned(),
             Kind::Job => "a job".to_owned(),

@@ -115,6 +115,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.RaftAdmin", CLIENTS_ONLY)
     },
     service("skep.v1.RaftStream", NODES_ONLY),
+    Service { repeatable: &["Get*", "List*"], ..service("skep.v1.Repository", LEADER_FOR_CLIENTS) },
     service("skep.v1.Restore", CLIENTS_ONLY),
     Service {
         repeatable: &["Explain", "Plan"],

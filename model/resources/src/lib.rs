@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod autoscaling;
+pub mod backups;
 pub mod blocked;
 pub mod canary;
 pub mod cluster_volumes;
@@ -61,7 +62,7 @@ pub fn is_reserved(name: &str) -> bool {
 /// Whether resources of this kind hold keys or digests, which no reply may contain.
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
-        AcmeAccount, IdentityProvider, NotificationReceiver, SiteCertificate, User, UserAuthority,
+        AcmeAccount, BackupRepository, IdentityProvider, NotificationReceiver, SiteCertificate, User, UserAuthority,
     };
     [
         User::KIND,
@@ -70,6 +71,7 @@ pub fn is_confidential(kind: &str) -> bool {
         AcmeAccount::KIND,
         SiteCertificate::KIND,
         NotificationReceiver::KIND,
+        BackupRepository::KIND,
     ]
     .contains(&kind)
 }

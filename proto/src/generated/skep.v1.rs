@@ -1576,6 +1576,150 @@ pub mod certificates_server {
         }
     }
 }
+/// What restic needs to open a repository. All of it is secret, also the URL.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ResticAccess {
+    /// As for restic's --repo.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub password: ::prost::alloc::string::String,
+    /// The key that the password opens, so that restic need not try the others. May be empty.
+    #[prost(string, tag = "3")]
+    pub key_id: ::prost::alloc::string::String,
+    /// Variables of the storage, such as AWS_ACCESS_KEY_ID.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub environment: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// For SFTP: a private key, and lines of known_hosts.
+    #[prost(string, tag = "5")]
+    pub ssh_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub ssh_known_hosts: ::prost::alloc::string::String,
+    /// PEM, for a server with a private CA.
+    #[prost(string, tag = "7")]
+    pub ca_certificates: ::prost::alloc::string::String,
+}
+/// A complete backup: a snapshot, and its receipt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Backup {
+    /// The ID of the snapshot. People see its first 8 digits.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "backup::Kind", tag = "2")]
+    pub kind: i32,
+    /// The swarm that has made it: the ID of the cluster, with a suffix after each restore.
+    #[prost(string, tag = "3")]
+    pub swarm: ::prost::alloc::string::String,
+    /// Of its run. It orders the backups of one swarm, whatever the clocks say.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    #[prost(string, tag = "5")]
+    pub volume: ::prost::alloc::string::String,
+    /// From 1. It tells the volumes of replicas apart that have the same name.
+    #[prost(uint64, tag = "6")]
+    pub slot: u64,
+    #[prost(string, tag = "7")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub hostname: ::prost::alloc::string::String,
+    /// When its run began to read the data, in Unix seconds.
+    #[prost(int64, tag = "9")]
+    pub created_at: i64,
+    #[prost(uint64, tag = "10")]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = "11")]
+    pub files: u64,
+    /// The size of the previous backup, if this one is much smaller; otherwise 0.
+    #[prost(uint64, tag = "12")]
+    pub shrunk_from_bytes: u64,
+}
+/// Nested message and enum types in `Backup`.
+pub mod backup {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Files = 0,
+        /// The output of a command.
+        Dump = 1,
+        /// The state of the swarm, as a sealed backup file.
+        Swarm = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Files => "KIND_FILES",
+                Self::Dump => "KIND_DUMP",
+                Self::Swarm => "KIND_SWARM",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_FILES" => Some(Self::Files),
+                "KIND_DUMP" => Some(Self::Dump),
+                "KIND_SWARM" => Some(Self::Swarm),
+                _ => None,
+            }
+        }
+    }
+}
+/// The part of a VolumeCommand for backups.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ResticCommand {
+    #[prost(message, optional, tag = "1")]
+    pub access: ::core::option::Option<ResticAccess>,
+    /// For SAVE.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For SAVE: the previous snapshot, which may be gone. For FETCH: the one to restore.
+    #[prost(string, tag = "4")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// For SAVE: when the previous backup began, in Unix seconds.
+    #[prost(int64, tag = "5")]
+    pub previous_at: i64,
+    /// For DUMP: a shell command, and where it runs.
+    #[prost(string, tag = "6")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub container_id: ::prost::alloc::string::String,
+}
+/// The answer of DUMP, SAVE and FETCH is a stream of these, each after its length as a varint.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResticProgress {
+    #[prost(uint64, tag = "1")]
+    pub done_bytes: u64,
+    /// 0 if it is not known.
+    #[prost(uint64, tag = "2")]
+    pub total_bytes: u64,
+    /// The last message of SAVE has these, and the size of all files as total_bytes.
+    #[prost(string, tag = "3")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub files: u64,
+}
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeCopy {
@@ -1743,7 +1887,7 @@ pub struct VolumeOperation {
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub hostname: ::prost::alloc::string::String,
-    /// The same as node_id, except in a move.
+    /// The same as node_id, except in a move, and in the restore of a backup onto another node.
     #[prost(string, tag = "7")]
     pub to_node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
@@ -1781,6 +1925,9 @@ pub struct VolumeOperation {
     /// Tasks that have ended up to this version of the store did not fail because of it.
     #[prost(uint64, tag = "22")]
     pub since_version: u64,
+    /// Whether this snapshot or import is a step of a BackupRun.
+    #[prost(bool, tag = "23")]
+    pub is_for_backup: bool,
 }
 /// Nested message and enum types in `VolumeOperation`.
 pub mod volume_operation {
@@ -1908,7 +2055,7 @@ pub struct LocalVolume {
     /// The services that use it on this node, now or when they next run.
     #[prost(string, repeated, tag = "8")]
     pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The jobs among them that have the label skep.backup.
+    /// The jobs among them that have the label skep.backup, and the service with skep.volume-backup.
     #[prost(string, repeated, tag = "9")]
     pub backup_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "10")]
@@ -2366,6 +2513,12 @@ pub struct VolumeCommand {
     /// For REMOVE.
     #[prost(bool, tag = "13")]
     pub purge: bool,
+    /// For PROBE, DUMP, SAVE and FETCH.
+    #[prost(message, optional, tag = "14")]
+    pub restic: ::core::option::Option<ResticCommand>,
+    /// For COMMIT: fail with FAILED_PRECONDITION if the transfer is gone, because no further attempt brings it back.
+    #[prost(bool, tag = "15")]
+    pub refuse_if_lost: bool,
 }
 /// Nested message and enum types in `VolumeCommand`.
 pub mod volume_command {
@@ -2397,6 +2550,15 @@ pub mod volume_command {
         Mark = 13,
         /// Begins a transfer whose data is kept data. It stays kept until COMMIT.
         BeginRestore = 14,
+        /// Checks that restic there can open the repository, and write to it.
+        Probe = 15,
+        /// Begins a transfer whose data is the output of a command in a task, if that exits with 0.
+        Dump = 16,
+        /// Saves the data of a transfer, which stays. Without a transfer it saves the volume, which must have
+        /// expected_mark from the beginning to the end.
+        Save = 17,
+        /// Begins a transfer whose data is a snapshot of the repository.
+        Fetch = 18,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2420,6 +2582,10 @@ pub mod volume_command {
                 Self::Identify => "ACTION_IDENTIFY",
                 Self::Mark => "ACTION_MARK",
                 Self::BeginRestore => "ACTION_BEGIN_RESTORE",
+                Self::Probe => "ACTION_PROBE",
+                Self::Dump => "ACTION_DUMP",
+                Self::Save => "ACTION_SAVE",
+                Self::Fetch => "ACTION_FETCH",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2440,6 +2606,10 @@ pub mod volume_command {
                 "ACTION_IDENTIFY" => Some(Self::Identify),
                 "ACTION_MARK" => Some(Self::Mark),
                 "ACTION_BEGIN_RESTORE" => Some(Self::BeginRestore),
+                "ACTION_PROBE" => Some(Self::Probe),
+                "ACTION_DUMP" => Some(Self::Dump),
+                "ACTION_SAVE" => Some(Self::Save),
+                "ACTION_FETCH" => Some(Self::Fetch),
                 _ => None,
             }
         }
@@ -6142,6 +6312,678 @@ pub mod raft_stream_server {
             match request.uri().path() {
                 "/skep.v1.RaftStream/Exchange" => {
                     self.0.streaming(request, |service, call| T::exchange(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+/// Stored. No reply contains it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupRepository {
+    /// The ID that restic has given it.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// With the operator's password, which also seals the state of the swarm.
+    #[prost(message, optional, tag = "2")]
+    pub access: ::core::option::Option<ResticAccess>,
+    /// With a second password. A node cannot open the state of the swarm with it.
+    #[prost(message, optional, tag = "3")]
+    pub node_access: ::core::option::Option<ResticAccess>,
+    #[prost(message, optional, tag = "4")]
+    pub settings: ::core::option::Option<RepositorySettings>,
+}
+/// In a request, an empty field keeps its value, or gets the default.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepositorySettings {
+    /// Of the swarm's state. The syntax is that of the labels for volumes.
+    #[prost(string, tag = "1")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub keep: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub check_schedule: ::prost::alloc::string::String,
+}
+/// Stored by a restore of the swarm. The restored swarm has a new name in repositories, so that it
+/// never deletes backups of the original one, which may still run.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupLineage {
+    /// The present name first, and then the earlier ones.
+    #[prost(string, repeated, tag = "1")]
+    pub swarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Stored: work with the repository. The leader continues it from any phase.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupRun {
+    /// From 1; 0 in a dry run.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(enumeration = "backup_run::Kind", tag = "2")]
+    pub kind: i32,
+    #[prost(enumeration = "backup_run::Phase", tag = "3")]
+    pub phase: i32,
+    #[prost(enumeration = "backup_run::Mode", tag = "4")]
+    pub mode: i32,
+    #[prost(bool, tag = "5")]
+    pub is_cancelled: bool,
+    #[prost(message, repeated, tag = "6")]
+    pub volumes: ::prost::alloc::vec::Vec<RunVolume>,
+    /// The node that has the volumes, or gets them.
+    #[prost(string, tag = "7")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub hostname: ::prost::alloc::string::String,
+    /// For a restore onto another node: where the volumes are pinned now.
+    #[prost(string, tag = "9")]
+    pub from_node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub from_hostname: ::prost::alloc::string::String,
+    /// The service with the label.
+    #[prost(string, tag = "11")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub command: ::prost::alloc::string::String,
+    /// The services whose running tasks it stops.
+    #[prost(string, repeated, tag = "13")]
+    pub stopped_service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long they were stopped.
+    #[prost(uint64, tag = "14")]
+    pub downtime_millis: u64,
+    /// Its snapshot or import.
+    #[prost(uint64, tag = "15")]
+    pub operation_number: u64,
+    #[prost(uint64, tag = "16")]
+    pub transfer_id: u64,
+    /// How often the copy or the download has begun.
+    #[prost(uint32, tag = "17")]
+    pub attempts: u32,
+    #[prost(uint64, tag = "18")]
+    pub done_bytes: u64,
+    #[prost(uint64, tag = "19")]
+    pub total_bytes: u64,
+    /// What it waits for, why it has failed, or the result of a check or a cleanup.
+    #[prost(string, tag = "20")]
+    pub message: ::prost::alloc::string::String,
+    /// Unix seconds.
+    #[prost(int64, tag = "21")]
+    pub created_at: i64,
+    #[prost(int64, tag = "22")]
+    pub started_at: i64,
+    #[prost(int64, tag = "23")]
+    pub ended_at: i64,
+    /// From its start; 0 for no limit.
+    #[prost(int64, tag = "24")]
+    pub timeout_seconds: i64,
+    #[prost(int64, tag = "25")]
+    pub max_downtime_seconds: i64,
+    /// For a check.
+    #[prost(bool, tag = "26")]
+    pub read_all: bool,
+    /// The backup of the swarm's state, when it is saved.
+    #[prost(message, optional, tag = "27")]
+    pub swarm_backup: ::core::option::Option<Backup>,
+    /// How long the nodes took to save the volumes.
+    #[prost(uint64, tag = "28")]
+    pub upload_millis: u64,
+}
+/// Nested message and enum types in `BackupRun`.
+pub mod backup_run {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// A backup of the volumes that one task of a service mounts.
+        Volumes = 0,
+        Swarm = 1,
+        Restore = 2,
+        Check = 3,
+        /// Removes the backups that the retention does not keep.
+        Cleanup = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Volumes => "KIND_VOLUMES",
+                Self::Swarm => "KIND_SWARM",
+                Self::Restore => "KIND_RESTORE",
+                Self::Check => "KIND_CHECK",
+                Self::Cleanup => "KIND_CLEANUP",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_VOLUMES" => Some(Self::Volumes),
+                "KIND_SWARM" => Some(Self::Swarm),
+                "KIND_RESTORE" => Some(Self::Restore),
+                "KIND_CHECK" => Some(Self::Check),
+                "KIND_CLEANUP" => Some(Self::Cleanup),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Waiting = 0,
+        /// The node makes a local copy, or runs the command.
+        Copying = 1,
+        Uploading = 2,
+        Downloading = 3,
+        /// An import gives the volumes the downloaded data.
+        Replacing = 4,
+        /// Of a check or a cleanup.
+        Running = 5,
+        Done = 6,
+        Failed = 7,
+        Cancelled = 8,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Waiting => "PHASE_WAITING",
+                Self::Copying => "PHASE_COPYING",
+                Self::Uploading => "PHASE_UPLOADING",
+                Self::Downloading => "PHASE_DOWNLOADING",
+                Self::Replacing => "PHASE_REPLACING",
+                Self::Running => "PHASE_RUNNING",
+                Self::Done => "PHASE_DONE",
+                Self::Failed => "PHASE_FAILED",
+                Self::Cancelled => "PHASE_CANCELLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_WAITING" => Some(Self::Waiting),
+                "PHASE_COPYING" => Some(Self::Copying),
+                "PHASE_UPLOADING" => Some(Self::Uploading),
+                "PHASE_DOWNLOADING" => Some(Self::Downloading),
+                "PHASE_REPLACING" => Some(Self::Replacing),
+                "PHASE_RUNNING" => Some(Self::Running),
+                "PHASE_DONE" => Some(Self::Done),
+                "PHASE_FAILED" => Some(Self::Failed),
+                "PHASE_CANCELLED" => Some(Self::Cancelled),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Mode {
+        Files = 0,
+        Stop = 1,
+        Command = 2,
+    }
+    impl Mode {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Files => "MODE_FILES",
+                Self::Stop => "MODE_STOP",
+                Self::Command => "MODE_COMMAND",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "MODE_FILES" => Some(Self::Files),
+                "MODE_STOP" => Some(Self::Stop),
+                "MODE_COMMAND" => Some(Self::Command),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub slot: u64,
+    /// The backup that is restored, or the new one when it is saved.
+    #[prost(message, optional, tag = "3")]
+    pub backup: ::core::option::Option<Backup>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupRuns {
+    /// The oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<BackupRun>,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Stored: the schedule and the last results of one volume, or of the swarm's state, the check or the cleanup.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupStatus {
+    #[prost(enumeration = "backup_run::Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub slot: u64,
+    #[prost(string, tag = "4")]
+    pub service_name: ::prost::alloc::string::String,
+    /// Empty if the volume has lost its label.
+    #[prost(string, tag = "5")]
+    pub schedule: ::prost::alloc::string::String,
+    /// The last good backup.
+    #[prost(message, optional, tag = "6")]
+    pub last: ::core::option::Option<Backup>,
+    /// Times are Unix seconds, and 0 if there is none.
+    #[prost(int64, tag = "7")]
+    pub succeeded_at: i64,
+    /// Due times up to this one are dealt with.
+    #[prost(int64, tag = "8")]
+    pub handled_at: i64,
+    #[prost(int64, tag = "9")]
+    pub next_at: i64,
+    /// When two due times will have passed without a success.
+    #[prost(int64, tag = "10")]
+    pub overdue_at: i64,
+    /// Why the last run has failed; empty after a success.
+    #[prost(string, tag = "11")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(int64, tag = "12")]
+    pub failed_at: i64,
+    /// In a row.
+    #[prost(uint32, tag = "13")]
+    pub failures: u32,
+    /// For the check: how many have succeeded, and whether the last result was damage.
+    #[prost(uint32, tag = "14")]
+    pub checks: u32,
+    #[prost(bool, tag = "15")]
+    pub is_damaged: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddRepositoryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub access: ::core::option::Option<ResticAccess>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<RepositorySettings>,
+    /// Also if the swarm has a repository.
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRepositoryRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveRepositoryRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RepositorySummary {
+    /// Without a password.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// The host of this swarm's snapshots.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub settings: ::core::option::Option<RepositorySettings>,
+    #[prost(message, repeated, tag = "5")]
+    pub statuses: ::prost::alloc::vec::Vec<BackupStatus>,
+    /// Only from AddRepository: whether it was initialized, and the nodes that cannot use it.
+    #[prost(bool, tag = "6")]
+    pub is_new: bool,
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBackupsRequest {
+    /// Empty for all volumes, and the state of the swarm.
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// Also those of other swarms.
+    #[prost(bool, tag = "2")]
+    pub all_swarms: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBackupsResponse {
+    /// The newest first, and at most 10,000. Those of this swarm come before those from before its restore, and those of
+    /// other swarms last.
+    #[prost(message, repeated, tag = "1")]
+    pub backups: ::prost::alloc::vec::Vec<Backup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadBackupRequest {
+    /// At least 8 digits.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ReadBackupResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// The content is incomplete without this message.
+    #[prost(bool, tag = "2")]
+    pub is_end: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartBackupRunsRequest {
+    /// KIND_VOLUMES without volumes starts all backups, also that of the swarm's state.
+    #[prost(enumeration = "backup_run::Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, repeated, tag = "2")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub read_all: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBackupsRequest {
+    /// Empty for all pinned volumes that lack their data or their node.
+    #[prost(string, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty for the node of each pin, or else for a suitable one.
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// These three need a single volume. Without an ID, the newest backup is restored.
+    #[prost(string, tag = "3")]
+    pub backup_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub slot: u64,
+    #[prost(string, tag = "5")]
+    pub new_name: ::prost::alloc::string::String,
+    /// Also if tasks run on the volumes.
+    #[prost(bool, tag = "6")]
+    pub stop: bool,
+    #[prost(bool, tag = "7")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBackupRunsRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelBackupRunsRequest {
+    /// Empty for all runs.
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+}
+crate::grpc::impl_wire!(AddRepositoryRequest);
+crate::grpc::impl_wire!(RepositorySummary);
+crate::grpc::impl_wire!(GetRepositoryRequest);
+crate::grpc::impl_wire!(RemoveRepositoryRequest);
+crate::grpc::impl_wire!(ListBackupsRequest);
+crate::grpc::impl_wire!(ListBackupsResponse);
+crate::grpc::impl_wire!(ReadBackupRequest);
+crate::grpc::impl_wire!(ReadBackupResponse);
+crate::grpc::impl_wire!(StartBackupRunsRequest);
+crate::grpc::impl_wire!(BackupRuns);
+crate::grpc::impl_wire!(RestoreBackupsRequest);
+crate::grpc::impl_wire!(ListBackupRunsRequest);
+crate::grpc::impl_wire!(CancelBackupRunsRequest);
+/// The client of `Repository`.
+pub mod repository_client {
+    use tonic::codegen::*;
+    /// The leader answers. Without a repository, all calls but AddRepository and ListBackupRuns fail with NOT_FOUND.
+    #[derive(Clone, Debug)]
+    pub struct RepositoryClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(RepositoryClient);
+    impl<T> RepositoryClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// Opens or initializes a repository, proves a write, and stores it.
+        pub async fn add_repository(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/AddRepository", request.into_request())
+                .await
+        }
+        /// Does not contact the repository.
+        pub async fn get_repository(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/GetRepository", request.into_request())
+                .await
+        }
+        /// Deletes no backup.
+        pub async fn remove_repository(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/RemoveRepository", request.into_request())
+                .await
+        }
+        /// Asks the repository.
+        pub async fn list_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBackupsRequest>,
+        ) -> Result<tonic::Response<super::ListBackupsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/ListBackups", request.into_request())
+                .await
+        }
+        /// The content of a dump, or the sealed state of a swarm.
+        pub async fn read_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadBackupRequest>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ReadBackupResponse>>,
+            tonic::Status,
+        > {
+            self.caller
+                .server_streaming(
+                    "/skep.v1.Repository/ReadBackup",
+                    request.into_request(),
+                )
+                .await
+        }
+        /// Starts backups, a check or a cleanup now. An equal run that has not ended is returned instead.
+        pub async fn start_backup_runs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/StartBackupRuns", request.into_request())
+                .await
+        }
+        pub async fn restore_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreBackupsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/RestoreBackups", request.into_request())
+                .await
+        }
+        pub async fn list_backup_runs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/ListBackupRuns", request.into_request())
+                .await
+        }
+        /// Returns the runs that were asked to end, which may be none.
+        pub async fn cancel_backup_runs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/CancelBackupRuns", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Repository`.
+pub mod repository_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Repository";
+    /// The methods that a [`RepositoryServer`] calls.
+    #[async_trait]
+    pub trait Repository: Send + Sync + 'static {
+        /// Opens or initializes a repository, proves a write, and stores it.
+        async fn add_repository(
+            &self,
+            request: tonic::Request<super::AddRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status>;
+        /// Does not contact the repository.
+        async fn get_repository(
+            &self,
+            request: tonic::Request<super::GetRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status>;
+        /// Deletes no backup.
+        async fn remove_repository(
+            &self,
+            request: tonic::Request<super::RemoveRepositoryRequest>,
+        ) -> Result<tonic::Response<super::RepositorySummary>, tonic::Status>;
+        /// Asks the repository.
+        async fn list_backups(
+            &self,
+            request: tonic::Request<super::ListBackupsRequest>,
+        ) -> Result<tonic::Response<super::ListBackupsResponse>, tonic::Status>;
+        /// The responses of `read_backup`.
+        type ReadBackupStream: tokio_stream::Stream<
+                Item = Result<super::ReadBackupResponse, tonic::Status>,
+            >
+            + Send
+            + 'static;
+        /// The content of a dump, or the sealed state of a swarm.
+        async fn read_backup(
+            &self,
+            request: tonic::Request<super::ReadBackupRequest>,
+        ) -> Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>;
+        /// Starts backups, a check or a cleanup now. An equal run that has not ended is returned instead.
+        async fn start_backup_runs(
+            &self,
+            request: tonic::Request<super::StartBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+        async fn restore_backups(
+            &self,
+            request: tonic::Request<super::RestoreBackupsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+        async fn list_backup_runs(
+            &self,
+            request: tonic::Request<super::ListBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+        /// Returns the runs that were asked to end, which may be none.
+        async fn cancel_backup_runs(
+            &self,
+            request: tonic::Request<super::CancelBackupRunsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+    }
+    /// The leader answers. Without a repository, all calls but AddRepository and ListBackupRuns fail with NOT_FOUND.
+    #[derive(Debug)]
+    pub struct RepositoryServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RepositoryServer);
+    impl<T, B> Service<http::Request<B>> for RepositoryServer<T>
+    where
+        T: Repository,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Repository/AddRepository" => {
+                    self.0
+                        .unary(request, |service, call| T::add_repository(service, call))
+                }
+                "/skep.v1.Repository/GetRepository" => {
+                    self.0
+                        .unary(request, |service, call| T::get_repository(service, call))
+                }
+                "/skep.v1.Repository/RemoveRepository" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_repository(service, call),
+                        )
+                }
+                "/skep.v1.Repository/ListBackups" => {
+                    self.0.unary(request, |service, call| T::list_backups(service, call))
+                }
+                "/skep.v1.Repository/ReadBackup" => {
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::read_backup(service, call),
+                        )
+                }
+                "/skep.v1.Repository/StartBackupRuns" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::start_backup_runs(service, call),
+                        )
+                }
+                "/skep.v1.Repository/RestoreBackups" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::restore_backups(service, call),
+                        )
+                }
+                "/skep.v1.Repository/ListBackupRuns" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_backup_runs(service, call),
+                        )
+                }
+                "/skep.v1.Repository/CancelBackupRuns" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::cancel_backup_runs(service, call),
+                        )
                 }
                 _ => crate::grpc::server::unimplemented(),
             }

@@ -1,0 +1,94 @@
+//! The swarm's repository, the runs that use it, and their results.
+
+use skep_objects::cluster;
+use skep_proto::skep::{
+    BackupLineage, BackupRepository, BackupRun, BackupStatus, VolumePin, backup_run::Kind,
+};
+use skep_store::Tables;
+
+use crate::{ReadError, Typed, get, list};
+
+/// The key of the kinds that have one object.
+const SINGLE: &str = "swarm";
+
+impl Typed for BackupRepository {
+    const KIND: &'static str = "skep.backup-repository";
+    const MESSAGE: &'static str = "skep.v1.BackupRepository";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![SINGLE.to_owned()]
+    }
+}
+
+impl Typed for BackupLineage {
+    const KIND: &'static str = "skep.backup-lineage";
+    const MESSAGE: &'static str = "skep.v1.BackupLineage";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![SINGLE.to_owned()]
+    }
+}
+
+impl Typed for BackupRun {
+    const KIND: &'static str = "skep.backup-run";
+    const MESSAGE: &'static str = "skep.v1.BackupRun";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.number.to_string()]
+    }
+}
+
+impl Typed for BackupStatus {
+    const KIND: &'static str = "skep.backup-status";
+    const MESSAGE: &'static str = "skep.v1.BackupStatus";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        status_key(self.kind(), &self.volume, self.slot)
+    }
+}
+
+/// The repository, if one was added.
+pub fn repository(tables: &Tables) -> Result<Option<BackupRepository>, ReadError> {
+    get(tables, &[SINGLE])
+}
+
+/// The name of this swarm in repositories, and then its names before each restore.
+pub fn lineage(tables: &Tables) -> Result<Vec<String>, ReadError> {
+    let stored = get::<BackupLineage>(tables, &[SINGLE])?.filter(|found| !found.swarms.is_empty());
+    let first = || vec![cluster::get(tables).map(|found| found.id.clone()).unwrap_or_default()];
+    Ok(stored.map_or_else(first, |lineage| lineage.swarms))
+}
+
+/// The readable runs, the oldest first.
+pub fn runs(tables: &Tables) -> Vec<BackupRun> {
+    let mut all: Vec<BackupRun> = list(tables, &[]).flatten().collect();
+    all.sort_by_key(|run| run.number);
+    all
+}
+
+/// The readable statuses.
+pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
+    list(tables, &[]).flatten().collect()
+}
+
+/// Only volumes have a name and a slot.
+pub fn status_key(kind: Kind, volume: &str, slot: u64) -> Vec<String> {
+    match kind {
+        Kind::Volumes => vec![kind.word().to_owned(), volume.to_owned(), slot.to_string()],
+        _ => vec![kind.word().to_owned()],
+    }
+}
+
+/// The slot under which a pinned volume is backed up.
+pub fn slot_of(pin: &VolumePin) -> u64 {
+    pin.slot.max(1)
+}
+
+/// The status of a pinned volume, if it has or had the label.
+pub fn status_of(tables: &Tables, pin: &VolumePin) -> Option<BackupStatus> {
+    get(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin))).ok()?
+}

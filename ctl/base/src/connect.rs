@@ -17,8 +17,9 @@ use skep_proto::{
         images_client::ImagesClient, local_volumes_client::LocalVolumesClient,
         moves_client::MovesClient, networks_client::NetworksClient,
         notifications_client::NotificationsClient, raft_admin_client::RaftAdminClient,
-        restore_client::RestoreClient, scheduling_client::SchedulingClient,
-        stats_client::StatsClient, users_client::UsersClient, workloads_client::WorkloadsClient,
+        repository_client::RepositoryClient, restore_client::RestoreClient,
+        scheduling_client::SchedulingClient, stats_client::StatsClient, users_client::UsersClient,
+        workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
@@ -199,6 +200,11 @@ impl Connection {
     /// The client for the certificates of services.
     pub fn certificates(&self) -> CertificatesClient<Channel> {
         CertificatesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// The client for the swarm's repository for backups.
+    pub fn repository(&self) -> RepositoryClient<Channel> {
+        RepositoryClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The client for the receivers of notifications.

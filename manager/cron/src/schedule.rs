@@ -49,6 +49,11 @@ pub(crate) fn time_zone(name: &str) -> Result<TimeZone, InvalidValue> {
 }
 
 impl Schedule {
+    /// Reads an expression, which is in UTC unless it begins with `CRON_TZ=ZONE`.
+    pub fn from_text(text: &str) -> Result<Schedule, InvalidValue> {
+        Schedule::parse(text, None)
+    }
+
     /// Reads an expression, which may begin with `CRON_TZ=ZONE`. The error says what to write
     /// instead.
     pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Schedule, InvalidValue> {

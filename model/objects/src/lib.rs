@@ -8,6 +8,7 @@
 
 pub mod api_role;
 pub mod autoscale;
+pub mod backups;
 pub mod canary;
 pub mod cluster;
 pub mod cluster_volumes;

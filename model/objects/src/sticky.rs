@@ -15,9 +15,11 @@ use crate::{
     volumes::{of_slot, other_data},
 };
 
-/// The value of `skep.sticky`; `None` if it is absent or invalid.
+/// Whether the labels make the service sticky; `None` if they leave it to the cluster's default.
+/// Backups imply `skep.sticky`: after a move they would save an empty volume.
 pub fn label(spec: &ServiceSpec) -> Option<bool> {
-    ServiceSettings::of(spec).sticky.get()
+    let settings = ServiceSettings::of(spec);
+    settings.sticky.get().or_else(|| settings.backup_mode().map(|_| true))
 }
 
 /// Whether the service is sticky.
@@ -52,7 +54,8 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
 /// The warning for an update that drops the label, where no pinned volume keeps the slots.
 pub fn dropped_label(current: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let mount = other_data(new.task.as_deref()).filter(|_| of_slot(new, 1).is_empty())?;
-    (label(current) == Some(true) && label(new).is_none()).then(|| format!(
+    let had_label = ServiceSettings::of(current).sticky.get() == Some(true);
+    (had_label && label(new).is_none()).then(|| format!(
 "this removes the label skep.sticky, so a task may start on another node, without the data in {}; set the label again", bare(&mount.source)))
 }
 

@@ -104,7 +104,8 @@ fn mounted(spec: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<Mounted> {
     mounts(spec).iter().filter_map(volume).collect()
 }
 
-fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
+/// The name of a mounted local volume, if the managers can know it.
+pub(crate) fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
     if mount.r#type() != Type::Volume || !is_local_data(mount) {
         return None;
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
+    backups::BackupPolicy,
     cluster,
     constraint::Constraints,
     node::machines,
@@ -17,7 +18,14 @@ use skep_proto::{
 };
 use skep_store::{By, Tables};
 
-use crate::volumes::{is_pinned, pins};
+use crate::{
+    backups::repository,
+    volumes::{is_pinned, pins},
+};
+
+/// The warning for a service that asks for backups in a swarm without a repository.
+pub const NO_REPOSITORY: &str = "its volumes get no backups, because the swarm has no repository; \
+    an administrator adds one with 'skep backup repository add'";
 
 /// The warning for a local volume that has the name of a cluster volume.
 pub fn not_the_cluster_volume(name: &str) -> String {
@@ -54,7 +62,7 @@ impl<'a> DataWarnings<'a> {
             && self.nodes(spec).nth(1).is_some()
     }
 
-    /// The warnings about single volumes of a spec.
+    /// The warnings about the volumes of a spec.
     pub fn of_volumes(&self, spec: &ServiceSpec) -> Vec<String> {
         let warning = |Mounted { name, .. }| {
             if self.tables.find_one::<Volume>(By::Name(name.clone())).is_some() {
@@ -65,7 +73,11 @@ impl<'a> DataWarnings<'a> {
                 self.of_shared(spec, &name)
             }
         };
-        volumes(spec).filter_map(warning).collect()
+        let mut warnings: Vec<String> = volumes(spec).filter_map(warning).collect();
+        if BackupPolicy::of_spec(spec).is_some() && matches!(repository(self.tables), Ok(None)) {
+            warnings.push(NO_REPOSITORY.to_owned());
+        }
+        warnings
     }
 
     fn of_pinned(&self, spec: &ServiceSpec, name: &str) -> Option<String> {

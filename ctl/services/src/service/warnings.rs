@@ -2,6 +2,7 @@
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_objects::{
+    backups::BackupPolicy,
     labels,
     settings::{SETTINGS, Since},
     sticky,
@@ -13,7 +14,7 @@ use skep_proto::{
     skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
-use skep_resources::data_warnings::not_the_cluster_volume;
+use skep_resources::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use tonic::Code;
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader
@@ -35,8 +36,11 @@ pub async fn print(connection: &Connection, service: &Service) {
         );
     }
     print_cluster_volumes(connection, service).await;
+    print_missing_repository(connection, service).await;
     let mut ignored = Vec::new();
-    for since in [Since::Moves, Since::Workloads, Since::Volumes, Since::Certificates] {
+    for since in
+        [Since::Moves, Since::Workloads, Since::Volumes, Since::Certificates, Since::Repository]
+    {
         let used: Vec<&str> = SETTINGS
             .iter()
             .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
@@ -90,6 +94,18 @@ async fn print_cluster_volumes(connection: &Connection, service: &Service) {
     }
 }
 
+/// Only administrators may ask for the repository. The others learn of it from `skep doctor`.
+async fn print_missing_repository(connection: &Connection, service: &Service) {
+    if BackupPolicy::of(service).is_none() {
+        return;
+    }
+    let reply =
+        connection.repository().get_repository(connection.request(Default::default())).await;
+    if reply.is_err_and(|status| status.code() == Code::NotFound) {
+        eprintln!("Warning: {NO_REPOSITORY}");
+    }
+}
+
 /// Prints the warnings that the previous spec did not have.
 pub fn print_new(service: &Service) {
     let old = Vec::from_iter(service.previous_spec.iter().flat_map(of_spec));
@@ -111,6 +127,10 @@ async fn leader_predates(connection: &Connection, since: Since) -> bool {
         Since::Certificates => {
             let probe = connection.request(Default::default());
             connection.certificates().list_certificates(probe).await.err()
+        }
+        Since::Repository => {
+            let probe = connection.request(Default::default());
+            connection.repository().list_backup_runs(probe).await.err()
         }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());

@@ -74,9 +74,9 @@ pub(super) fn down_after(text: &str) -> Parsed<Duration> {
     require(delay <= DOWN_AFTER_MAX, "at most 1h").map(|()| delay)
 }
 
-pub(super) fn lateness(text: &str) -> Parsed<Duration> {
-    let lateness = duration(text)?;
-    require(lateness >= Duration::from_secs(1), "at least 1s").map(|()| lateness)
+pub(super) fn time_limit(text: &str) -> Parsed<Duration> {
+    let limit = duration(text)?;
+    require(limit >= Duration::from_secs(1), "at least 1s").map(|()| limit)
 }
 
 pub(super) fn number(text: &str) -> Parsed<f64> {

@@ -66,6 +66,8 @@ pub enum Since {
     Volumes,
     /// `skep.v1.Certificates`.
     Certificates,
+    /// `skep.v1.Repository`.
+    Repository,
 }
 
 impl Setting {

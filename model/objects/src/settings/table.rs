@@ -9,6 +9,7 @@ use skep_proto::{
     local_data::LOCAL_DATA_LABEL,
     lost_nodes::{LOST_AFTER_LABEL, NodeShare},
     moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL},
+    skep::backup_run::Mode,
     swarmkit::{Cluster, Service, ServiceSpec},
 };
 
@@ -19,7 +20,12 @@ use super::{
     row::settings,
 };
 use crate::{
-    cron::is_scheduled, https, labels::InvalidLabel, service::is_job, sticky::is_sticky_in,
+    backups::{self, Retention},
+    cron::is_scheduled,
+    https,
+    labels::InvalidLabel,
+    service::is_job,
+    sticky::is_sticky_in,
 };
 
 settings! {
@@ -220,7 +226,7 @@ settings! {
         needs: Some(names::CRON),
     }
 
-    CRON_MAX_LATENESS = "skep.cron.max-lateness", cron_max_lateness: Duration = parse::lateness {
+    CRON_MAX_LATENESS = "skep.cron.max-lateness", cron_max_lateness: Duration = parse::time_limit {
         help: "Time after a due time in which its run may still start",
         form: Named("DURATION"),
         default: "1h",
@@ -258,6 +264,71 @@ settings! {
         validate: Some(|settings| settings.stop_limit().map(drop)),
         without_skep: "run while other tasks use their volumes",
     }
+
+    VOLUME_BACKUP = "skep.volume-backup", volume_backup: Option<Mode> = backups::parse_mode {
+        help: "Back up the volumes to the swarm's repository: their files while the tasks run, \
+            after a short stop, or the output of a command; makes the service sticky",
+        form: Named("files|stop|command|off"),
+        option: option("volume-backup", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+        used_if: Some(|_, service| matches!(backup_mode(service), Some(Mode::Files | Mode::Stop))),
+        without_skep: "get no backups of their volumes",
+    }
+
+    VOLUME_BACKUP_COMMAND = "skep.volume-backup.command", volume_backup_command: String = parse::text {
+        help: "Run this shell command in the task, and back up its output if it exits with 0",
+        form: Named("COMMAND"),
+        option: option("volume-backup-command", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+        used_if: Some(|_, service| backup_mode(service) == Some(Mode::Command)),
+        without_skep: "get no backups of their command's output",
+    }
+
+    VOLUME_BACKUP_SCHEDULE = "skep.volume-backup.schedule", volume_backup_schedule: String = parse::text {
+        help: "Schedule of the backups, in UTC unless it begins with CRON_TZ=ZONE",
+        form: Named("SCHEDULE"),
+        default: "0 3 * * *",
+        option: option("volume-backup-schedule", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_KEEP = "skep.volume-backup.keep", volume_backup_keep: Retention = Retention::parse {
+        help: "Backups to keep: counts for last, hourly, daily, weekly, monthly and yearly",
+        form: Named("COUNTS"),
+        default: "last=3,daily=7,weekly=4,monthly=6",
+        option: option("volume-backup-keep", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_ONLY = "skep.volume-backup.only", volume_backup_only: Vec<String> = backups::parse_targets {
+        help: "Back up only the volumes at these paths, instead of all writable ones",
+        form: Named("PATH,…"),
+        option: option("volume-backup-only", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_TIMEOUT = "skep.volume-backup.timeout", volume_backup_timeout: Duration = parse::time_limit {
+        help: "Fail a backup after this time",
+        form: Named("DURATION"),
+        default: "12h",
+        option: option("volume-backup-timeout", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_MAX_DOWNTIME = "skep.volume-backup.max-downtime", volume_backup_max_downtime: Duration = parse::time_limit {
+        help: "Fail a backup that has stopped the tasks for this time, and start them again",
+        form: Named("DURATION"),
+        default: "15m",
+        option: option("volume-backup-max-downtime", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
 }
 
 const fn option(long: &'static str, heading: &'static str) -> Option<CliOption> {
@@ -270,6 +341,14 @@ fn canaries(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
 
 fn autoscaling(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
     settings.autoscale_policy().map(drop)
+}
+
+fn volume_backups(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
+    settings.check_volume_backup()
+}
+
+fn backup_mode(service: &Service) -> Option<Mode> {
+    ServiceSettings::of_service(service).backup_mode()
 }
 
 /// The cluster's default can make a service sticky without the label.

@@ -86,8 +86,12 @@ fn each_label_has_the_prefix_and_a_valid_default() {
     for setting in SETTINGS {
         assert!(setting.label.starts_with("skep."), "{}", setting.label);
         if !setting.default.is_empty() {
-            let autoscaled = [(labels::AUTOSCALE_MAX, "9"), (labels::AUTOSCALE_CPU, "1")];
-            let spec = spec(&[&autoscaled[..], &[(setting.label, setting.default)]].concat());
+            let needed = [
+                (labels::AUTOSCALE_MAX, "9"),
+                (labels::AUTOSCALE_CPU, "1"),
+                (labels::VOLUME_BACKUP, "off"),
+            ];
+            let spec = spec(&[&needed[..], &[(setting.label, setting.default)]].concat());
             assert_eq!(ServiceSettings::of(&spec).validate(), Ok(()));
         }
     }

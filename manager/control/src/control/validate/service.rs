@@ -1,6 +1,7 @@
 //! Services.
 
-use skep_objects::{service::SPEC_BYTES_MAX, settings::ServiceSettings};
+use skep_cron::Schedule;
+use skep_objects::{labels, service::SPEC_BYTES_MAX, settings::ServiceSettings};
 use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
 use super::{
@@ -30,7 +31,9 @@ pub fn service_spec(spec: &Option<ServiceSpec>) -> Checked<&ServiceSpec> {
 
 /// Labels that the managers read.
 fn labels(spec: &ServiceSpec) -> Checked {
-    let checked = ServiceSettings::of(spec).validate();
+    let checked = ServiceSettings::of(spec).validate().and_then(|()| {
+        labels::read(spec, labels::VOLUME_BACKUP_SCHEDULE, Schedule::from_text).map(drop)
+    });
     match checked.and_then(|()| skep_cron::Policy::of_job(spec)) {
         Ok(_) => Ok(()),
         Err(invalid) => refuse(invalid.to_string()),
@@ -113,6 +116,24 @@ mod tests {
             (None, "the service has no mode: say replicated, global, replicated job or global job"),
         ] {
             assert_eq!(says(service_spec(&Some(service(mode)))), expected);
+        }
+    }
+
+    #[test]
+    fn the_schedule_of_backups_is_parsed() {
+        for (schedule, expected) in [
+            ("CRON_TZ=Europe/Berlin 0 3 * * *", "ok"),
+            (
+                "0 24 * * *",
+                "label skep.volume-backup.schedule: the hour \"24\" is invalid: write 0 to 23",
+            ),
+        ] {
+            let mut spec = service(replicated(1));
+            spec.annotations.get_or_insert_default().labels.extend([
+                (labels::VOLUME_BACKUP.to_owned(), "off".to_owned()),
+                (labels::VOLUME_BACKUP_SCHEDULE.to_owned(), schedule.to_owned()),
+            ]);
+            assert_eq!(says(service_spec(&Some(spec))), expected);
         }
     }
 

@@ -88,6 +88,18 @@ async fn every_task_follows_a_pin_that_outlasts_its_label_and_its_service() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_labels_for_backups_pin_volumes_and_restart_nothing() {
+    let world = crowded(user("db", 1, &[])).await;
+    for text in ["skep.volume-backup=stop", "skep.volume-backup.keep=last=1"] {
+        world.change("db", |spec| label(spec, text)).await;
+    }
+    assert_eq!(world.starts("db"), 1);
+    let pins = Vec::from_iter(world.pins().into_iter().map(|pin| (pin.name, pin.node_id)));
+    assert_eq!(pins, [("data".to_owned(), "node1".to_owned())]);
+    world.assert_explained("db", "the swarm has no repository");
+}
+
+#[tokio::test(start_paused = true)]
 async fn replicas_keep_a_volume_each_also_under_another_name() {
     for volume in ["data", "data-{{ .Task.Slot }}"] {
         let replicas = |name, count| with_volume(labelled(name, "image", count, STICKY), volume);

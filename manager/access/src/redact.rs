@@ -1,22 +1,23 @@
 //! Objects as a user who is no administrator sees them.
 
-use std::mem::take;
+use std::mem::{replace, take};
 
+use skep_objects::labels::VOLUME_BACKUP_COMMAND;
 use skep_proto::{
     interned::Interned,
     prost_types::Any,
     roles::Permission::{Deploy, Discover, View},
     skep::{Autoscaling, Deployment, DeploymentPart, VolumeOperation, VolumePin},
     swarmkit::{
-        Cluster, Config, Network, Node, Resource, Secret, Service, ServiceSpec, Task, TaskSpec,
-        object::Object, task_spec::Runtime,
+        Annotations, Cluster, Config, Network, Node, Resource, Secret, Service, ServiceSpec, Task,
+        TaskSpec, object::Object, task_spec::Runtime,
     },
 };
 use skep_resources::Typed as _;
 
 use crate::{
     Scope,
-    scope::{stack_of, stack_of_task},
+    scope::{HIDDEN, stack_of, stack_of_task},
 };
 
 /// The labels that deployments give a secret. One has a digest of its data.
@@ -35,6 +36,7 @@ pub(crate) struct Hidden {
     command: Vec<String>,
     args: Vec<String>,
     health_check: Vec<String>,
+    backup_command: Option<String>,
     /// Of volumes and of the log driver.
     options: Vec<(String, String)>,
     payload: Option<Any>,
@@ -47,7 +49,13 @@ pub(crate) fn spec(spec: &mut ServiceSpec, may_deploy: bool) -> Hidden {
         remove_credentials(task);
         return Hidden::default();
     }
-    hide(task)
+    Hidden { backup_command: spec.annotations.as_mut().and_then(hide_backup_command), ..hide(task) }
+}
+
+/// The label itself stays, because it also turns backups on.
+fn hide_backup_command(service: &mut Annotations) -> Option<String> {
+    let command = service.labels.get_mut(VOLUME_BACKUP_COMMAND)?;
+    Some(replace(command, HIDDEN.to_owned()))
 }
 
 fn remove_credentials(spec: &mut Interned<TaskSpec>) {
@@ -115,6 +123,9 @@ impl Tasks {
         let may_deploy = scope.may(Deploy, stack_of_task(task));
         // The options may be the defaults of the cluster.
         task.log_driver.iter_mut().for_each(|driver| driver.options.clear());
+        if let Some(service) = task.service_annotations.as_mut().filter(|_| !may_deploy) {
+            hide_backup_command(service);
+        }
         let Some(spec) = &mut task.spec else { return true };
         match self.0.get(&task.service_id).filter(|(whole, _)| !may_deploy && whole == spec) {
             Some((_, redacted)) => spec.clone_from(redacted),

@@ -12,6 +12,7 @@ use crate::{
     Refusal, Scope,
     redact::{self, Tasks, Visible},
     scope::stack_of_task,
+    volumes::hide_foreign_volumes,
 };
 
 /// A message that a user receives.
@@ -211,6 +212,13 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
     // It names users and their credentials, which only administrators see.
     reply.findings.retain(|finding| finding.id != Id::UserCredentials.as_str());
+    for finding in &mut reply.findings {
+        if !finding.advice.is_empty()
+            && Id::QUOTING_REPOSITORY.iter().any(|id| finding.id == id.as_str())
+        {
+            finding.advice = "An administrator can see the details:".to_owned();
+        }
+    }
     if scope.may(View, None) {
         return;
     }
@@ -219,6 +227,7 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
             || scope.find::<Task>(id).is_ok_and(|task| scope.may(View, stack_of_task(task)))
     };
     reply.findings.retain(|finding| finding.object_ids.iter().any(is_own));
+    hide_foreign_volumes(&mut reply.findings, scope);
     let is_visible = |text: &String| {
         let mut scrubbed = text.clone();
         scope.scrub(&mut scrubbed);
@@ -289,7 +298,10 @@ impl Reply for skep::WatchSummariesResponse {
 mod tests {
     use skep_diagnosis::{Action, ActionKind, Finding, Object, ObjectKind, Severity, title};
     use skep_objects::labels::STACK;
-    use skep_proto::swarmkit::{Annotations, Service, ServiceSpec};
+    use skep_proto::swarmkit::{
+        Annotations, ContainerSpec, Mount, Service, ServiceSpec, TaskSpec, mount::Type,
+        task_spec::Runtime,
+    };
     use skep_store::{Store, solo::lead_alone};
 
     use super::*;
@@ -326,5 +338,52 @@ mod tests {
         assert!(!format!("{reply:?}").contains("bank"), "{reply:?}");
         let shown = &reply.findings[0];
         assert_eq!((shown.objects.len(), shown.actions.len(), shown.commands.len()), (2, 2, 2));
+    }
+
+    #[tokio::test]
+    async fn a_finding_about_backups_shows_neither_foreign_volumes_nor_the_repository() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let (title, what) = (title!("the backup has failed"), "volumes bank_data, shop_data");
+        let advice = "The cause: cannot reach s3:example.org.";
+        let mut finding = Finding::new(Id::BackupFailed, Severity::Problem, title, what, advice);
+        for stack in ["shop", "bank"] {
+            let (name, volume) = (format!("{stack}_db"), format!("{stack}_data"));
+            finding = finding
+                .actions([Action::skep(ActionKind::RunBackup, ["backup", "run", &volume])])
+                .objects([
+                    Object::named(ObjectKind::Volume, &volume),
+                    Object::new(ObjectKind::Service, stack, &name),
+                ]);
+            let mount = Mount { r#type: Type::Volume.into(), source: volume, ..Default::default() };
+            let container = ContainerSpec { mounts: vec![mount], ..Default::default() };
+            let runtime = Some(Runtime::Container(container));
+            let labels = [(STACK.to_owned(), stack.to_owned())].into();
+            let spec = Some(ServiceSpec {
+                annotations: Some(Annotations { name, labels, ..Default::default() }),
+                task: Some(TaskSpec { runtime, ..Default::default() }.into()),
+                ..Default::default()
+            });
+            let service = Service { id: stack.into(), spec, ..Default::default() };
+            store.update(|tx| tx.create(service)).await.unwrap();
+        }
+        for (role, stack) in
+            [(skep::Role::Viewer, "shop"), (skep::Role::Deployer, "shop"), (skep::Role::Viewer, "")]
+        {
+            let grants = vec![skep::Grant::new(role, stack)];
+            let principal = Principal {
+                name: "ann".into(),
+                grants,
+                credential: String::new(),
+                expires_at: None,
+            };
+            let findings = vec![finding.clone().into()];
+            let mut reply = skep::DiagnoseResponse { findings, ..Default::default() };
+            diagnosis(&mut reply, &Scope { tables: &store.view(), principal: &principal });
+            let shown = format!("{reply:?}");
+            assert!(reply.findings[0].what.contains("shop_data"), "{shown}");
+            assert!(!shown.contains("example.org"), "{shown}");
+            assert_eq!(shown.contains("bank"), stack.is_empty(), "{shown}");
+        }
     }
 }

@@ -13,7 +13,7 @@ use skep_store::{By, Kind, Object, Tables};
 use crate::{Principal, Refusal, policy::Policy, principal::ANY_STACK};
 
 /// What replaces the name of an object that the reader may not see.
-const HIDDEN: &str = "(hidden)";
+pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// A principal, and the state by which its calls are judged.
 #[derive(Clone, Copy)]
@@ -134,15 +134,10 @@ impl<'s> Scope<'s> {
         if self.may(Permission::View, None) {
             return;
         }
-        let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c);
-        let scrubbed = text.split_inclusive(is_separator).flat_map(|piece| {
-            let word = piece.trim_end_matches(is_separator).trim_end_matches('.');
-            // A task is named after its service.
-            let is_hidden = self.hides(word)
-                || word.split_once('.').is_some_and(|(service, _)| self.hides(service));
-            [if is_hidden { HIDDEN } else { word }, &piece[word.len()..]]
+        // A task is named after its service.
+        *text = without_words(text, |word| {
+            self.hides(word) || word.split_once('.').is_some_and(|(service, _)| self.hides(service))
         });
-        *text = scrubbed.collect();
     }
 
     fn hides(&self, word: &str) -> bool {
@@ -159,4 +154,14 @@ impl<'s> Scope<'s> {
                 || named::<Secret>(tables, word).is_some_and(|found| !self.sees_payload(&**found))
                 || named::<Config>(tables, word).is_some_and(|found| !self.sees_payload(&**found)))
     }
+}
+
+/// The text with [`HIDDEN`] in place of some names.
+pub(crate) fn without_words(text: &str, is_hidden: impl Fn(&str) -> bool) -> String {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c);
+    let pieces = text.split_inclusive(is_separator).flat_map(|piece| {
+        let word = piece.trim_end_matches(is_separator).trim_end_matches('.');
+        [if is_hidden(word) { HIDDEN } else { word }, &piece[word.len()..]]
+    });
+    pieces.collect()
 }

@@ -90,6 +90,12 @@ targets! {
     skep::RestoreVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
     skep::MoveVolumesRequest: |request, tables| moved_volumes(tables, request).flag(request.replace, "replace").flag(request.dry_run, "dry run");
     skep::CancelVolumeOperationsRequest: |request, _| named(&request.name);
+    skep::AddRepositoryRequest: |request, _| named("repository").flag(request.replace, "replace");
+    skep::RemoveRepositoryRequest: |_request, _| named("repository");
+    skep::ReadBackupRequest: |request, _| named(&format!("backup {}", request.id));
+    skep::StartBackupRunsRequest: |request, _| started_runs(request);
+    skep::RestoreBackupsRequest: |request, tables| restored_volumes(tables, request);
+    skep::CancelBackupRunsRequest: |request, _| named(if request.volume.is_empty() { "all runs" } else { &request.volume });
     skep::SetAcmeAccountRequest: |request, _| named("account").with(request.directory());
     skep::ImportCertificateRequest: |request, _| named("certificate").flag(request.dry_run, "dry run");
     skep::RenewCertificateRequest: |request, _| named(&request.name);
@@ -223,6 +229,27 @@ fn moved_volumes(tables: &Tables, request: &skep::MoveVolumesRequest) -> Target 
     let skep::MoveVolumesRequest { names, from_node_ids, to_node_id, .. } = request;
     let moved = if names.is_empty() { nodes(tables, from_node_ids) } else { list(names, named) };
     moved.flag(!to_node_id.is_empty(), &format!("to {}", hostname(tables, to_node_id)))
+}
+
+fn started_runs(request: &skep::StartBackupRunsRequest) -> Target {
+    match request.kind() {
+        skep::backup_run::Kind::Volumes if request.volumes.is_empty() => named("all backups"),
+        skep::backup_run::Kind::Volumes => list(&request.volumes, named),
+        kind => named(kind.word()),
+    }
+}
+
+fn restored_volumes(tables: &Tables, request: &skep::RestoreBackupsRequest) -> Target {
+    let skep::RestoreBackupsRequest { volumes, node_id, backup_id, slot, new_name, .. } = request;
+    let restored =
+        if volumes.is_empty() { named("all volumes without data") } else { list(volumes, named) };
+    restored
+        .flag(!backup_id.is_empty(), &format!("backup {backup_id}"))
+        .flag(*slot > 0, &format!("slot {slot}"))
+        .flag(!new_name.is_empty(), &format!("as {new_name}"))
+        .flag(!node_id.is_empty(), &format!("on {}", hostname(tables, node_id)))
+        .flag(request.stop, "stop")
+        .flag(request.dry_run, "dry run")
 }
 
 fn services(tables: &Tables, ids: &[String]) -> Target {

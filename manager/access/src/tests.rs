@@ -1,19 +1,22 @@
-//! A user or a policy that cannot be read allows nothing.
+//! A user or a policy that cannot be read allows nothing, and records of backups stay hidden.
 
 use skep_client::identity::Identity;
-use skep_objects::labels::STACK;
+use skep_objects::labels::{STACK, VOLUME_BACKUP_COMMAND};
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{StackPolicy, User, UserCredential},
-    swarmkit::{Annotations, ServiceSpec},
+    skep::{
+        BackupLineage, BackupRepository, BackupRun, BackupStatus, Grant, Role, StackPolicy, User,
+        UserCredential,
+    },
+    swarmkit::{Annotations, Resource, Service, ServiceSpec, Task, TaskSpec},
 };
 use skep_resources::{
-    save,
+    Typed as _, save,
     testing::{Flaw, store_unreadable},
 };
 use skep_store::{Store, solo::lead_alone};
 
-use crate::{Principal, spec::Checker};
+use crate::{Principal, Scope, redact::Visible as _, spec::Checker};
 
 #[tokio::test]
 async fn an_unreadable_user_is_denied() {
@@ -48,5 +51,42 @@ async fn an_unreadable_policy_refuses_a_spec_that_needs_no_exception() {
         let policy = StackPolicy { stack: "shop".into(), ..Default::default() };
         store.update(|tx| store_unreadable(tx, &policy, flaw)).await.unwrap();
         assert!(check().unwrap_err().to_string().contains("cannot read the stack's policy"));
+    }
+}
+
+/// A user with this role in all stacks.
+fn principal(role: Role) -> Principal {
+    let grants = vec![Grant::new(role, "")];
+    Principal { name: "ann".into(), grants, credential: String::new(), expires_at: None }
+}
+
+#[tokio::test]
+async fn a_deployer_sees_no_record_of_backups() {
+    let (view, principal) = (Store::system().view(), principal(Role::Deployer));
+    for kind in [BackupRepository::KIND, BackupLineage::KIND, BackupRun::KIND, BackupStatus::KIND] {
+        let mut resource = Resource { kind: kind.into(), ..Default::default() };
+        assert!(!resource.show(&Scope { tables: &view, principal: &principal }), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn only_deployers_read_the_command_of_a_backup() {
+    let view = Store::system().view();
+    let labels = [(VOLUME_BACKUP_COMMAND.to_owned(), "mysqldump -ps3cret".to_owned())].into();
+    let annotations = Annotations { labels, ..Default::default() };
+    for (role, is_shown) in [(Role::Operator, false), (Role::Deployer, true)] {
+        let principal = principal(role);
+        let scope = Scope { tables: &view, principal: &principal };
+        let spec = ServiceSpec {
+            annotations: Some(annotations.clone()),
+            task: Some(TaskSpec::default().into()),
+            ..Default::default()
+        };
+        let mut service = Service { spec: Some(spec), ..Default::default() };
+        let service_annotations = Some(annotations.clone());
+        let mut task = Task { service_annotations, ..Default::default() };
+        assert!(service.show(&scope) && task.show(&scope));
+        assert_eq!(format!("{service:?}").contains("s3cret"), is_shown);
+        assert_eq!(format!("{task:?}").contains("s3cret"), is_shown);
     }
 }

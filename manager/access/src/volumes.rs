@@ -1,12 +1,23 @@
 //! Volumes have no owner. A user sees those that the services of its stacks use.
 
-use skep_objects::containers::service;
+use std::collections::BTreeSet;
+
+use skep_diagnosis::ObjectKind;
+use skep_objects::{
+    containers::{service, tasks_of},
+    volumes::{of_slot, of_task},
+};
 use skep_proto::{
     roles::Permission::View,
-    skep::{ClusterVolume, KeptData, LocalVolume, NodeData, VolumeOperation},
+    skep::{ClusterVolume, DiagnosisFinding, KeptData, LocalVolume, NodeData, VolumeOperation},
+    swarmkit::Service,
 };
 
-use crate::{Scope, redact::Visible, scope::stack_of};
+use crate::{
+    Scope,
+    redact::Visible,
+    scope::{stack_of, without_words},
+};
 
 impl Visible for ClusterVolume {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
@@ -51,6 +62,28 @@ impl Visible for VolumeOperation {
     }
 }
 
+/// Removes the volumes that only other stacks use from findings about several volumes.
+pub(crate) fn hide_foreign_volumes(findings: &mut [DiagnosisFinding], scope: &Scope<'_>) {
+    let mut visible = BTreeSet::new();
+    let services = scope.tables.all::<Service>().map(|service| &**service);
+    for service in services.filter(|service| scope.may(View, stack_of(*service))) {
+        let planned = service.spec.iter().flat_map(|spec| of_slot(spec, 1));
+        let mounted = tasks_of(scope.tables, service).flat_map(|task| of_task(task));
+        visible.extend(planned.chain(mounted).map(|volume| volume.name));
+    }
+    for finding in findings {
+        let foreign = finding.objects.extract_if(.., |object| {
+            object.kind == ObjectKind::Volume.as_str() && !visible.contains(&object.name)
+        });
+        let hidden: BTreeSet<String> = foreign.map(|object| object.name).collect();
+        let scrubbed = |text: &str| without_words(text, |word| hidden.contains(word));
+        finding.commands.retain(|line| scrubbed(line) == *line);
+        finding.actions.retain(|action| !action.skep_args.iter().any(|word| hidden.contains(word)));
+        finding.what = scrubbed(&finding.what);
+        finding.advice = scrubbed(&finding.advice);
+    }
+}
+
 /// A user of some stacks sees what one of their services uses, and only these services.
 fn show_by_services(service_names: &mut Vec<String>, scope: &Scope<'_>) -> bool {
     if scope.may(View, None) {
@@ -68,8 +101,8 @@ fn sees(scope: &Scope<'_>, name: &str) -> bool {
 mod tests {
     use skep_objects::labels::STACK;
     use skep_proto::{
-        skep::{Grant, Role, VolumePin},
-        swarmkit::{Annotations, Service, ServiceSpec},
+        skep::{Grant, Role, VolumePin, local_volume::State},
+        swarmkit::{Annotations, ServiceSpec},
     };
     use skep_store::{Store, solo::lead_alone};
 
@@ -101,7 +134,14 @@ mod tests {
                 ..Default::default()
             });
             let pin = Some(VolumePin { service_name: "blog_db".into(), ..Default::default() });
-            let mut volume = LocalVolume { service_names, operation, pin, ..Default::default() };
+            let mut volume = LocalVolume {
+                state: State::Missing.into(),
+                backup_names: service_names.clone(),
+                service_names,
+                operation,
+                pin,
+                ..Default::default()
+            };
             volume
                 .show(&Scope { tables: &view, principal: &principal })
                 .then(|| format!("{volume:?}"))

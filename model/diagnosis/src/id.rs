@@ -10,6 +10,13 @@ string_enum! {
         Autolock = "autolock",
         AutoscaleHold = "autoscale-hold",
         Background = "background",
+        BackupCheck = "backup-check",
+        BackupCleanup = "backup-cleanup",
+        BackupDamage = "backup-damage",
+        BackupFailed = "backup-failed",
+        BackupMissing = "backup-missing",
+        BackupRepository = "backup-repository",
+        BackupShrunk = "backup-shrunk",
         ClockDifference = "clock-difference",
         ClusterVolume = "cluster-volume",
         DaemonDown = "daemon-down",
@@ -65,6 +72,7 @@ string_enum! {
         SnapshotCrash = "snapshot-crash",
         SocketMount = "socket-mount",
         StickySlots = "sticky-slots",
+        SwarmBackup = "swarm-backup",
         SwarmPort = "swarm-port",
         SystemdUnit = "systemd-unit",
         UserCredentials = "user-credentials",
@@ -77,6 +85,13 @@ string_enum! {
         WithdrawnException = "withdrawn-exception",
         WorkerConstraint = "worker-constraint",
     }
+}
+
+impl Id {
+    /// The findings whose advice can quote an error of the repository for backups. That may have
+    /// its URL, which only administrators see.
+    pub const QUOTING_REPOSITORY: [Id; 5] =
+        [Id::BackupCheck, Id::BackupCleanup, Id::BackupDamage, Id::BackupFailed, Id::SwarmBackup];
 }
 
 #[cfg(test)]

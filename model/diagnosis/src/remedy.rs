@@ -35,6 +35,8 @@ string_enum! {
         RestartService = "restart-service",
         RollBackService = "roll-back-service",
         Run = "run",
+        RunBackup = "run-backup",
+        ShowBackups = "show-backups",
         ShowLogs = "show-logs",
         ShowManagers = "show-managers",
         ShowService = "show-service",

@@ -34,8 +34,8 @@ pub struct BackupPolicy {
     pub timeout: Duration,
     /// How long the mode `stop` may stop tasks.
     pub max_downtime: Duration,
-    /// The targets of the mounts that are saved; empty for all.
-    only: Vec<String>,
+    /// The sources of the mounts that are saved, with their templates.
+    sources: Vec<String>,
 }
 
 impl BackupPolicy {
@@ -63,17 +63,16 @@ impl BackupPolicy {
         self.selected(spec.task.as_deref(), spec_name(spec), slot)
     }
 
+    /// An old task may mount volumes that the present spec lacks. They are left out, because access
+    /// was checked only for that spec.
     fn selected(&self, task: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<String> {
-        let mut written = written_volumes(task, service, slot);
-        if !self.only.is_empty() {
-            let position = |target: &str| self.only.iter().position(|only| only == target);
-            written.retain(|volume| position(volume.target).is_some());
-            written.sort_by_key(|volume| position(volume.target));
-        }
+        let written = written_volumes(task, service, slot);
         let mut names = Vec::new();
-        for volume in written {
-            if !names.contains(&volume.name) {
-                names.push(volume.name);
+        for source in &self.sources {
+            if let Some(volume) = written.iter().find(|volume| volume.source == source.as_str())
+                && !names.contains(&volume.name)
+            {
+                names.push(volume.name.clone());
             }
         }
         names
@@ -83,6 +82,7 @@ impl BackupPolicy {
 /// A writable mount of a named local volume.
 struct WrittenVolume<'s> {
     name: String,
+    source: &'s str,
     target: &'s str,
 }
 
@@ -95,7 +95,8 @@ fn written_volumes<'s>(
     writable
         .filter_map(|mount| {
             let name = volumes::name(mount, service, slot)?;
-            Some(WrittenVolume { name, target: mount.target.trim_end_matches('/') })
+            let target = mount.target.trim_end_matches('/');
+            Some(WrittenVolume { name, source: &mount.source, target })
         })
         .collect()
 }
@@ -121,8 +122,8 @@ impl ServiceSettings<'_> {
         let Some(mode) = self.backup_mode() else { return Ok(None) };
         self.check_backup_command(mode, &command)?;
         self.check_backup_service()?;
-        self.check_backup_mounts(&only)?;
-        Ok(Some(BackupPolicy { mode, command, schedule, keep, timeout, max_downtime, only }))
+        let sources = self.backup_sources(&only)?;
+        Ok(Some(BackupPolicy { mode, command, schedule, keep, timeout, max_downtime, sources }))
     }
 
     /// Refuses the further labels without the main one: their author expects backups.
@@ -161,23 +162,30 @@ impl ServiceSettings<'_> {
         Err(self.volume_backup.invalid(why))
     }
 
-    fn check_backup_mounts(&self, only: &[String]) -> Result<(), InvalidLabel> {
+    /// The sources of the mounts at these targets, or else of all that can be saved.
+    fn backup_sources(&self, only: &[String]) -> Result<Vec<String>, InvalidLabel> {
         let written = written_volumes(self.spec.task.as_deref(), spec_name(self.spec), 1);
-        if written.is_empty() {
+        let Some(first) = written.first() else {
             return Err(self.volume_backup.invalid(
                 "the service has no writable local volume with a fixed name; mount one, or remove \
                  the label",
             ));
-        }
-        let targets = Vec::from_iter(written.iter().map(|volume| volume.target));
-        let Some(unknown) = only.iter().find(|target| !targets.contains(&target.as_str())) else {
-            return Ok(());
         };
-        Err(self.volume_backup_only.invalid(format!(
-            "no writable local volume with a fixed name is mounted at {}; write a path such as {}",
-            shown(unknown),
-            shown(targets[0])
-        )))
+        if only.is_empty() {
+            return Ok(written.iter().map(|volume| volume.source.to_owned()).collect());
+        }
+        let source = |target: &String| {
+            let volume = written.iter().find(|volume| volume.target == target.as_str());
+            volume.map(|volume| volume.source.to_owned()).ok_or_else(|| {
+                self.volume_backup_only.invalid(format!(
+                    "no writable local volume with a fixed name is mounted at {}; write a path \
+                     such as {}",
+                    shown(target),
+                    shown(first.target)
+                ))
+            })
+        };
+        only.iter().map(source).collect()
     }
 }
 

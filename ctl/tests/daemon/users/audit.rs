@@ -19,7 +19,7 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
-    ListUnusedVolumes ListNodeData \
+    ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
     ListLocalVolumes ListVolumeOperations ListCertificates ListReceivers ListServiceHealth";
 
 const CLUSTER_VOLUME: &str =

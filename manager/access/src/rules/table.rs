@@ -176,6 +176,17 @@ rules! {
         GetRaftStatus => needs(View);
         TransferLeadership => admin().names::<skep::TransferLeadershipRequest>();
     }
+    "skep.v1.Repository" {
+        AddRepository => admin().names::<skep::AddRepositoryRequest>();
+        GetRepository => admin();
+        RemoveRepository => admin().names::<skep::RemoveRepositoryRequest>();
+        ListBackups => admin();
+        ReadBackup => admin().names::<skep::ReadBackupRequest>();
+        StartBackupRuns => admin().names::<skep::StartBackupRunsRequest>();
+        RestoreBackups => admin().names::<skep::RestoreBackupsRequest>();
+        ListBackupRuns => admin();
+        CancelBackupRuns => admin().names::<skep::CancelBackupRunsRequest>();
+    }
     "skep.v1.Restore" {
         RestoreBackup => admin();
         RehearseRestore => admin();

@@ -2,12 +2,14 @@
 
 use skep_objects::{
     api_role,
+    backups::BackupPolicy,
     cluster_volumes::{GROUP_PREFIX, group},
     labels,
     quote::bare,
 };
 use skep_proto::{
     pairing::is_docker_socket_mount,
+    skep::backup_run::Mode,
     swarmkit::{ContainerSpec, Mount, Service, ServiceSpec, Volume, mount::Type},
 };
 use skep_store::{By, Kind};
@@ -20,6 +22,7 @@ const SLOT_TEMPLATE: &str = "{{.Task.Slot}}";
 
 impl Checker<'_> {
     pub(super) fn mounts(&self, spec: &ServiceSpec, container: &ContainerSpec) -> Checked {
+        self.backups(spec, container)?;
         container.mounts.iter().try_for_each(|mount| {
             let is_template = |text: &str| text.replace(SLOT_TEMPLATE, "1").contains("{{");
             never(
@@ -55,6 +58,27 @@ impl Checker<'_> {
                 Ok(Type::Npipe) | Err(_) => never(true, "a mount of a named pipe"),
             }
         })
+    }
+
+    /// The labels decide which backups of a volume are deleted, and can stop all its users. An
+    /// exception for using the volume allows neither.
+    fn backups(&self, spec: &ServiceSpec, container: &ContainerSpec) -> Checked {
+        let Some(backups) = BackupPolicy::of_spec(spec) else { return Ok(()) };
+        let saved = backups.covered_volumes(spec, 1);
+        for name in &saved {
+            never(
+                !self.owns_name(name),
+                &format!("a backup of the foreign volume {}", bare(name)),
+            )?;
+        }
+        let is_shared = |mount: &Mount| {
+            saved.contains(&mount.source.replace(SLOT_TEMPLATE, "1"))
+                && self.policy.shares(Kind::Volume, &mount.source)
+        };
+        never(
+            backups.mode == Mode::Stop && container.mounts.iter().any(is_shared),
+            "the label skep.volume-backup=stop with a shared volume",
+        )
     }
 
     fn bind(&self, mount: &Mount) -> Checked {
@@ -109,11 +133,49 @@ impl Checker<'_> {
 mod tests {
     use skep_proto::{
         skep::StackPolicy,
-        swarmkit::{Annotations, VolumeSpec},
+        swarmkit::{Annotations, TaskSpec, VolumeSpec, service_spec, task_spec::Runtime},
     };
     use skep_store::{Store, solo::lead_alone};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_deployer_gets_backups_only_of_the_volumes_of_its_stack() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let exceptions = vec!["volume=blog_data".to_owned(), "volume=shop_media".to_owned()];
+        let policy = StackPolicy { stack: "shop".into(), exceptions, ..Default::default() };
+        store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();
+        let mounts = ["shop_data", "shop_media", "blog_data"].map(|name| Mount {
+            r#type: Type::Volume.into(),
+            source: name.into(),
+            target: format!("/{name}"),
+            ..Default::default()
+        });
+        let container = ContainerSpec { mounts: mounts.into(), ..Default::default() };
+        let runtime = Some(Runtime::Container(container.clone()));
+        let task = TaskSpec { runtime, ..Default::default() };
+        for (mode, only, expected) in [
+            ("stop", "/shop_data", None),
+            ("files", "/shop_data,/shop_media", None),
+            ("off", "/blog_data", None),
+            ("files", "/shop_data,/blog_data", Some("the foreign volume blog_data")),
+            ("stop", "/shop_media", Some("stop with a shared volume")),
+        ] {
+            let labels = [(labels::VOLUME_BACKUP, mode), (labels::VOLUME_BACKUP_ONLY, only)];
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let spec = ServiceSpec {
+                annotations: Some(Annotations { labels, ..Default::default() }),
+                task: Some(task.clone().into()),
+                mode: Some(service_spec::Mode::Replicated(Default::default())),
+                ..Default::default()
+            };
+            let refusal = Checker::new(&store.view(), "shop").mounts(&spec, &container).err();
+            let refusal = refusal.map(|forbidden| forbidden.to_string());
+            assert_eq!(refusal.is_some(), expected.is_some(), "{mode} {only}: {refusal:?}");
+            assert!(refusal.unwrap_or_default().contains(expected.unwrap_or_default()));
+        }
+    }
 
     #[tokio::test]
     async fn groups_foreign_cluster_volumes_and_secret_drivers_need_exceptions() {

@@ -40,7 +40,7 @@ fn refusal(spec: &ServiceSpec) -> String {
 }
 
 #[test]
-fn one_label_is_enough() {
+fn the_other_labels_have_defaults() {
     let expected = BackupPolicy {
         mode: Mode::Stop,
         command: String::new(),
@@ -48,9 +48,9 @@ fn one_label_is_enough() {
         keep: Retention { last: 3, daily: 7, weekly: 4, monthly: 6, ..Default::default() },
         timeout: Duration::from_secs(12 * 60 * 60),
         max_downtime: Duration::from_secs(15 * 60),
-        only: Vec::new(),
+        sources: vec!["data-{{.Task.Slot}}".into()],
     };
-    assert_eq!(BackupPolicy::of_spec(&spec(&["= Stop "])), Some(expected));
+    assert_eq!(BackupPolicy::of_spec(&spec(&["= Stop ", ".only=/data"])), Some(expected));
 }
 
 #[test]
@@ -72,6 +72,16 @@ fn the_labels_choose_the_volumes() {
         let saved = BackupPolicy::of_spec(&spec).map(|policy| policy.volumes(&task));
         assert_eq!(saved.unwrap_or_default(), expected, "{labels:?}");
     }
+}
+
+#[test]
+fn a_volume_that_only_an_old_task_mounts_is_not_saved() {
+    let task = Task { spec: spec(&[]).task, slot: 1, ..Default::default() };
+    let mut updated = spec(&["=stop"]);
+    if let Some(Runtime::Container(container)) = &mut updated.task.as_mut().unwrap().runtime {
+        container.mounts.truncate(2);
+    }
+    assert_eq!(BackupPolicy::of_spec(&updated).unwrap().volumes(&task), ["data-1"]);
 }
 
 #[test]

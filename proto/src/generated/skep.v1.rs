@@ -1928,6 +1928,9 @@ pub struct VolumeOperation {
     /// Whether this snapshot or import is a step of a BackupRun.
     #[prost(bool, tag = "23")]
     pub is_for_backup: bool,
+    /// Whether an import has replaced the data. If it fails afterwards, only the tasks have not started.
+    #[prost(bool, tag = "24")]
+    pub is_committed: bool,
 }
 /// Nested message and enum types in `VolumeOperation`.
 pub mod volume_operation {
@@ -6425,6 +6428,9 @@ pub struct BackupRun {
     /// How long the nodes took to save the volumes.
     #[prost(uint64, tag = "28")]
     pub upload_millis: u64,
+    /// Whether a restore may stop the tasks that run on its volumes.
+    #[prost(bool, tag = "29")]
+    pub may_stop: bool,
 }
 /// Nested message and enum types in `BackupRun`.
 pub mod backup_run {

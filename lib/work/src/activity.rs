@@ -40,6 +40,7 @@ activities! {
     AuditLog: "audit-log", CHECK_LOG;
     Autoscaler: "autoscaler", CHECK_LOG;
     Backup: "backup", "Check that the folder of --backup-dir is mounted, writable and not full.";
+    BackupRuns: "backup-runs", CHECK_LOG;
     CertificateRenewal: "certificate-renewal", CHECK_CA;
     CertificateSigning: "certificate-signing", CHECK_CA;
     ClusterVolumes: "cluster-volumes", CHECK_LOG;

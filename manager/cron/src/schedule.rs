@@ -134,7 +134,7 @@ impl Schedule {
 
     /// The last due time up to `until`, given that `first` is one. It bisects, because there may be
     /// millions.
-    pub(crate) fn last(&self, first: i64, mut until: i64) -> i64 {
+    pub fn last(&self, first: i64, mut until: i64) -> i64 {
         let mut last = first;
         while let Some(next) = self.next(last).filter(|next| *next <= until) {
             let middle = next.midpoint(until);

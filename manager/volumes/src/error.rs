@@ -2,6 +2,7 @@
 
 use skep_proto::swarmkit::Volume;
 use skep_resources::{ReadError, RecordError};
+use skep_restic::ResticError;
 use skep_store::{By, StoreError, Tables, UpdateError};
 use tonic::Status;
 
@@ -17,6 +18,9 @@ pub enum VolumeError {
     /// A node or the leader was away, so another attempt may succeed.
     #[error("{0}")]
     Interrupted(String),
+    /// The swarm has no repository for backups.
+    #[error("the swarm has no repository for backups; add one with 'skep backup repository add'")]
+    NoRepository,
     /// The operator has cancelled the operation.
     #[error("it was cancelled")]
     Cancelled,
@@ -49,6 +53,12 @@ impl From<ReadError> for VolumeError {
     }
 }
 
+impl From<ResticError> for VolumeError {
+    fn from(error: ResticError) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
 impl From<StoreError> for VolumeError {
     fn from(error: StoreError) -> Self {
         Self::Record(error.into())
@@ -67,7 +77,7 @@ impl From<UpdateError<VolumeError>> for VolumeError {
 impl From<VolumeError> for Status {
     fn from(error: VolumeError) -> Status {
         match error {
-            VolumeError::NotFound(_) => Status::not_found(error.to_string()),
+            VolumeError::NotFound(_) | VolumeError::NoRepository => Status::not_found(error.to_string()),
             VolumeError::Interrupted(_) => Status::aborted(error.to_string()),
             _ => Status::failed_precondition(error.to_string()),
         }

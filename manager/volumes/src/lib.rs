@@ -5,13 +5,14 @@
 //! a snapshot for an export, an import and a job that needs
 //! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
 //! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
-//! the store.
+//! the store. [`backups`] saves volumes in a repository, and restores them through such operations.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod anonymous;
 mod archives;
+pub mod backups;
 mod error;
 mod identity;
 mod inventory;

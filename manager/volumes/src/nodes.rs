@@ -88,9 +88,13 @@ impl Volumes {
         command: VolumeCommand,
         input: Data,
     ) -> Result<Answer> {
+        self.call_node(&*self.check_node(node_id)?, command, input).await
+    }
+
+    /// Returns the node if it takes commands.
+    pub(crate) fn check_node(&self, node_id: &str) -> Result<Arc<Node>> {
         let node = self.node(node_id)?;
-        check_reachable(&self.reports.samples(), &node)?;
-        self.call_node(&node, command, input).await
+        check_reachable(&self.reports.samples(), &node).map(|()| node)
     }
 
     fn node(&self, node_id: &str) -> Result<Arc<Node>> {

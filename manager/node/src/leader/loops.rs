@@ -34,6 +34,7 @@ pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec
         Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
         Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
         Loop::spawned("volumes", context.services.volumes(store()).run(rng())),
+        Loop::spawned("backups", context.backups.clone().run(rng())),
         Loop::spawned("cluster-volumes", skep_csi::run(store(), group(), context.services.plugins.clone())),
         Loop::spawned("https", context.services.https.clone().run()),
         Loop::spawned("notifications", context.services.notifier.clone().run(diagnosis.checker())),

@@ -44,6 +44,8 @@ pub struct ManagerContext {
     pub random: RandomSource,
     /// Services that work only while this manager leads.
     pub services: LeaderServices,
+    /// The backups in the swarm's repository. They too work only on the leader.
+    pub backups: skep_volumes::backups::Backups,
 }
 
 /// The dependencies of the leader's control loops.

@@ -147,6 +147,11 @@ impl NodeFiles {
         self.state.join("task-images")
     }
 
+    /// The cache of restic. It can be deleted.
+    pub fn restic_cache(&self) -> PathBuf {
+        self.state.join("restic-cache")
+    }
+
     fn write_line(&self, path: PathBuf, line: &str) -> Result<(), NodeError> {
         let write = || {
             let mut file = OpenOptions::new()

@@ -1,7 +1,8 @@
-//! The service and the metrics of local volumes. `skep-volumes` has the rules.
+//! The services and the metrics of local volumes and backups. `skep-volumes` has the rules.
 
 mod metrics;
 mod node_data;
+mod repository;
 mod service;
 
-pub use self::{metrics::register as register_metrics, service::VolumesService};
+pub use self::{metrics::register as register_metrics, repository::RepositoryService, service::VolumesService};

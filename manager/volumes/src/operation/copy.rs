@@ -9,6 +9,7 @@ use std::{
 
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, channel::mpsc};
 use rand::Rng as _;
+use skep_objects::service::is_job;
 use skep_proto::{
     skep::{
         VolumeCommand, VolumeFacts, VolumeOperation,
@@ -54,8 +55,7 @@ impl Runner {
             .limit(async {
                 self.round(Action::SendLast).await?;
                 if self.operation.kind() == Kind::Move {
-                    self.commit(sources).await?;
-                    self.mark_source_as_old().await
+                    self.commit(sources).await
                 } else {
                     Ok(())
                 }
@@ -64,8 +64,12 @@ impl Runner {
     }
 
     pub(super) async fn import(&mut self) -> Result<()> {
+        if self.operation.changes_node() && self.operation.phase() == Phase::Preparing {
+            self.pull_images(|user| !is_job(&user.service)).await?;
+        }
         self.stop_tasks().await?;
-        self.deadline().await?.limit(self.commit(vec![VolumeFacts::default()])).await
+        let sources = vec![VolumeFacts::default(); self.operation.volumes.len()];
+        self.deadline().await?.limit(self.commit(sources)).await
     }
 
     async fn begin(&mut self) -> Result<Vec<VolumeFacts>> {
@@ -74,7 +78,7 @@ impl Runner {
         let sources = self.volumes.check_nodes(&self.operation).await?;
         self.check_source().await?;
         if self.operation.kind() == Kind::Move {
-            self.pull_images(|user| !skep_objects::service::is_job(&user.service)).await?;
+            self.pull_images(|user| !is_job(&user.service)).await?;
         }
         let transfer_id = self.rng.random_range(1..u64::MAX);
         self.set(|operation| {
@@ -182,16 +186,16 @@ impl Runner {
             self.set(|operation| operation.may_replace = true).await?;
         }
         for (name, VolumeFacts { labels, .. }) in self.operation.volumes.iter().zip(sources) {
-            let is_move = self.operation.kind() == Kind::Move;
             let command = VolumeCommand {
-                mark: if is_move { self.mark_of_copy(name)? } else { None },
+                mark: if self.operation.changes_node() { self.mark_of_copy(name)? } else { None },
+                refuse_if_lost: self.operation.kind() == Kind::Import,
                 may_replace,
                 labels,
                 ..VolumeCommand::new(Action::Commit, name, transfer_id)
             };
             self.volumes.ask(&self.operation.to_node_id, command).await?;
         }
-        Ok(())
+        if self.operation.changes_node() { self.mark_source_as_old().await } else { Ok(()) }
     }
 
     /// Ends the transfer on the nodes. One that is away cleans up by itself.

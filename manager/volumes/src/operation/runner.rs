@@ -284,7 +284,7 @@ fn whereabouts(tables: &Tables, operation: &VolumeOperation) -> String {
             operation.to_hostname
         ),
         (Kind::Import, Phase::Starting) => "; the volume has the imported data".to_owned(),
-        (Kind::Import, Phase::Stopped) => {
+        (Kind::Import, Phase::Stopped) if !operation.changes_node() => {
             "; the volume has either all of the old data or all of the new".to_owned()
         }
         (Kind::Import, _) => "; the volume is unchanged".to_owned(),

@@ -57,17 +57,17 @@ pub fn stopped(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
 
 /// The work is done. The tasks start again, in a move on the target.
 pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
-    if operation.kind() == Kind::Move {
+    if operation.changes_node() {
         // A service may have been created or changed since the stop.
         checks::pins(tx, operation)?;
         checks::restart(tx, operation)?;
         move_pins(tx, operation, &operation.node_id, &operation.to_node_id)?;
-    }
-    if operation.kind() == Kind::Import {
+    } else if operation.kind() == Kind::Import {
         for name in &operation.volumes {
             marks::raise(tx, name, &operation.node_id, State::Accepted)?;
         }
     }
+    operation.is_committed = operation.kind() == Kind::Import;
     operation.since_version = tx.version();
     unlock(tx, operation, Phase::Starting)
 }

@@ -10,7 +10,7 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::needs_local_data,
-    skep::{VolumeOperation, volume_operation::Kind},
+    skep::VolumeOperation,
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
 use skep_resources::{
@@ -42,7 +42,7 @@ impl Volumes {
                 anonymous::check(&view, &operation, &report.anonymous_volumes)?;
             }
             let users = restart(&view, &operation)?;
-            if operation.kind() == Kind::Move { fit(&view, &operation, &users) } else { Ok(()) }
+            if operation.changes_node() { fit(&view, &operation, &users) } else { Ok(()) }
         });
         checked.await.unwrap_or_else(|error| refuse(error.to_string()))
     }
@@ -63,7 +63,7 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
                 "volume {name} is not in use on {hostname}, but on another node; 'skep volume ls {name}' shows which"
             ));
         }
-        if operation.kind() == Kind::Move
+        if operation.changes_node()
             && (is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
         {
             return refuse(format!(
@@ -96,7 +96,7 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
             ));
         }
     }
-    if operation.kind() == Kind::Move {
+    if operation.changes_node() {
         users.iter().try_for_each(|user| can_follow(user, operation))?;
         let needed = with_companions(tables, &operation.volumes, &operation.node_id);
         if needed.len() > operation.volumes.len() {
@@ -148,7 +148,7 @@ pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<
 }
 
 /// Applies the scheduler's filters to the users on the target node, all together.
-fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Result<()> {
+pub fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Result<()> {
     let VolumeOperation { to_node_id, to_hostname, .. } = operation;
     if tables.get_text::<Node>(to_node_id).is_some_and(|node| !is_ready(node)) {
         return Err(VolumeError::Interrupted(format!("node {to_hostname} is not ready")));

@@ -63,7 +63,7 @@ impl Volumes {
         Ok(new(&view, kind, vec![name.to_owned()], &locate(&view, name, node_id)?))
     }
 
-    async fn check(&self, operation: &mut VolumeOperation) -> Result<()> {
+    pub(crate) async fn check(&self, operation: &mut VolumeOperation) -> Result<()> {
         operation.volumes.iter().try_for_each(|name| check_idle(&self.store.view(), name))?;
         if operation.max_downtime.is_some_and(|limit| limit.seconds < 1) {
             return refuse("--max-downtime must be at least 1s");

@@ -71,7 +71,7 @@ impl Volumes {
     }
 
     /// The requested node, or else those that the constraints allow, by their free space.
-    fn targets(
+    pub(crate) fn targets(
         &self,
         request: &MoveVolumesRequest,
         operation: &VolumeOperation,

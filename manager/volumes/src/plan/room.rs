@@ -22,9 +22,10 @@ impl Volumes {
         let mut sources = Vec::new();
         for name in &operation.volumes {
             let source = self.inspect(&operation.node_id, name).await?;
-            let target = match operation.kind() {
-                Kind::Move => self.inspect(&operation.to_node_id, name).await?,
-                _ => source.clone(),
+            let target = if operation.changes_node() {
+                self.inspect(&operation.to_node_id, name).await?
+            } else {
+                source.clone()
             };
             check_volume(operation, name, &source, &target)?;
             crate::anonymous::check(&self.store.view(), operation, &source.anonymous_volumes)?;
@@ -58,7 +59,7 @@ fn check_volume(
     }
     if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
         let effect = if target.keeps_data {
-            "replaces that data, and the node keeps it for 'skep volume restore'"
+            "replaces that data, and the node keeps it for 'skep volume restore --kept'"
         } else {
             "deletes that data, because skepd there is too old to keep it"
         };

@@ -1,9 +1,11 @@
 //! Pins and operations with the real store, orchestrator and scheduler, in virtual time.
 
+mod backups;
 mod checks;
 mod identity;
 mod nodes;
 mod operations;
+mod repository;
 mod specs;
 mod swarm;
 

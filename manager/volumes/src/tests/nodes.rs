@@ -1,18 +1,19 @@
 //! Nodes whose volume `data` is a counter of writes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use prost::Message as _;
 
-use super::*;
+use super::{repository::FakeRepository, *};
 use crate::{Data, Nodes};
 
 #[derive(Default)]
 pub struct FakeNodes {
     /// This command fails with this status, or never ends.
     pub fault: Mutex<Option<(Action, Option<Status>)>>,
+    pub repository: Arc<FakeRepository>,
     disks: Mutex<BTreeMap<String, Disk>>,
 }
 
@@ -25,6 +26,8 @@ pub struct Disk {
     pub is_silent: bool,
     /// Changes the answer to an inspection.
     pub inspection: Option<fn(&mut VolumeFacts)>,
+    /// Whether its `skepd` has restarted since the last transfer began.
+    pub is_transfer_lost: bool,
     incoming: u64,
 }
 
@@ -51,8 +54,17 @@ impl Disk {
     ) -> std::result::Result<Vec<u8>, Status> {
         let (exists, files) = (self.writes.is_some(), self.writes.unwrap_or(0));
         match command.action() {
+            Action::Begin => self.is_transfer_lost = false,
+            Action::Commit if self.is_transfer_lost && command.refuse_if_lost => {
+                return Err(Status::failed_precondition("the transfer is lost"));
+            }
+            Action::Commit | Action::Receive if self.is_transfer_lost => {
+                return Err(Status::unavailable("the transfer is lost"));
+            }
             Action::Inspect => {
-                let mut facts = VolumeFacts { exists, files, free_files: 99, ..Default::default() };
+                let (free_files, free_bytes) = (99, 99 << 20);
+                let mut facts =
+                    VolumeFacts { exists, files, free_files, free_bytes, ..Default::default() };
                 self.inspection.inspect(|change| change(&mut facts));
                 return Ok(facts.encode_to_vec());
             }
@@ -80,6 +92,37 @@ impl Disk {
 }
 
 impl FakeNodes {
+    fn use_repository(
+        &self,
+        node: &str,
+        command: &VolumeCommand,
+        restic: &ResticCommand,
+    ) -> std::result::Result<ResticProgress, Status> {
+        assert_eq!(restic.access.as_ref().unwrap().password, "of nodes");
+        let opened = self.repository.open();
+        let mut content = opened.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let mut disk = self.disk(node);
+        let incoming = match command.action() {
+            Action::Dump => disk.writes,
+            Action::Fetch => content.writes(&restic.snapshot_id),
+            Action::Save if command.transfer_id != 0 && disk.is_transfer_lost => {
+                return Err(Status::unavailable("the transfer is lost"));
+            }
+            Action::Save => {
+                let is_live = command.transfer_id == 0;
+                let writes = if is_live { disk.writes.unwrap_or(0) } else { disk.incoming };
+                let snapshot_id = content.add(&restic.host, &restic.tags, writes);
+                let total_bytes = writes << 20;
+                return Ok(ResticProgress { snapshot_id, total_bytes, ..Default::default() });
+            }
+            _ => None,
+        };
+        if let Some(writes) = incoming {
+            (disk.incoming, disk.is_transfer_lost) = (writes, false);
+        }
+        Ok(ResticProgress::default())
+    }
+
     pub fn disk(&self, node: &str) -> MappedMutexGuard<'_, Disk> {
         MutexGuard::map(self.disks.lock(), |disks| disks.entry(node.into()).or_default())
     }
@@ -104,6 +147,10 @@ impl Nodes for FakeNodes {
             return status.map_or(Ok(stream::pending().boxed()), Err);
         }
         let input = input.try_collect::<Vec<_>>().await?.concat();
+        if let Some(restic) = &command.restic {
+            let progress = self.use_repository(node, &command, restic)?;
+            return Ok(stream::iter([Ok(progress.encode_length_delimited_to_vec().into())]).boxed());
+        }
         if command.name != "data" {
             return Ok(stream::empty().boxed());
         }

@@ -21,7 +21,7 @@ use skep_store::{
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{nodes::FakeNodes, *};
-use crate::{Volumes, pins};
+use crate::{Volumes, backups::Backups, pins};
 
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 
@@ -31,6 +31,7 @@ type Starts = Arc<Mutex<Vec<(String, u64)>>>;
 pub struct Swarm {
     pub store: Store,
     pub volumes: Volumes,
+    pub backups: Backups,
     pub nodes: Arc<FakeNodes>,
     starts: Starts,
     clock: Clock,
@@ -62,7 +63,9 @@ impl Swarm {
         let volumes =
             Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
         let (starts, loops) = (Starts::default(), JoinSet::new());
-        let mut swarm = Swarm { store, volumes, nodes, starts, clock, loops, leaders: 0, _solo };
+        let (repositories, state) = (nodes.repository.clone(), nodes.repository.clone());
+        let backups = Backups { volumes: volumes.clone(), clock: clock.clone(), repositories, state };
+        let mut swarm = Swarm { store, volumes, backups, nodes, starts, clock, loops, leaders: 0, _solo };
         swarm.change_leader();
         pass(1).await;
         swarm
@@ -80,6 +83,7 @@ impl Swarm {
         loops.spawn(skep_allocator::run(store(), allocator));
         loops.spawn(skep_scheduler::run(store(), clock()));
         loops.spawn(skep_cron::run(store(), clock()));
+        loops.spawn(self.backups.clone().run(rng.clone()));
         loops.spawn(self.volumes.clone().run(rng));
         loops.spawn(work(self.volumes.clone(), self.nodes.clone(), clock(), self.starts.clone()));
         (self.loops, self.leaders) = (loops, self.leaders + 1);
@@ -132,6 +136,12 @@ impl Swarm {
         self.nodes.disk(id).is_silent = true;
         let down = node_status::State::Down;
         self.change_node(id, |node| node.status.get_or_insert_default().set_state(down)).await;
+    }
+
+    pub async fn bring_back(&self, id: &str) {
+        self.nodes.disk(id).is_silent = false;
+        let ready = node_status::State::Ready;
+        self.change_node(id, |node| node.status.get_or_insert_default().set_state(ready)).await;
     }
 
     pub fn move_request(to: &str) -> MoveVolumesRequest {
@@ -270,7 +280,8 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
                     starts.lock().push((service_name(&task).into(), start(&nodes, &task)));
                 }
                 let (state, timestamp) = (next.into(), Some(tx.now()));
-                task.status = Some(TaskStatus { state, timestamp, ..Default::default() });
+                let runtime_status = Some(task_status::RuntimeStatus::Container(Default::default()));
+                task.status = Some(TaskStatus { state, timestamp, runtime_status, ..Default::default() });
                 tx.update(task)?;
             }
             Ok::<_, StoreError>(())

@@ -13,6 +13,7 @@ use skep_raft_group::RaftGroup;
 use skep_relay::{OwnManager, Relay, Term};
 use skep_services::gossip;
 use skep_store::Store;
+use skep_volumes::backups::{Backups, StockRestic};
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -24,6 +25,7 @@ use crate::{
     diagnosis::{DiagnosisService, ManagerParts, Reporter},
     leader::{LeaderContext, LeaderServices, ManagerContext, defaults::ClusterSeed},
     node::{
+        NodeFiles,
         NodeError,
         identity::{NodeIdentity, RaftLeader, StoreBlacklist},
         raft_admin::RaftAdminService,
@@ -181,7 +183,20 @@ impl Frontend {
         let access =
             Arc::new(Access::new(store.clone(), group.clone(), clock.clone(), pool.clone(), audit));
         self.user_port.complete(access.clone());
-        let context = ManagerContext { store: store.clone(), group, clock, random, services };
+        let cache_folder = NodeFiles::new(&self.reporter.state_dir).restic_cache();
+        let context = ManagerContext {
+            backups: Backups {
+                volumes: services.volumes(store.clone()),
+                clock: clock.clone(),
+                repositories: Arc::new(StockRestic { cache_folder }),
+                state: Arc::new(backups.clone()),
+            },
+            store: store.clone(),
+            group,
+            clock,
+            random,
+            services,
+        };
         let diagnosis = DiagnosisService::new(Reporter {
             manager: Some(ManagerParts {
                 raft: admin.clone(),

@@ -1,0 +1,37 @@
+//! The state of the swarm as a sealed file in memory, for the repository.
+
+use bytes::Bytes;
+use skep_backup::{Passphrase, Reader, Writer};
+use skep_volumes::backups::SwarmState;
+
+use super::capture::BackupSource;
+
+#[tonic::async_trait]
+impl SwarmState for BackupSource {
+    async fn seal(&self, password: &str) -> Result<Bytes, String> {
+        let capture = self.capture().await.map_err(|error| error.to_string())?;
+        with_passphrase(password, move |passphrase| {
+            let (facts, content) = capture.measure();
+            let mut writer = Writer::new(Vec::new(), &facts, Some(passphrase))?;
+            content.write_to(&mut writer)?;
+            Ok(writer.finish()?.into())
+        })
+        .await
+    }
+
+    async fn verify(&self, file: Vec<u8>, password: &str) -> Result<(), String> {
+        with_passphrase(password, move |passphrase| {
+            Ok(Reader::open(&file[..], Some(passphrase))?.verify().map(drop)?)
+        })
+        .await
+    }
+}
+
+async fn with_passphrase<T: Send + 'static>(
+    password: &str,
+    work: impl FnOnce(&Passphrase) -> anyhow::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let passphrase = Passphrase::new(password).ok_or("the repository has no password")?;
+    let done = skep_host::spawn_blocking(move || work(&passphrase)).await;
+    done.map_err(|error| error.to_string())?.map_err(|error| format!("{error:#}"))
+}

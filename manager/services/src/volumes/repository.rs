@@ -1,0 +1,80 @@
+//! `skep.v1.Repository`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use skep_proto::skep::{
+    AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
+    ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
+    ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
+    StartBackupRunsRequest, repository_server::Repository,
+};
+use skep_raft_group::RaftGroup;
+use skep_resources::backups::runs;
+use skep_volumes::{
+    VolumeError,
+    backups::{Backups, cancel},
+};
+use tonic::{Request, Response, Status};
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The service.
+pub struct RepositoryService {
+    /// Does the work.
+    pub backups: Backups,
+    /// Confirms that this manager leads.
+    pub group: Arc<dyn RaftGroup>,
+}
+
+impl RepositoryService {
+    async fn current(&self) -> Result<&Backups, Status> {
+        self.group.read_barrier().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(&self.backups)
+    }
+}
+
+#[tonic::async_trait]
+impl Repository for RepositoryService {
+    type ReadBackupStream = BoxStream<'static, Result<ReadBackupResponse, Status>>;
+
+    async fn add_repository(&self, request: Request<AddRepositoryRequest>) -> Reply<RepositorySummary> {
+        Ok(Response::new(self.current().await?.add(request.into_inner()).await?))
+    }
+
+    async fn get_repository(&self, _: Request<GetRepositoryRequest>) -> Reply<RepositorySummary> {
+        Ok(Response::new(self.current().await?.summary()?))
+    }
+
+    async fn remove_repository(&self, _: Request<RemoveRepositoryRequest>) -> Reply<RepositorySummary> {
+        Ok(Response::new(self.backups.remove().await?))
+    }
+
+    async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Reply<ListBackupsResponse> {
+        let backups = self.current().await?.list(request.get_ref()).await?;
+        Ok(Response::new(ListBackupsResponse { backups }))
+    }
+
+    async fn read_backup(&self, request: Request<ReadBackupRequest>) -> Reply<Self::ReadBackupStream> {
+        let parts = self.current().await?.read(&request.get_ref().id).await?;
+        Ok(Response::new(parts.err_into().boxed()))
+    }
+
+    async fn start_backup_runs(&self, request: Request<StartBackupRunsRequest>) -> Reply<BackupRuns> {
+        Ok(Response::new(self.current().await?.start(request.get_ref()).await?))
+    }
+
+    async fn restore_backups(&self, request: Request<RestoreBackupsRequest>) -> Reply<BackupRuns> {
+        Ok(Response::new(self.current().await?.restore(request.get_ref()).await?))
+    }
+
+    async fn list_backup_runs(&self, _: Request<ListBackupRunsRequest>) -> Reply<BackupRuns> {
+        let runs = runs(&self.current().await?.volumes.store.view());
+        Ok(Response::new(BackupRuns { runs, warnings: Vec::new() }))
+    }
+
+    async fn cancel_backup_runs(&self, request: Request<CancelBackupRunsRequest>) -> Reply<BackupRuns> {
+        let cancelled = self.backups.volumes.store.update(|tx| cancel(tx, &request.get_ref().volume));
+        Ok(Response::new(cancelled.await.map_err(VolumeError::from)?))
+    }
+}

@@ -1,0 +1,134 @@
+//! The check and the cleanup of the repository.
+
+use std::collections::BTreeMap;
+
+use futures::TryStreamExt as _;
+use skep_objects::backups::Retention;
+use skep_proto::skep::{
+    Backup, BackupStatus, backup,
+    backup_run::{Kind, Phase},
+};
+use skep_resources::{backups::status_key, get, save};
+use skep_restic::{
+    ResticError,
+    catalog::{Catalog, SWARM_FILE, Series, series},
+};
+use skep_store::Tables;
+
+use super::{
+    retention, sources, stored_repository, swarm_name,
+    worker::{Runner, enter},
+};
+use crate::error::{Result, refuse};
+
+/// Each check reads another part, so a weekly one reads all data each month.
+const PARTS: u32 = 4;
+
+impl Runner {
+    pub(super) async fn check(&mut self) -> Result<()> {
+        self.set(|run| enter(run, Phase::Running)).await?;
+        let status = check_status(&self.store().view());
+        // A part without the damage must not end the finding.
+        let reads_all = self.run.read_all || status.is_damaged;
+        let part = (!reads_all).then_some((status.checks % PARTS + 1, PARTS));
+        let checked = self.backups.repositories.check(self.backups.access()?, part).await;
+        if matches!(checked, Ok(()) | Err(ResticError::Damaged(_))) {
+            self.write(|tx, _| {
+                let mut status = check_status(tx);
+                status.is_damaged = checked.is_err();
+                status.checks = status.checks.wrapping_add(checked.is_ok().into());
+                Ok(save(tx, &status)?)
+            })
+            .await?;
+        }
+        checked?;
+        let catalog = self.backups.catalog().await?;
+        check_recorded(&self.store().view(), &catalog)?;
+        self.open_newest_state(&catalog).await?;
+        let read = part.map_or("all data".into(), |(part, of)| format!("part {part} of {of} of the data"));
+        self.set(|run| run.message = format!("read {read}, and found no damage")).await
+    }
+
+    async fn open_newest_state(&self, catalog: &Catalog) -> Result<()> {
+        let (swarm, access) = ([swarm_name(&self.store().view())?], self.backups.access()?);
+        let newest = catalog.of_lineage(&swarm).find(|one| one.kind() == backup::Kind::Swarm);
+        let Some(newest) = newest else { return Ok(()) };
+        let pieces = self.backups.repositories.read(access.clone(), &newest.id, SWARM_FILE);
+        let file = pieces.try_collect::<Vec<_>>().await?.concat();
+        self.backups.state.verify(file, &access.password).await.or_else(|why| {
+            refuse(format!(
+                "backup {} of the swarm's state cannot be opened: {why}; run 'skep backup run --swarm'",
+                newest.short_id()
+            ))
+        })
+    }
+
+    pub(super) async fn clean_up(&mut self) -> Result<()> {
+        if check_status(&self.store().view()).is_damaged {
+            let message = "removed nothing, because the last check has found damage";
+            return self.set(|run| message.clone_into(&mut run.message)).await;
+        }
+        self.set(|run| enter(run, Phase::Running)).await?;
+        let catalog = self.backups.catalog().await?;
+        let (expired, incomplete) = obsolete(&self.store().view(), &catalog, self.backups.now())?;
+        // Without its receipt, a snapshot that an interruption leaves is removed the next time.
+        let receipts = expired.iter().filter_map(|backup| catalog.receipt(backup));
+        let snapshots = expired.iter().chain(&incomplete).map(|backup| backup.id.as_str());
+        let ids = Vec::from_iter(receipts.chain(snapshots).map(str::to_owned));
+        self.backups.repositories.forget(self.backups.access()?, &ids).await?;
+        let (expired, incomplete) = (expired.len(), incomplete.len());
+        let message = format!("removed backups: {expired} expired, {incomplete} incomplete");
+        self.set(|run| run.message = message).await
+    }
+}
+
+fn check_status(tables: &Tables) -> BackupStatus {
+    let stored = get(tables, &status_key(Kind::Check, "", 0)).ok().flatten();
+    stored.unwrap_or_else(|| BackupStatus { kind: Kind::Check.into(), ..Default::default() })
+}
+
+/// A backup that `doctor` counts on may have been deleted in the repository.
+fn check_recorded(tables: &Tables, catalog: &Catalog) -> Result<()> {
+    let swarm = swarm_name(tables)?;
+    let statuses = skep_resources::backups::statuses(tables).into_iter();
+    let mut recorded = statuses.filter(|one| !one.schedule.is_empty()).filter_map(|one| one.last);
+    match recorded.find(|last| last.swarm == swarm && catalog.find(&last.id).is_none()) {
+        Some(last) => refuse(format!(
+            "backup {} is gone from the repository, but is the last one of {}; run 'skep backup run'",
+            last.short_id(),
+            if last.volume.is_empty() { "the swarm's state" } else { &last.volume }
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The backups of this swarm that have expired, and the snapshots of failed runs that a complete
+/// backup has followed.
+fn obsolete<'c>(
+    tables: &Tables,
+    catalog: &'c Catalog,
+    now: i64,
+) -> Result<(Vec<&'c Backup>, Vec<&'c Backup>)> {
+    let swarm = swarm_name(tables)?;
+    let settings = stored_repository(tables)?.settings.unwrap_or_default();
+    let mut keeps = BTreeMap::new();
+    keeps.extend(Retention::parse(&settings.keep).map(|keep| ((String::new(), 0), keep)));
+    for source in sources::all(tables) {
+        keeps.extend(source.run.volumes.into_iter().map(|one| ((one.name, one.slot), source.keep)));
+    }
+    let mut all: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
+    for backup in catalog.backups.iter().filter(|backup| backup.swarm == swarm) {
+        all.entry(series(backup)).or_default().push(backup);
+    }
+    let mut expired = Vec::new();
+    for ((_, volume, slot), backups) in &all {
+        if let Some(keep) = keeps.get(&((*volume).to_owned(), *slot)) {
+            expired.extend(retention::expired(backups, *keep, now));
+        }
+    }
+    let is_followed = |snapshot: &&'c Backup| {
+        let newest = all.get(&series(snapshot)).and_then(|backups| backups.first());
+        snapshot.swarm == swarm && newest.is_some_and(|newest| newest.number >= snapshot.number)
+    };
+    Ok((expired, catalog.unconfirmed.iter().filter(is_followed).collect()))
+}

@@ -1,0 +1,85 @@
+//! Backups of volumes and of the swarm's state in a restic repository.
+//!
+//! All work is a stored run. `schedule` creates the runs that are due for the `sources`, and
+//! `restore_plan` those of restores. `runs` decides when they start, and a `worker` takes each to
+//! its end: `save`, `restore` or `maintenance`. A run never stops a task itself. It uses a snapshot
+//! or an import for that, which every leader ends safely.
+
+mod client;
+mod maintenance;
+mod repository;
+mod restore;
+mod restore_plan;
+mod retention;
+mod runs;
+mod save;
+mod schedule;
+mod sources;
+mod worker;
+
+use std::{sync::Arc, time::UNIX_EPOCH};
+
+use rand::rngs::StdRng;
+use skep_ca::Clock;
+use skep_objects::pinned_data::is_just_restored;
+use skep_proto::skep::BackupRepository;
+use skep_resources::backups;
+use skep_store::{Selector, Tables};
+
+pub(crate) use self::runs::after_restore;
+pub use self::{
+    client::{Repositories, StockRestic, SwarmState},
+    runs::cancel,
+};
+use crate::{
+    Volumes,
+    error::{Result, VolumeError},
+};
+
+/// The backups of a swarm. Cheap to clone.
+#[derive(Clone)]
+pub struct Backups {
+    /// The volumes, with the store.
+    pub volumes: Volumes,
+    /// The time of day.
+    pub clock: Clock,
+    /// Runs restic on this manager.
+    pub repositories: Arc<dyn Repositories>,
+    /// Takes the swarm's state.
+    pub state: Arc<dyn SwarmState>,
+}
+
+impl Backups {
+    /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
+    pub async fn run(self, rng: StdRng) {
+        // Until then, the runs are those of the backup, and the swarm has its former name.
+        while is_just_restored(&self.volumes.store.view()) {
+            let clusters = Selector::any([skep_store::Select::kind(skep_store::Kind::Cluster)]);
+            let (view, mut changes) = self.volumes.store.watch(clusters);
+            if is_just_restored(&view) {
+                drop(view);
+                let _ = changes.next().await;
+            }
+        }
+        tokio::join!(schedule::run(&self), worker::run_all(&self, rng));
+    }
+
+    /// In Unix seconds.
+    fn now(&self) -> i64 {
+        let since = self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        since.as_secs().try_into().unwrap_or(i64::MAX)
+    }
+
+    fn repository(&self) -> Result<BackupRepository> {
+        stored_repository(&self.volumes.store.view())
+    }
+}
+
+fn stored_repository(tables: &Tables) -> Result<BackupRepository> {
+    backups::repository(tables)?.ok_or(VolumeError::NoRepository)
+}
+
+/// The name of this swarm in repositories.
+fn swarm_name(tables: &Tables) -> Result<String> {
+    Ok(backups::lineage(tables)?.into_iter().next().unwrap_or_default())
+}

@@ -1,0 +1,202 @@
+//! The operator's calls about the repository and its content.
+
+use std::collections::BTreeSet;
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::join_all,
+    stream::{self, BoxStream},
+};
+use skep_cron::Schedule;
+use skep_objects::{backups::Retention, node::machines, quote::bare};
+use skep_proto::{
+    backups::SHORT_ID_DIGITS,
+    skep::{
+        AddRepositoryRequest, Backup, BackupRepository, BackupStatus, ListBackupsRequest,
+        ReadBackupResponse, RepositorySettings, RepositorySummary, ResticAccess, ResticCommand,
+        VolumeCommand, backup, volume_command::Action,
+    },
+};
+use skep_resources::{
+    Typed as _,
+    backups::{lineage, repository, statuses},
+    delete, delete_damaged, save,
+};
+use skep_restic::{
+    catalog::{self, Catalog, DUMP_FILE, SWARM_FILE},
+    shown_url, validate,
+};
+use skep_store::{Tables, Tx};
+
+use super::{Backups, runs, sources, stored_repository, swarm_name};
+use crate::{
+    error::{Result, refuse},
+    nodes::why_silent,
+};
+
+const SCHEDULE_DEFAULT: &str = "@hourly";
+const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
+const CHECK_SCHEDULE_DEFAULT: &str = "0 6 * * 0";
+/// The nodes that try a new repository.
+const PROBED_MAX: usize = 20;
+/// Keeps a reply below the limit for a message.
+const LISTED_MAX: usize = 10_000;
+const PART_BYTES: usize = 256 << 10;
+
+impl Backups {
+    /// Opens or initializes a repository, and stores it.
+    pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
+        let (store, access) = (&self.volumes.store, request.access.unwrap_or_default());
+        validate(&access).or_else(refuse)?;
+        let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
+        let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
+        let prepared = self.repositories.prepare(access).await?;
+        let new = BackupRepository {
+            id: prepared.id,
+            access: Some(prepared.access),
+            node_access: Some(prepared.node_access),
+            settings: Some(settings),
+        };
+        let add = |tx: &mut Tx| -> Result<()> {
+            if replaced(tx, request.replace)?.is_some_and(|old| old.id != new.id) {
+                forget_results(tx)?;
+            }
+            Ok(save(tx, &new)?)
+        };
+        store.update(add).await?;
+        let warnings = self.probe_nodes().await;
+        Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
+    }
+
+    /// The repository without its secrets, and the results of its runs.
+    pub fn summary(&self) -> Result<RepositorySummary> {
+        summary(&self.volumes.store.view())
+    }
+
+    /// Removes the record of the repository, also a damaged one.
+    pub async fn remove(&self) -> Result<RepositorySummary> {
+        let remove = |tx: &mut Tx| -> Result<RepositorySummary> {
+            let (key, mut removed) = (BackupRepository::default().key(), RepositorySummary::default());
+            if !delete_damaged::<BackupRepository>(tx, &key)? {
+                removed = summary(tx)?;
+                delete::<BackupRepository>(tx, &key)?;
+            }
+            forget_results(tx).map(|()| removed)
+        };
+        Ok(self.volumes.store.update(remove).await?)
+    }
+
+    /// The backups in the repository, in the order in which a restore prefers them.
+    pub async fn list(&self, request: &ListBackupsRequest) -> Result<Vec<Backup>> {
+        let (catalog, swarms) = (self.catalog().await?, lineage(&self.volumes.store.view())?);
+        let is_foreign = |backup: &&Backup| request.all_swarms && !swarms.contains(&backup.swarm);
+        let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_foreign));
+        let listed = all.filter(|one| request.volume.is_empty() || one.volume == request.volume);
+        Ok(listed.take(LISTED_MAX).cloned().collect())
+    }
+
+    /// The content of a dump, or of a swarm's state.
+    pub async fn read(&self, id: &str) -> Result<BoxStream<'static, Result<ReadBackupResponse>>> {
+        let catalog = self.catalog().await?;
+        let backup = find(&catalog, id)?;
+        let file = match backup.kind() {
+            backup::Kind::Dump => DUMP_FILE,
+            backup::Kind::Swarm => SWARM_FILE,
+            backup::Kind::Files => return refuse("that backup has files, and is no dump"),
+        };
+        let parts = self.repositories.read(self.access()?, &backup.id, file).map_ok(|data| {
+            let parts = data.chunks(PART_BYTES).map(|part| data.slice_ref(part));
+            let part = |data| Ok(ReadBackupResponse { data, is_end: false });
+            stream::iter(Vec::from_iter(parts.map(part)))
+        });
+        let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
+        Ok(parts.err_into::<crate::VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
+    }
+
+    pub(super) fn access(&self) -> Result<ResticAccess> {
+        Ok(self.repository()?.access.unwrap_or_default())
+    }
+
+    pub(super) async fn catalog(&self) -> Result<Catalog> {
+        Ok(Catalog::new(&self.repositories.snapshots(self.access()?).await?))
+    }
+
+    /// Checks that restic on a node can write to the repository.
+    pub(super) async fn probe(&self, node_id: &str) -> Result<()> {
+        let access = self.repository()?.node_access;
+        let restic = Some(ResticCommand { access, ..Default::default() });
+        let command = VolumeCommand { restic, ..VolumeCommand::new(Action::Probe, "probe", 0) };
+        self.volumes.ask(node_id, command).await.map(drop)
+    }
+
+    /// Why nodes cannot use the repository. Those with labelled volumes are asked first.
+    async fn probe_nodes(&self) -> Vec<String> {
+        let node_ids: Vec<String> = {
+            let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
+            let labelled = sources::all(&view).into_iter().map(|source| source.run.node_id);
+            let reporting = machines(&view).filter(|node| why_silent(&samples, node).is_none());
+            let mut seen = BTreeSet::new();
+            let all = labelled.chain(reporting.map(|node| node.id.clone()));
+            let present = all.filter(|id| !super::restore::is_lost(&view, id));
+            present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
+        };
+        let results = join_all(node_ids.iter().map(|id| self.probe(id))).await;
+        results.into_iter().filter_map(|result| Some(result.err()?.to_string())).collect()
+    }
+}
+
+/// The backup with this ID, of any swarm.
+pub fn find<'c>(catalog: &'c Catalog, id: &str) -> Result<&'c Backup> {
+    match catalog.find(id).filter(|_| id.len() >= SHORT_ID_DIGITS) {
+        Some(backup) => Ok(backup),
+        None => refuse(format!("no backup has the ID {}; see 'skep backup ls'", bare(id))),
+    }
+}
+
+fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepository>> {
+    let old = repository(tables)?;
+    if old.is_some() && !may_replace {
+        return refuse("the swarm has a repository; --replace changes it, or its keys or settings");
+    }
+    Ok(old)
+}
+
+/// The results of one repository say nothing about another.
+fn forget_results(tx: &mut Tx) -> Result<()> {
+    if let Some(run) = runs::open(tx).first() {
+        return refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", run.title()));
+    }
+    statuses(tx).iter().try_for_each(|status| Ok(delete::<BackupStatus>(tx, &status.key())?))
+}
+
+fn merged(given: RepositorySettings, old: RepositorySettings) -> Result<RepositorySettings> {
+    let choose = |given: String, old: String, default: &str| {
+        [given, old].into_iter().find(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned())
+    };
+    let new = RepositorySettings {
+        schedule: choose(given.schedule, old.schedule, SCHEDULE_DEFAULT),
+        keep: choose(given.keep, old.keep, KEEP_DEFAULT),
+        check_schedule: choose(given.check_schedule, old.check_schedule, CHECK_SCHEDULE_DEFAULT),
+    };
+    let errors = [
+        ("--schedule", Schedule::from_text(&new.schedule).err()),
+        ("--keep", Retention::parse(&new.keep).err()),
+        ("--check-schedule", Schedule::from_text(&new.check_schedule).err()),
+    ];
+    match errors.into_iter().find_map(|(option, error)| Some((option, error?))) {
+        Some((option, error)) => refuse(format!("invalid {option}: {error}")),
+        None => Ok(new),
+    }
+}
+
+fn summary(tables: &Tables) -> Result<RepositorySummary> {
+    let BackupRepository { id, access, settings, .. } = stored_repository(tables)?;
+    Ok(RepositorySummary {
+        url: shown_url(&access.unwrap_or_default().url),
+        id,
+        host: catalog::host(&swarm_name(tables)?),
+        settings,
+        statuses: statuses(tables),
+        ..Default::default()
+    })
+}

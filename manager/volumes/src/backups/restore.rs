@@ -1,0 +1,162 @@
+//! The steps of a restore. Nothing changes until the node has all the data.
+
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    pinned_data::in_state,
+    task::{id, is_alive, is_on_worker},
+};
+use skep_orchestrator::pins::{relocate, update_waiting_tasks};
+use skep_proto::{
+    skep::{
+        BackupRun, ResticCommand, VolumeCopy, VolumeOperation,
+        backup_run::Phase,
+        pinned_data::State,
+        volume_command::Action,
+        volume_operation::{self, Kind},
+    },
+    swarmkit::{Node, node_status},
+};
+use skep_resources::volumes::{pin, record_copy};
+use skep_store::{Tables, Tx};
+
+use super::worker::{Runner, enter};
+use crate::{
+    error::{Result, VolumeError, refuse},
+    identity::set_data,
+    operation::{tasks_on, transitions::replace_tasks},
+    pins::check_idle,
+    plan::{self, checks::with_companions},
+};
+
+impl Runner {
+    pub(super) async fn restore(&mut self) -> Result<()> {
+        if self.run.phase() != Phase::Replacing {
+            self.download().await?;
+            self.begin_import().await?;
+        }
+        let operation = self.until_operation_ends().await?;
+        match operation.phase() {
+            volume_operation::Phase::Done => Ok(()),
+            volume_operation::Phase::Cancelled => Err(VolumeError::Cancelled),
+            // A restart of the node's daemon has lost the download.
+            _ if operation.stopped_at.is_some() && !operation.is_committed => {
+                self.set(|run| enter(run, Phase::Waiting)).await?;
+                Err(VolumeError::Interrupted(operation.message))
+            }
+            _ => refuse(operation.message),
+        }
+    }
+
+    async fn download(&mut self) -> Result<()> {
+        for name in self.run.names() {
+            // A new transfer would end that of a running operation.
+            check_idle(&self.store().view(), &name)?;
+        }
+        // Unlike a probe, this works while the repository is full or locked.
+        self.backups.volumes.check_node(&self.run.node_id)?;
+        let transfer_id = self.new_id();
+        self.begin(|_, run| {
+            run.transfer_id = transfer_id;
+            enter(run, Phase::Downloading);
+            Ok(())
+        })
+        .await?;
+        for volume in self.run.volumes.clone() {
+            let backup = volume.backup.unwrap_or_default();
+            self.set(|run| (run.done_bytes, run.total_bytes) = (0, backup.size_bytes)).await?;
+            let fetch = ResticCommand { snapshot_id: backup.id, ..Default::default() };
+            self.transfer(self.command(Action::Fetch, &volume.name, fetch)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn begin_import(&mut self) -> Result<()> {
+        let mut operation = import_of(&self.store().view(), &self.run);
+        check_stop(&operation, &self.run)?;
+        let is_from_lost_node = is_from_lost_node(&self.store().view(), &self.run);
+        self.backups.volumes.check_import(&mut operation, is_from_lost_node).await?;
+        self.write(|tx, run| {
+            if run.is_cancelled {
+                return Err(VolumeError::Cancelled);
+            }
+            // A lost node may have returned with the real data.
+            let mut operation = import_of(tx, run);
+            check_stop(&operation, run)?;
+            if self::is_from_lost_node(tx, run) {
+                take_from_lost_node(tx, run)?;
+            }
+            plan::create(tx, &mut operation)?;
+            run.operation_number = operation.number;
+            run.stopped_service_names = operation.service_names;
+            enter(run, Phase::Replacing);
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Whether a node was removed, or is down.
+pub fn is_lost(tables: &Tables, node_id: &str) -> bool {
+    tables.get_text::<Node>(node_id).is_none_or(|node| {
+        node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down)
+    })
+}
+
+/// Whether a pin of the run is still on the node that it leaves.
+fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
+    let is_there = |name: &String| pin(tables, name, &run.from_node_id).is_ok_and(|pin| pin.is_some());
+    !run.from_node_id.is_empty() && run.names().iter().any(is_there)
+}
+
+pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
+    has_pin_to_move(tables, run) && is_lost(tables, &run.from_node_id)
+}
+
+/// The import that gives the volumes the downloaded data. It also moves their pins, unless the node
+/// of the pins cannot take part.
+pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
+    let moves = has_pin_to_move(tables, run) && !is_lost(tables, &run.from_node_id);
+    let node_id = if moves { &run.from_node_id } else { &run.node_id };
+    VolumeOperation {
+        to_node_id: run.node_id.clone(),
+        to_hostname: run.hostname.clone(),
+        transfer_id: run.transfer_id,
+        may_replace: true,
+        may_leave_data: true,
+        is_for_backup: true,
+        ..plan::new(tables, Kind::Import, run.names(), node_id)
+    }
+}
+
+pub fn check_stop(import: &VolumeOperation, run: &BackupRun) -> Result<()> {
+    if run.may_stop || import.service_names.is_empty() {
+        return Ok(());
+    }
+    refuse(format!(
+        "volume {} is in use by {}; add --stop to restart its tasks with the data of the backup",
+        import.volumes.join(", "),
+        shortened(&import.service_names)
+    ))
+}
+
+/// Pins the volumes on the run's node, where they await their data. So do the other volumes that
+/// their tasks need.
+fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
+    let BackupRun { from_node_id, node_id, .. } = run;
+    let names = with_companions(tx, &run.names(), from_node_id);
+    let tasks = tasks_on(tx, &names, from_node_id);
+    let ids = Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
+    for name in &names {
+        let Some(old) = pin(tx, name, from_node_id)? else { continue };
+        if pin(tx, name, node_id)?.is_some() {
+            return refuse(format!("volume {name} is already pinned on {}", run.hostname));
+        }
+        relocate(tx, &old, node_id.parse().ok())?;
+        if let Some(new) = pin(tx, name, node_id)? {
+            set_data(tx, &new, in_state(&new.data.clone().unwrap_or_default(), State::Awaited))?;
+        }
+        record_copy(tx, &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false })?;
+    }
+    replace_tasks(tx, &ids, "a restore")?;
+    Ok(update_waiting_tasks(tx, &names)?)
+}

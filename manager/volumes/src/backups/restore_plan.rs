@@ -1,0 +1,365 @@
+//! Chooses the backups and the nodes of restores.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_objects::{
+    names,
+    pinned_data::{is_wrong, may_be_new},
+    quote::bare,
+    volumes::{is_valid_name, other_data},
+};
+use skep_proto::{
+    skep::{
+        Backup, BackupRun, BackupRuns, MoveVolumesRequest, RestoreBackupsRequest, RunVolume,
+        VolumeOperation, VolumePin, backup, backup_run::Kind,
+    },
+    swarmkit::Node,
+};
+use skep_resources::{
+    backups::{lineage, slot_of},
+    list,
+    volumes::{hostname, is_pinned_on, pins},
+};
+use skep_restic::catalog::Catalog;
+use skep_scheduler::placement::is_ready;
+use skep_store::{Tables, Tx};
+
+use super::{
+    Backups,
+    repository::find,
+    restore::{check_stop, import_of, is_from_lost_node, is_lost},
+    runs,
+};
+use crate::{
+    Volumes,
+    error::{Result, refuse},
+    plan::checks::{fit, with_companions},
+    users::{self, locate},
+};
+
+const MIB: u64 = 1 << 20;
+
+/// Volumes that are restored together.
+struct Group {
+    /// The node of their pins; empty if they have none.
+    node_id: String,
+    hostname: String,
+    volumes: Vec<RunVolume>,
+}
+
+/// The backups that a swarm may choose from.
+struct Choice {
+    catalog: Catalog,
+    swarms: Vec<String>,
+}
+
+impl Backups {
+    /// Starts restores. Those of named volumes must all pass their checks. Without names, a volume
+    /// that cannot be restored gets a warning.
+    pub async fn restore(&self, request: &RestoreBackupsRequest) -> Result<BackupRuns> {
+        let RestoreBackupsRequest { volumes, backup_id, slot, new_name, .. } = request;
+        if volumes.len() != 1 && (!backup_id.is_empty() || *slot > 0 || !new_name.is_empty()) {
+            return refuse("--id, --slot and --as need a single volume");
+        }
+        let (store, mut plan) = (&self.volumes.store, BackupRuns::default());
+        let choice = Choice { catalog: self.catalog().await?, swarms: lineage(&store.view())? };
+        let groups = if volumes.is_empty() {
+            lacking(&store.view(), &choice, &mut plan.warnings)
+        } else {
+            named(&store.view(), &choice, request)?
+        };
+        for group in groups {
+            match self.place(&group, request, &plan.runs).await {
+                Ok(run) => {
+                    plan.warnings.extend(warnings(&store.view(), &run));
+                    plan.runs.push(run);
+                }
+                Err(error) if volumes.is_empty() => {
+                    let names = Vec::from_iter(group.volumes.iter().map(|one| one.name.as_str()));
+                    plan.warnings.push(format!("{} cannot be restored: {error}", names.join(", ")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if !request.dry_run {
+            let create = |tx: &mut Tx, mut run: BackupRun| -> Result<BackupRun> {
+                check_free(tx, &run)?;
+                runs::create(tx, &mut run).map(|()| run)
+            };
+            let created = store.batch(std::mem::take(&mut plan.runs), create).await;
+            plan.runs = created.into_iter().map(|run| Ok(run?)).collect::<Result<_>>()?;
+        }
+        Ok(plan)
+    }
+
+    /// The run for the first node that passes the checks.
+    async fn place(
+        &self,
+        group: &Group,
+        request: &RestoreBackupsRequest,
+        planned: &[BackupRun],
+    ) -> Result<BackupRun> {
+        let mut reasons = BTreeSet::new();
+        for node_id in self.candidates(group, request, planned) {
+            let moves = !group.node_id.is_empty() && group.node_id != node_id;
+            let [from_node_id, from_hostname] = [&group.node_id, &group.hostname]
+                .map(|text| if moves { text.clone() } else { String::new() });
+            let mut run = BackupRun {
+                volumes: group.volumes.clone(),
+                hostname: hostname(&self.volumes.store.view(), &node_id).to_owned(),
+                node_id,
+                from_node_id,
+                from_hostname,
+                may_stop: request.stop,
+                ..runs::of_kind(Kind::Restore)
+            };
+            match self.check_restore(&mut run).await {
+                Ok(()) => {
+                    // Tasks that start later have found their data again.
+                    run.may_stop &= !request.volumes.is_empty() || !run.stopped_service_names.is_empty();
+                    return Ok(run);
+                }
+                Err(error) => reasons.insert(error.to_string()),
+            };
+        }
+        if reasons.is_empty() {
+            return refuse("no node is ready and active; join one");
+        }
+        refuse(Vec::from_iter(reasons).join(". Also: "))
+    }
+
+    /// The requested node or that of the pins. Otherwise the nodes by their free space, after one
+    /// that has the host name of the lost node.
+    fn candidates(
+        &self,
+        group: &Group,
+        request: &RestoreBackupsRequest,
+        planned: &[BackupRun],
+    ) -> Vec<String> {
+        let view = self.volumes.store.view();
+        let has_node = !group.node_id.is_empty() && !is_lost(&view, &group.node_id);
+        if has_node && (request.node_id.is_empty() || request.volumes.is_empty()) {
+            return vec![group.node_id.clone()];
+        }
+        let as_move = |node_id: &str, volumes: &[RunVolume]| VolumeOperation {
+            volumes: volumes.iter().map(|volume| volume.name.clone()).collect(),
+            node_id: group.node_id.clone(),
+            to_node_id: node_id.to_owned(),
+            size_bytes: total_bytes(volumes),
+            ..Default::default()
+        };
+        let planned = Vec::from_iter(planned.iter().map(|run| as_move(&run.node_id, &run.volumes)));
+        let to = MoveVolumesRequest { to_node_id: request.node_id.clone(), ..Default::default() };
+        let mut nodes = self.volumes.targets(&to, &as_move("", &group.volumes), &planned);
+        nodes.sort_by_key(|node_id| hostname(&view, node_id) != group.hostname);
+        nodes
+    }
+
+    async fn check_restore(&self, run: &mut BackupRun) -> Result<()> {
+        let view = self.volumes.store.view();
+        check_free(&view, run)?;
+        for node_id in [&run.node_id, &run.from_node_id] {
+            let is_needed = *node_id == run.node_id || !is_lost(&view, node_id);
+            if let Some(node) = view.get_text::<Node>(node_id).filter(|node| is_needed && !is_ready(node)) {
+                return refuse(format!(
+                    "node {} is not ready; wait for it, or remove it with 'skep node rm --force' if it is gone",
+                    names::hostname(node)
+                ));
+            }
+        }
+        let (mut import, is_from_lost_node) = (import_of(&view, run), is_from_lost_node(&view, run));
+        check_stop(&import, run)?;
+        if is_from_lost_node {
+            let names = with_companions(&view, &run.names(), &run.from_node_id);
+            if let Some(name) = names.iter().find(|name| is_pinned_on(&view, name, &run.node_id)) {
+                return refuse(format!("volume {name} is already pinned on {}", run.hostname));
+            }
+            fit(&view, &import, &users::of_volumes(&view, &names, &run.from_node_id))?;
+        }
+        drop(view);
+        self.volumes.check_import(&mut import, is_from_lost_node).await?;
+        run.stopped_service_names = import.service_names;
+        run.total_bytes = total_bytes(&run.volumes);
+        let free = self.volumes.inspect(&run.node_id, &run.volumes[0].name).await?.free_bytes;
+        if run.total_bytes > free {
+            return refuse(format!(
+                "{} has room for {} MiB, and the backup has {}; free some space there",
+                run.hostname,
+                free / MIB,
+                run.total_bytes.div_ceil(MIB)
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Volumes {
+    /// The pins of a lost node are moved only with the import, so the store cannot be checked yet.
+    pub(super) async fn check_import(
+        &self,
+        import: &mut VolumeOperation,
+        is_from_lost_node: bool,
+    ) -> Result<()> {
+        if is_from_lost_node {
+            self.check_nodes(import).await.map(drop)
+        } else {
+            self.check(import).await
+        }
+    }
+}
+
+impl Choice {
+    fn of_volume<'c>(&'c self, name: &'c str) -> impl Iterator<Item = &'c Backup> {
+        self.catalog.of_lineage(&self.swarms).filter(move |backup| backup.volume == name)
+    }
+
+    /// The backup of a named volume that a request means.
+    fn backup(&self, name: &str, request: &RestoreBackupsRequest) -> Result<Backup> {
+        if !request.backup_id.is_empty() {
+            let backup = find(&self.catalog, &request.backup_id)?;
+            if backup.volume != name {
+                let id = backup.short_id();
+                return refuse(format!("backup {id} is not one of volume {name}; see 'skep backup ls'"));
+            }
+            return Ok(backup.clone());
+        }
+        let is_meant = |backup: &&Backup| request.slot == 0 || backup.slot == request.slot;
+        let mut backups = self.of_volume(name).filter(is_meant);
+        let Some(newest) = backups.next() else {
+            return refuse(format!("volume {name} has no backup; see 'skep backup ls --all-swarms'"));
+        };
+        if backups.any(|other| other.slot != newest.slot) {
+            return refuse(format!("several replicas have a volume {name}; choose one with --slot"));
+        }
+        Ok(newest.clone())
+    }
+}
+
+/// The groups of the volumes that the request names, by their nodes.
+fn named(tables: &Tables, choice: &Choice, request: &RestoreBackupsRequest) -> Result<Vec<Group>> {
+    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+    for saved_name in BTreeSet::from_iter(&request.volumes) {
+        let name = if request.new_name.is_empty() { saved_name } else { &request.new_name };
+        if let Some(invalid) = [saved_name, name].into_iter().find(|name| !is_valid_name(name)) {
+            return refuse(format!("{} is not a valid name of a volume", bare(invalid)));
+        }
+        let backup = choice.backup(saved_name, request)?;
+        if backup.kind() != backup::Kind::Files {
+            return refuse(format!(
+                "backup {0} of {saved_name} is a dump; 'skep volume restore --id {0} {saved_name}' prints it",
+                backup.short_id()
+            ));
+        }
+        let (node_id, hostname) = place_of(tables, name, backup.slot, &request.node_id)?;
+        let new = || Group { node_id: node_id.clone(), hostname, volumes: Vec::new() };
+        let volume = RunVolume { name: name.clone(), slot: backup.slot, backup: Some(backup) };
+        groups.entry(node_id.clone()).or_insert_with(new).volumes.push(volume);
+    }
+    Ok(groups.into_values().collect())
+}
+
+/// The ID and the name of the node that has the volume of a slot; empty if there is none.
+fn place_of(tables: &Tables, name: &str, slot: u64, requested: &str) -> Result<(String, String)> {
+    let mut pins = pins(tables, name)?;
+    if pins.len() > 1 {
+        let is_there = is_pinned_on(tables, name, requested);
+        pins.retain(|pin| if is_there { pin.node_id == requested } else { slot_of(pin) == slot });
+        if pins.len() != 1 {
+            return refuse(format!("volume {name} is on several nodes; choose one with --node"));
+        }
+    }
+    if let Some(pin) = pins.pop() {
+        return Ok((pin.node_id, pin.hostname));
+    }
+    let found = match locate(tables, name, requested) {
+        Err(crate::VolumeError::NotFound(_)) => String::new(),
+        found => found?,
+    };
+    Ok((found.clone(), hostname(tables, &found).to_owned()))
+}
+
+/// The groups of the pinned volumes that lack their data or their node.
+fn lacking(tables: &Tables, choice: &Choice, warnings: &mut Vec<String>) -> Vec<Group> {
+    let mut pins: Vec<VolumePin> = list(tables, &[]).flatten().collect();
+    pins.retain(|pin| {
+        let node = tables.get_text::<Node>(&pin.node_id);
+        is_wrong(pin) || node.is_none_or(|node| !is_ready(node))
+    });
+    let mut groups: BTreeMap<(String, Vec<String>), Group> = BTreeMap::new();
+    for pin in pins {
+        let VolumePin { name, node_id, hostname, .. } = &pin;
+        let newest = choice.of_volume(name).find(|backup| backup.slot == slot_of(&pin));
+        let start_empty = if is_lost(tables, node_id) {
+            format!("'skep volume pin --force --node NODE {name}' and 'skep volume accept --empty {name}'")
+        } else {
+            format!("'skep volume accept --empty {name}'")
+        };
+        match newest {
+            Some(backup) if backup.kind() == backup::Kind::Files => {
+                let key = (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
+                let (node_id, hostname) = (node_id.clone(), hostname.clone());
+                let group = groups.entry(key).or_insert(Group { node_id, hostname, volumes: Vec::new() });
+                let backup = Some(backup.clone());
+                group.volumes.push(RunVolume { name: name.clone(), slot: slot_of(&pin), backup });
+            }
+            Some(_) => warnings.push(format!(
+                "the backup of volume {name} is a dump; start it empty with {start_empty}, and load the output of 'skep volume restore {name}'"
+            )),
+            None if may_be_new(&pin) && pin.service_name.is_empty() => {}
+            None => warnings.push(format!(
+                "volume {name} of {hostname} has no backup, so its tasks wait; to start it empty, run {start_empty}"
+            )),
+        }
+    }
+    groups.into_values().collect()
+}
+
+fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
+    match runs::open(tables).iter().find(|other| runs::overlap(run, other)) {
+        Some(other) => {
+            refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", other.title()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// What the operator should know before a restore.
+fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
+    let mut warnings = BTreeSet::new();
+    for backup in run.volumes.iter().filter_map(|volume| volume.backup.as_ref()) {
+        if backup.shrunk_from_bytes > 0 {
+            warnings.insert(format!(
+                "backup {} is much smaller than the one before it; see 'skep backup ls {}'",
+                backup.short_id(),
+                backup.volume
+            ));
+        }
+    }
+    let BackupRun { from_node_id, from_hostname, hostname, .. } = run;
+    if from_node_id.is_empty() {
+        return warnings.into_iter().collect();
+    }
+    if is_lost(tables, from_node_id) && tables.get_text::<Node>(from_node_id).is_some() {
+        warnings.insert(format!(
+            "{from_hostname} is down, and may have newer data of {}; if it returns, that is an old copy",
+            run.names().join(", ")
+        ));
+    }
+    for name in with_companions(tables, &run.names(), from_node_id) {
+        if !run.concerns(&name) {
+            warnings.insert(format!("volume {name} is pinned on {hostname} too, and awaits its data"));
+        }
+    }
+    for user in users::of_volumes(tables, &run.names(), from_node_id) {
+        if let Some(mount) = other_data(user.task.spec.as_deref()) {
+            let (service, path) = (user.name(), bare(&mount.source));
+            warnings.insert(format!("{service} also writes to {path}, which stays on {from_hostname}"));
+        }
+    }
+    warnings.into_iter().collect()
+}
+
+fn total_bytes(volumes: &[RunVolume]) -> u64 {
+    let sizes = volumes.iter().filter_map(|volume| Some(volume.backup.as_ref()?.size_bytes));
+    sizes.fold(0, u64::saturating_add)
+}

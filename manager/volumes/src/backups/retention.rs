@@ -1,0 +1,108 @@
+//! Which backups are kept, and which ones are suspiciously small. Pure.
+
+use jiff::{Timestamp, tz::TimeZone};
+use skep_objects::backups::Retention;
+use skep_proto::skep::Backup;
+
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+/// How long the backup before a much smaller one is kept. Nobody may be watching for weeks.
+const SHRUNK_SECONDS: i64 = 30 * DAY;
+/// Below this size, a change by half says nothing.
+const COMPARED_BYTES_MIN: u64 = 1 << 20;
+
+/// Whether a backup is much smaller than the previous one.
+pub fn has_shrunk(previous: &Backup, new: &Backup) -> bool {
+    previous.kind == new.kind
+        && previous.size_bytes > 0
+        && (new.size_bytes == 0
+            || previous.size_bytes >= COMPARED_BYTES_MIN && new.size_bytes < previous.size_bytes / 2)
+}
+
+/// The backups of one series that are not kept. The newest is first in `series`, and always kept.
+///
+/// Only periods with a backup count, so nothing expires while backups fail.
+pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+    let mut is_kept = vec![false; series.len()];
+    is_kept.iter_mut().take(keep.last.max(1) as usize).for_each(|kept| *kept = true);
+    type Period = fn(i64) -> i64;
+    let rules: [(u32, Period); 5] = [
+        (keep.hourly, |time| time.div_euclid(HOUR)),
+        (keep.daily, |time| time.div_euclid(DAY)),
+        // 1970 began on a Thursday.
+        (keep.weekly, |time| (time.div_euclid(DAY) + 3).div_euclid(7)),
+        (keep.monthly, month),
+        (keep.yearly, |time| month(time).div_euclid(12)),
+    ];
+    for (count, period_of) in rules {
+        let mut periods = Vec::new();
+        for (index, backup) in series.iter().enumerate() {
+            let period = period_of(backup.created_at);
+            if periods.len() < count as usize && !periods.contains(&period) {
+                periods.push(period);
+                is_kept[index] = true;
+            }
+        }
+    }
+    for (index, backup) in series.iter().enumerate() {
+        // The small one is the only record of why the one before it is kept.
+        if backup.shrunk_from_bytes > 0 && now.saturating_sub(backup.created_at) < SHRUNK_SECONDS {
+            is_kept.iter_mut().skip(index).take(2).for_each(|kept| *kept = true);
+        }
+    }
+    series.iter().zip(is_kept).filter(|(_, kept)| !kept).map(|(backup, _)| *backup).collect()
+}
+
+/// Months since the year 0, in UTC.
+fn month(time: i64) -> i64 {
+    let date = TimeZone::UTC.to_datetime(Timestamp::from_second(time).unwrap_or_default());
+    i64::from(date.year()) * 12 + i64::from(date.month()) - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Monday, 2024-01-01.
+    const START: i64 = 1_704_067_200;
+
+    /// The days that are left after a backup and a cleanup on each of these days.
+    fn left(days: i64, keep: &str, shrunk_on: i64) -> Vec<i64> {
+        let mut all: Vec<Backup> = Vec::new();
+        for day in 0..days {
+            let (created_at, shrunk_from_bytes) = (START + day * DAY, (day == shrunk_on).into());
+            all.insert(0, Backup { created_at, shrunk_from_bytes, ..Default::default() });
+            let gone = expired(&Vec::from_iter(&all), Retention::parse(keep).unwrap(), created_at);
+            let gone = Vec::from_iter(gone.into_iter().cloned());
+            all.retain(|backup| !gone.contains(backup));
+        }
+        all.iter().map(|backup| (backup.created_at - START) / DAY).collect()
+    }
+
+    #[test]
+    fn each_rule_keeps_the_newest_backup_of_its_periods() {
+        assert_eq!(left(70, "last=2", -1), [69, 68]);
+        assert_eq!(left(70, "daily=2,weekly=3", -1), [69, 68, 62, 55]);
+        assert_eq!(left(70, "monthly=3", -1), [69, 59, 30]);
+        assert_eq!(left(370, "yearly=5", -1), [369, 365]);
+    }
+
+    #[test]
+    fn the_backup_before_a_much_smaller_one_stays_for_a_month() {
+        assert_eq!(left(35, "last=1", 5), [34, 5, 4]);
+        assert_eq!(left(36, "last=1", 5), [35]);
+    }
+
+    #[test]
+    fn the_newest_backup_never_expires() {
+        assert!(expired(&[&Backup::default()], Retention::default(), i64::MAX).is_empty());
+    }
+
+    #[test]
+    fn small_backups_count_as_shrunk_only_when_they_are_empty() {
+        let of = |size_bytes| Backup { size_bytes, ..Default::default() };
+        let sizes = [(4 << 20, 1 << 20), (4 << 20, 2 << 20), (100, 1), (100, 0), (0, 0)];
+        let shrunk = sizes.map(|(previous, new)| has_shrunk(&of(previous), &of(new)));
+        assert_eq!(shrunk, [true, false, false, true, false]);
+    }
+}

@@ -1,0 +1,212 @@
+//! The writes that create, start and end runs.
+
+use std::collections::BTreeSet;
+
+use skep_cron::Schedule;
+use skep_proto::skep::{
+    BackupLineage, BackupRun, BackupRuns, BackupStatus,
+    backup_run::{Kind, Phase},
+};
+use skep_resources::{
+    Typed as _,
+    backups::{lineage, runs, statuses},
+    delete, get, numbers, save,
+};
+use skep_restic::catalog::restored_name;
+use skep_store::{Tables, Tx};
+
+use super::schedule::{overdue_after, status_keys};
+use crate::error::{Result, VolumeError};
+
+/// Ended runs that are kept beside those that a command may still be following.
+const KEPT_MAX: usize = 50;
+const FOLLOWED_SECONDS: i64 = 600;
+/// Backups at a time, and restores at a time. They share the repository's bandwidth.
+const STARTED_MAX: usize = 16;
+/// After this time, new backups wait for a check or a cleanup that has not had its turn.
+const MAINTENANCE_WAIT_SECONDS: i64 = 6 * 3600;
+/// Enough for a terabyte at 50 Mbit/s.
+const TIMEOUT_SECONDS: i64 = 48 * 3600;
+const SWARM_TIMEOUT_SECONDS: i64 = 3600;
+
+/// A run without volumes.
+pub fn of_kind(kind: Kind) -> BackupRun {
+    let timeout_seconds = if kind == Kind::Swarm { SWARM_TIMEOUT_SECONDS } else { TIMEOUT_SECONDS };
+    BackupRun { kind: kind.into(), timeout_seconds, ..Default::default() }
+}
+
+/// The runs that have not ended, the oldest first.
+pub fn open(tables: &Tables) -> Vec<BackupRun> {
+    let mut all = runs(tables);
+    all.retain(|run| !run.has_ended());
+    all
+}
+
+/// Whether both would use the same volume, or do the same work.
+pub fn overlap(one: &BackupRun, other: &BackupRun) -> bool {
+    if one.volumes.is_empty() {
+        return one.kind == other.kind;
+    }
+    let nodes = [&other.node_id, &other.from_node_id];
+    let is_there = |id: &String| !id.is_empty() && nodes.contains(&id);
+    one.volumes.iter().any(|volume| other.concerns(&volume.name))
+        && (is_there(&one.node_id) || is_there(&one.from_node_id))
+}
+
+/// Stores a new run. Its number is at least the time, so that the numbers in the repository also
+/// grow after a manager was started from an old copy of its state.
+pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {
+    let last = numbers::<BackupRun>(tx, &[]).last().copied().unwrap_or(0);
+    run.created_at = tx.now().seconds;
+    run.number = last.saturating_add(1).max(run.created_at.try_into().unwrap_or(0));
+    Ok(save(tx, run)?)
+}
+
+/// The numbers of the waiting runs that may start now.
+pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
+    let is_maintenance = |run: &BackupRun| matches!(run.kind(), Kind::Check | Kind::Cleanup);
+    let (mut started, waiting): (Vec<_>, Vec<_>) = open.iter().partition(|run| run.started_at > 0);
+    let others_wait = waiting.iter().any(|run| !is_maintenance(run));
+    let (mut chosen, mut is_held) = (Vec::new(), false);
+    for run in waiting {
+        // These lock the repository.
+        let is_locked = is_held || started.iter().any(|other| is_maintenance(other));
+        let of_kind = || started.iter().filter(|other| other.kind == run.kind);
+        let may_start = match run.kind() {
+            Kind::Restore => of_kind().count() < STARTED_MAX,
+            Kind::Swarm => !is_locked,
+            Kind::Volumes => {
+                !is_locked
+                    && of_kind().count() < STARTED_MAX
+                    && of_kind().all(|other| other.node_id != run.node_id)
+            }
+            Kind::Check | Kind::Cleanup => {
+                let is_urgent = now.saturating_sub(run.created_at) >= MAINTENANCE_WAIT_SECONDS;
+                is_held |= is_urgent;
+                started.is_empty() && (is_urgent || !others_wait)
+            }
+        };
+        if may_start {
+            started.push(run);
+            chosen.push(run.number);
+        }
+    }
+    chosen
+}
+
+/// Starts the runs whose turn has come.
+pub fn start(tx: &mut Tx) -> Result<()> {
+    let (open, now) = (open(tx), tx.now().seconds);
+    let chosen = BTreeSet::from_iter(startable(&open, now));
+    for run in open.into_iter().filter(|run| chosen.contains(&run.number)) {
+        save(tx, &BackupRun { started_at: now.max(1), ..run })?;
+    }
+    Ok(())
+}
+
+/// Ends a run, and records its result in the statuses.
+pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> {
+    let now = tx.now().seconds;
+    run.ended_at = now;
+    run.set_phase(match result {
+        Ok(()) => Phase::Done,
+        Err(VolumeError::Cancelled) => Phase::Cancelled,
+        Err(_) => Phase::Failed,
+    });
+    if let Err(error) = result {
+        run.message = error.to_string();
+    }
+    for key in status_keys(run) {
+        let Ok(Some(mut status)) = get::<BackupStatus>(tx, &key) else { continue };
+        record(&mut status, run, now);
+        save(tx, &status)?;
+    }
+    let ended = runs(tx).into_iter().rev().filter(BackupRun::has_ended).skip(KEPT_MAX);
+    for old in ended.filter(|old| now - old.ended_at >= FOLLOWED_SECONDS).take(KEPT_MAX) {
+        delete::<BackupRun>(tx, &old.key())?;
+    }
+    Ok(())
+}
+
+fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
+    match run.phase() {
+        Phase::Done => {
+            (status.succeeded_at, status.failures, status.error) = (now, 0, String::new());
+            let schedule = Schedule::from_text(&status.schedule);
+            status.overdue_at = schedule.map_or(0, |schedule| overdue_after(&schedule, now));
+        }
+        Phase::Failed => {
+            (status.failed_at, status.error) = (now, run.message.clone());
+            status.failures = status.failures.saturating_add(1);
+        }
+        // A cancelled retry is not repeated at once.
+        _ if status.failures > 0 => status.failed_at = now,
+        _ => {}
+    }
+}
+
+/// Asks the leader to end the runs of a volume, or all runs, and returns them. A restore that
+/// replaces the data continues, unless its import is cancelled.
+pub fn cancel(tx: &mut Tx, volume: &str) -> Result<BackupRuns> {
+    let mut runs = open(tx);
+    runs.retain(|run| run.phase() != Phase::Replacing);
+    runs.retain(|run| volume.is_empty() || run.concerns(volume));
+    for run in &mut runs {
+        run.is_cancelled = true;
+        save(tx, run)?;
+    }
+    Ok(BackupRuns { runs, warnings: Vec::new() })
+}
+
+/// Prepares a swarm that was restored: it gets a new name, and its schedules begin anew.
+pub fn after_restore(tx: &mut Tx) -> Result<()> {
+    let now = tx.now().seconds;
+    // With a record that cannot be read, no backup runs.
+    if let Ok(mut swarms) = lineage(tx) {
+        swarms.insert(0, restored_name(&swarms[0], now));
+        save(tx, &BackupLineage { swarms })?;
+    }
+    for mut run in open(tx) {
+        run.set_phase(Phase::Cancelled);
+        save(tx, &BackupRun { ended_at: now, message: "the swarm was restored".into(), ..run })?;
+    }
+    for status in statuses(tx) {
+        if status.kind() == Kind::Swarm {
+            delete::<BackupStatus>(tx, &status.key())?;
+        } else {
+            save(tx, &super::schedule::unscheduled(status))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A run is its kind's first letter and its node. With `!`, it has started.
+    fn started(queue: &str, now: i64) -> Vec<u64> {
+        let runs = queue.split(' ').zip(1..).map(|(text, number)| {
+            let kinds = [Kind::Volumes, Kind::Swarm, Kind::Restore, Kind::Check];
+            let kind = kinds.into_iter().find(|kind| kind.word()[..1] == text[..1]).unwrap();
+            let (node_id, started_at) = (text[1..].replace('!', ""), text.ends_with('!').into());
+            BackupRun { number, node_id, started_at, ..of_kind(kind) }
+        });
+        startable(&Vec::from_iter(runs), now)
+    }
+
+    #[test]
+    fn a_node_makes_one_backup_at_a_time_and_a_check_runs_alone() {
+        assert_eq!(started("v1 v1 v2 s", 0), [1, 3, 4]);
+        assert_eq!(started("c c", 0), [1]);
+        assert_eq!(started("c! v1 s r1", 0), [4]);
+        assert_eq!(started("v1! c s", 0), [3]);
+        assert_eq!(started("r1! c", 0), [0; 0]);
+    }
+
+    #[test]
+    fn a_check_that_has_waited_for_hours_holds_new_backups() {
+        assert_eq!(started("v1! c s r2", MAINTENANCE_WAIT_SECONDS), [4]);
+        assert_eq!(started("c v1", MAINTENANCE_WAIT_SECONDS), [1]);
+    }
+}

@@ -1,0 +1,264 @@
+//! Creates the runs that are due, and keeps a status for each schedule.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_cron::Schedule;
+use skep_proto::skep::{
+    BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
+    backup_run::{Kind, Mode},
+};
+use skep_resources::{
+    Typed as _,
+    backups::{repository, status_key, statuses},
+    delete, get, save, select,
+    volumes::is_pinned,
+};
+use skep_store::{Selector, Tables, Tx};
+use skep_work::{Activity, Attempts, Failure};
+use tokio::time::timeout;
+
+use super::{Backups, runs, sources, stored_repository};
+use crate::error::{Result, refuse};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// After the default time of backups, and before that of the check.
+const CLEANUP_SCHEDULE: &str = "30 5 * * *";
+/// How long after a due time a backup may still stop tasks. The schedule names a quiet time.
+const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
+const FIRST_RETRY_SECONDS: i64 = 5 * 60;
+const RETRY_SECONDS_MAX: i64 = 6 * 3600;
+/// A clock that goes back by less does not make a run due twice.
+const CLOCK_TOLERANCE_SECONDS: i64 = 3600;
+
+/// A run, and when it is due.
+struct Plan {
+    run: BackupRun,
+    schedule: String,
+}
+
+pub async fn run(backups: &Backups) {
+    let mut attempts = Attempts::new(Activity::BackupRuns, "the schedule".to_owned());
+    loop {
+        let repositories = Selector::any([select::<BackupRepository>(&[""; 0])]);
+        let (view, mut changes) = backups.volumes.store.watch(repositories);
+        let has_repository = matches!(repository(&view), Ok(Some(_)));
+        drop(view);
+        if !has_repository {
+            attempts.succeeded();
+            let _ = changes.next().await;
+            continue;
+        }
+        match backups.start_due_runs().await {
+            Ok(()) => attempts.succeeded(),
+            Err(error) => attempts.failed(Failure::new("cannot start backups; retrying", error)),
+        };
+        let _ = timeout(INTERVAL, changes.next()).await;
+    }
+}
+
+impl Backups {
+    async fn start_due_runs(&self) -> Result<()> {
+        let (store, now) = (&self.volumes.store, self.now());
+        let view = store.view();
+        let found = skep_host::spawn_blocking(move || {
+            let (mut plans, open) = (plans(&view), runs::open(&view));
+            let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
+            let mut others = statuses(&view);
+            others.retain(|status| {
+                !planned.contains(&status.key())
+                    && !(status.schedule.is_empty() && is_pinned(&view, &status.volume))
+            });
+            plans.retain(|plan| {
+                !is_being_restored(&open, plan) && !changes(&view, plan, now).is_empty()
+            });
+            (plans, others)
+        });
+        let (plans, others) = found.await.or_else(|error| refuse(error.to_string()))?;
+        let mut written = store.batch(&plans, |tx, plan| apply(tx, plan, false).map(drop)).await;
+        written.extend(store.batch(&others, end_schedule).await);
+        written.into_iter().try_for_each(|result| Ok(result?))
+    }
+
+    /// Starts runs now, whatever their schedules say.
+    pub async fn start(&self, request: &StartBackupRunsRequest) -> Result<BackupRuns> {
+        self.repository()?;
+        let mut plans = plans(&self.volumes.store.view());
+        let StartBackupRunsRequest { volumes, read_all, .. } = request;
+        plans.retain(|Plan { run, .. }| match (request.kind(), run.kind()) {
+            (Kind::Volumes, Kind::Swarm) => volumes.is_empty(),
+            (Kind::Volumes, Kind::Volumes) => {
+                volumes.is_empty() || volumes.iter().any(|name| run.concerns(name))
+            }
+            (requested, kind) => requested == kind,
+        });
+        let is_planned = |name: &&String| plans.iter().any(|plan| plan.run.concerns(name));
+        if let Some(name) = volumes.iter().find(|name| !is_planned(name)) {
+            return refuse(format!(
+                "no service backs up volume {}; see 'skep volume ls', and give its service the label skep.volume-backup",
+                skep_objects::quote::bare(name)
+            ));
+        }
+        plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
+        let mut runs = Vec::new();
+        for result in self.volumes.store.batch(&plans, |tx, plan| apply(tx, plan, true)).await {
+            runs.extend(result?);
+        }
+        Ok(BackupRuns { runs, warnings: Vec::new() })
+    }
+}
+
+fn plans(tables: &Tables) -> Vec<Plan> {
+    let Ok(Some(repository)) = repository(tables) else { return Vec::new() };
+    let settings = repository.settings.unwrap_or_default();
+    let of_volumes = sources::all(tables).into_iter().map(|source| (source.run, source.schedule));
+    let others = [
+        (runs::of_kind(Kind::Swarm), settings.schedule),
+        (runs::of_kind(Kind::Cleanup), CLEANUP_SCHEDULE.to_owned()),
+        (runs::of_kind(Kind::Check), settings.check_schedule),
+    ];
+    of_volumes.chain(others).map(|(run, schedule)| Plan { run, schedule }).collect()
+}
+
+/// The keys of the statuses that get the result of a run.
+pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
+    match run.kind() {
+        Kind::Restore => Vec::new(),
+        Kind::Volumes => {
+            run.volumes.iter().map(|one| status_key(Kind::Volumes, &one.name, one.slot)).collect()
+        }
+        kind => vec![status_key(kind, "", 0)],
+    }
+}
+
+fn is_being_restored(open: &[BackupRun], plan: &Plan) -> bool {
+    open.iter().any(|other| other.kind() == Kind::Restore && runs::overlap(&plan.run, other))
+}
+
+/// The statuses of a plan that change or are due, and whether each is due.
+fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> {
+    let (run, mut changes) = (&plan.run, Vec::new());
+    let Ok(schedule) = Schedule::from_text(&plan.schedule) else { return changes };
+    for (index, key) in status_keys(run).iter().enumerate() {
+        // An unreadable status stays as it is, and the check of records reports it.
+        let Ok(old) = get::<BackupStatus>(tables, key) else { continue };
+        let volume = run.volumes.get(index).cloned().unwrap_or_default();
+        let mut new = BackupStatus {
+            kind: run.kind,
+            volume: volume.name,
+            slot: volume.slot,
+            service_name: run.service_name.clone(),
+            ..old.clone().unwrap_or_default()
+        };
+        let is_first_state = old.is_none() && run.kind() == Kind::Swarm;
+        let is_due = advance(&mut new, plan, &schedule, now) || is_first_state;
+        if is_due || old.as_ref() != Some(&new) {
+            changes.push((new, is_due));
+        }
+    }
+    changes
+}
+
+/// Brings a status up to the present time, and returns whether a run is due.
+fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64) -> bool {
+    if status.schedule != plan.schedule || status.handled_at > now + CLOCK_TOLERANCE_SECONDS {
+        status.schedule.clone_from(&plan.schedule);
+        (status.handled_at, status.overdue_at) = (now, overdue_after(schedule, now));
+    }
+    let first_due = schedule.next(status.handled_at).filter(|due| *due <= now);
+    if let Some(first) = first_due {
+        status.handled_at = schedule.last(first, now);
+    }
+    status.next_at = schedule.next(status.handled_at).unwrap_or(0);
+
+    let delay = FIRST_RETRY_SECONDS << (2 * status.failures.clamp(1, 8) - 2);
+    let is_retry = status.failures > 0 && now - status.failed_at >= delay.min(RETRY_SECONDS_MAX);
+    let is_after_due_time = schedule.next(status.handled_at - 1) == Some(status.handled_at)
+        && now - status.handled_at <= STOP_WINDOW_SECONDS;
+    (first_due.is_some() || is_retry) && (plan.run.mode() != Mode::Stop || is_after_due_time)
+}
+
+/// The second due time after this one.
+pub fn overdue_after(schedule: &Schedule, time: i64) -> i64 {
+    schedule.next(time).and_then(|first| schedule.next(first)).unwrap_or(0)
+}
+
+/// Stores the statuses of a plan, and returns its run if one is due or requested. A run that has
+/// not ended takes its place.
+fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRun>> {
+    stored_repository(tx)?;
+    let mut is_due = is_requested;
+    for (status, due) in changes(tx, plan, tx.now().seconds) {
+        save(tx, &status)?;
+        is_due |= due;
+    }
+    if !is_due {
+        return Ok(None);
+    }
+    let mut run = plan.run.clone();
+    match runs::open(tx).into_iter().find(|other| runs::overlap(&run, other)) {
+        None => runs::create(tx, &mut run).map(|()| Some(run)),
+        Some(other) if is_requested && (other.kind != run.kind || run.read_all && !other.read_all) => {
+            refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", other.title()))
+        }
+        other => Ok(other),
+    }
+}
+
+/// The status of a volume that has lost its label stays as long as its pin.
+fn end_schedule(tx: &mut Tx, status: &BackupStatus) -> Result<()> {
+    match get::<BackupStatus>(tx, &status.key())? {
+        Some(status) if is_pinned(tx, &status.volume) => Ok(save(tx, &unscheduled(status))?),
+        _ => Ok(delete::<BackupStatus>(tx, &status.key())?),
+    }
+}
+
+/// The status without its schedule and its failures. Damage stays until a check has passed.
+pub fn unscheduled(status: BackupStatus) -> BackupStatus {
+    let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
+    if status.is_damaged {
+        return status;
+    }
+    BackupStatus { error: String::new(), failures: 0, ..status }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3600;
+
+    /// The minutes at which a daily run at 03:00 is due, if the leader looks at these minutes.
+    fn due(mode: Mode, fails: bool, minutes: impl Iterator<Item = i64>) -> Vec<i64> {
+        let run = BackupRun { mode: mode.into(), ..Default::default() };
+        let plan = Plan { run, schedule: "0 3 * * *".into() };
+        let (schedule, mut status) = (Schedule::from_text(&plan.schedule).unwrap(), BackupStatus::default());
+        let is_due = |minute: &i64| {
+            let now = 240 * HOUR + minute * 60;
+            let is_due = advance(&mut status, &plan, &schedule, now);
+            if is_due && fails {
+                (status.failed_at, status.failures) = (now, status.failures + 1);
+            }
+            is_due
+        };
+        minutes.filter(is_due).collect()
+    }
+
+    #[test]
+    fn failed_backups_are_retried_but_stop_tasks_only_near_the_due_time() {
+        assert_eq!(due(Mode::Stop, false, 0..2000), [180, 1620]);
+        assert_eq!(due(Mode::Stop, true, 0..1600), [180, 185, 205, 285]);
+        assert_eq!(due(Mode::Files, true, 0..1000), [180, 185, 205, 285, 605, 965]);
+    }
+
+    #[test]
+    fn a_missed_backup_is_made_later_unless_it_stops_tasks() {
+        assert_eq!(due(Mode::Files, false, [0, 5000, 5001].into_iter()), [5000]);
+        assert_eq!(due(Mode::Stop, false, [0, 5000, 5001].into_iter()), [0; 0]);
+    }
+
+    #[test]
+    fn a_clock_that_was_wrong_neither_repeats_nor_ends_the_schedule() {
+        assert_eq!(due(Mode::Files, false, [0, 180, 179, 181].into_iter()), [180]);
+        assert_eq!(due(Mode::Files, false, [900_000, 0, 180].into_iter()), [180]);
+    }
+}

@@ -1,0 +1,72 @@
+//! The volumes that labels ask to back up. Pure.
+
+use std::collections::BTreeSet;
+
+use skep_objects::backups::{BackupPolicy, Retention};
+use skep_proto::{
+    skep::{
+        BackupRun, RunVolume,
+        backup_run::{Kind, Mode},
+    },
+    swarmkit::Service,
+};
+use skep_resources::{
+    backups::slot_of,
+    volumes::{hostname, pin, pins},
+};
+use skep_store::Tables;
+
+use crate::users::{self, User};
+
+/// The volumes of one task, which are saved together.
+pub struct Source {
+    /// The run that saves them.
+    pub run: BackupRun,
+    pub schedule: String,
+    pub keep: Retention,
+}
+
+/// Each volume is in one source. If services share it, the most consistent way counts.
+pub fn all(tables: &Tables) -> Vec<Source> {
+    let mut sources = Vec::new();
+    for service in tables.all::<Service>() {
+        let Some(policy) = BackupPolicy::of(service) else { continue };
+        let users = users::of_service(tables, service);
+        sources.extend(users.iter().filter_map(|user| of_user(tables, user, &policy)));
+    }
+    let order = [Mode::Stop, Mode::Command, Mode::Files];
+    sources.sort_by_cached_key(|Source { run, .. }| {
+        (order.iter().position(|mode| *mode == run.mode()), run.service_name.clone())
+    });
+    let mut taken = BTreeSet::new();
+    sources.retain_mut(|Source { run, .. }| {
+        run.volumes.retain(|volume| taken.insert((volume.name.clone(), volume.slot)));
+        !run.volumes.is_empty()
+    });
+    sources
+}
+
+/// `None` if the task has never had a node.
+fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source> {
+    let names = policy.volumes(&user.task);
+    let pinned = || Some(pins(tables, names.first()?).ok()?.into_iter().next()?.node_id);
+    let node_id = user.node.map(|node| node.to_string()).or_else(pinned)?;
+    let volumes = names.iter().map(|name| {
+        let pin = pin(tables, name, &node_id).ok().flatten();
+        RunVolume { name: name.clone(), slot: pin.as_ref().map_or(1, slot_of), backup: None }
+    });
+    let seconds = |time: std::time::Duration| time.as_secs().try_into().unwrap_or(i64::MAX);
+    let run = BackupRun {
+        kind: Kind::Volumes.into(),
+        mode: policy.mode.into(),
+        volumes: volumes.collect(),
+        hostname: hostname(tables, &node_id).to_owned(),
+        node_id: node_id.clone(),
+        service_name: user.name().to_owned(),
+        command: policy.command.clone(),
+        timeout_seconds: seconds(policy.timeout),
+        max_downtime_seconds: seconds(policy.max_downtime),
+        ..Default::default()
+    };
+    Some(Source { run, schedule: policy.schedule.clone(), keep: policy.keep })
+}

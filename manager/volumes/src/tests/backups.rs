@@ -1,0 +1,277 @@
+//! Backups save only the right data, and restores change nothing until they have all of it.
+
+use skep_objects::pinned_data::RESTORED_LABEL;
+use skep_proto::skep::backup_run::{Kind, Phase as RunPhase};
+use skep_resources::backups::{runs, statuses};
+
+use super::*;
+use crate::backups::cancel;
+
+fn labelled(mode: &str) -> Spec {
+    service("db").label(&format!("skep.volume-backup={mode}"))
+}
+
+impl Swarm {
+    /// The service runs on node1, and the swarm has a repository.
+    async fn with_repository(first: Spec) -> Swarm {
+        let swarm = Swarm::with(first).await;
+        let access =
+            ResticAccess { url: "/backups".into(), password: "secret".into(), ..Default::default() };
+        let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
+        assert_eq!(swarm.backups.add(request).await.unwrap().warnings, [""; 0]);
+        pass(10).await;
+        swarm
+    }
+
+    /// The database has one write in a backup, and then 7 in its volume.
+    async fn with_backup() -> Swarm {
+        let swarm = Swarm::with_repository(labelled("files")).await;
+        assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+        swarm.nodes.disk("node1").writes = Some(7);
+        swarm
+    }
+
+    async fn start_run(&self, kind: Kind) -> u64 {
+        let volumes = Vec::from_iter((kind == Kind::Volumes).then(|| "data".to_owned()));
+        let request = StartBackupRunsRequest { kind: kind.into(), volumes, read_all: false };
+        self.backups.start(&request).await.unwrap().runs[0].number
+    }
+
+    async fn finish(&self, kind: Kind) -> BackupRun {
+        self.until_run(self.start_run(kind).await, RunPhase::Done).await
+    }
+
+    async fn start_restore(&self, node: &str, stop: bool) -> Result<u64> {
+        let (volumes, node_id) = (vec!["data".into()], node.into());
+        let request = RestoreBackupsRequest { volumes, node_id, stop, ..Default::default() };
+        Ok(self.backups.restore(&request).await?.runs[0].number)
+    }
+
+    async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
+        let find = || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
+        for _ in 0..10_000 {
+            if find().phase() >= phase {
+                return find();
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        panic!("{phase:?} was not reached: {:?}", find());
+    }
+
+    /// The writes in each backup of the volume, the newest first.
+    async fn saved(&self) -> Vec<u64> {
+        let request = ListBackupsRequest { volume: "data".into(), all_swarms: false };
+        let backups = self.backups.list(&request).await.unwrap();
+        let content = self.nodes.repository.content();
+        backups.iter().map(|backup| content.writes(&backup.id).unwrap()).collect()
+    }
+
+    fn status(&self, kind: Kind) -> BackupStatus {
+        statuses(&self.store.view()).into_iter().find(|status| status.kind() == kind).unwrap()
+    }
+
+    /// Has a fault happen, and end after some seconds.
+    async fn suffer(&mut self, fault: &str, node: &str) {
+        if fault.contains("leader") {
+            self.change_leader();
+        }
+        self.nodes.disk(node).is_silent = fault.contains("node");
+        self.nodes.disk(node).is_transfer_lost |= fault.contains("node");
+        self.nodes.repository.content().is_down = fault == "repository";
+        pass(20).await;
+        self.nodes.disk(node).is_silent = false;
+        self.nodes.repository.content().is_down = false;
+    }
+}
+
+const FAULTS: [&str; 4] = ["leader", "node", "leader and node", "repository"];
+
+#[tokio::test(start_paused = true)]
+async fn only_the_mode_stop_restarts_the_service_and_the_label_pins_its_volume() {
+    for (spec, starts, kind) in [
+        (labelled("files"), vec![0], backup::Kind::Files),
+        (labelled("stop"), vec![0, 1], backup::Kind::Files),
+        (service("db").label("skep.volume-backup.command=dump"), vec![0], backup::Kind::Dump),
+    ] {
+        let swarm = Swarm::with_repository(spec).await;
+        let run = swarm.finish(Kind::Volumes).await;
+        assert_eq!((run.phase(), run.downtime_millis > 0), (RunPhase::Done, starts.len() > 1), "{run:?}");
+        assert_eq!((swarm.saved().await, swarm.starts("db")), (vec![1], starts));
+        assert_eq!(swarm.status(Kind::Volumes).last.unwrap().kind(), kind);
+        assert!(swarm.status(Kind::Swarm).last.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repository_that_is_down_stops_nothing_and_the_backup_is_retried() {
+    let spec = labelled("stop").label("skep.volume-backup.schedule=@hourly");
+    let swarm = Swarm::with_repository(spec).await;
+    swarm.nodes.repository.content().is_down = true;
+    pass(3650).await;
+    assert!(swarm.status(Kind::Volumes).error.contains("it is down"));
+    assert_eq!(swarm.starts("db"), [0]);
+    swarm.nodes.repository.content().is_down = false;
+    pass(330).await;
+    assert_eq!((swarm.saved().await, swarm.status(Kind::Volumes).error), (vec![1], String::new()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_without_its_data_is_never_saved() {
+    for mode in ["files", "stop"] {
+        let swarm = Swarm::with_repository(labelled(mode)).await;
+        swarm.create(labelled(mode).replicas(0)).await;
+        swarm.nodes.disk("node1").prune();
+        swarm.nodes.disk("node1").writes = Some(3);
+        let run = swarm.finish(Kind::Volumes).await;
+        assert!(run.message.contains("not its pinned data"), "{run:?}");
+        assert_eq!(swarm.saved().await, [0; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_survives_each_fault_in_each_phase_or_fails_with_the_database_running() {
+    for fault in FAULTS {
+        for seconds in (0..20).step_by(2) {
+            let mut swarm = Swarm::with_repository(labelled("stop")).await;
+            let number = swarm.start_run(Kind::Volumes).await;
+            pass(seconds).await;
+            swarm.suffer(fault, "node1").await;
+            let run = swarm.until_run(number, RunPhase::Done).await;
+            let (is_done, saved) = (run.phase() == RunPhase::Done, swarm.saved().await);
+            assert!(is_done || fault == "repository", "{fault} after {seconds} s: {run:?}");
+            assert_eq!(is_done, !saved.is_empty());
+            let starts = swarm.starts("db");
+            assert!(saved.iter().all(|writes| *writes > 0 && starts.contains(writes)));
+            assert_eq!((swarm.nodes_of("db"), &starts), ("node1".into(), &(0..starts.len() as u64).collect()));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_survives_each_fault_in_each_phase_or_leaves_the_old_data() {
+    for (fault, node) in FAULTS.into_iter().flat_map(|fault| [(fault, "node1"), (fault, "node2")]) {
+        for millis in (0..12_000).step_by(900) {
+            let mut swarm = Swarm::with_backup().await;
+            let number = swarm.start_restore(node, true).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            swarm.suffer(fault, node).await;
+            let run = swarm.until_run(number, RunPhase::Done).await;
+            pass(10).await;
+            let found = (swarm.nodes_of("db"), *swarm.starts("db").last().unwrap());
+            if run.phase() == RunPhase::Done {
+                assert_eq!(found, (node.into(), 1), "{fault} after {millis} ms");
+            } else {
+                assert_eq!((fault, found), ("repository", ("node1".into(), 0)), "{millis}: {run:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_stops_tasks_only_on_request_and_can_be_cancelled() {
+    let swarm = Swarm::with_backup().await;
+    assert_refused(swarm.start_restore("", false).await, "in use by db; add --stop");
+    *swarm.nodes.fault.lock() = Some((Action::Fetch, None));
+    let number = swarm.start_restore("", true).await.unwrap();
+    assert_refused(swarm.start_restore("", true).await, "has not ended");
+    pass(5).await;
+    swarm.store.update(|tx| cancel(tx, "data")).await.unwrap();
+    assert_eq!(swarm.until_run(number, RunPhase::Done).await.phase(), RunPhase::Cancelled);
+    assert_eq!(swarm.starts("db"), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_volume_of_a_lost_node_is_restored_elsewhere_and_its_old_copy_stays_unused() {
+    let swarm = Swarm::with_backup().await;
+    swarm.lose("node1").await;
+    pass(20).await;
+    let all = swarm.backups.restore(&RestoreBackupsRequest::default()).await.unwrap();
+    assert!(all.warnings[0].contains("may have newer data"), "{all:?}");
+    let run = swarm.until_run(all.runs[0].number, RunPhase::Done).await;
+    assert_eq!(run.phase(), RunPhase::Done, "{run:?}");
+    swarm.bring_back("node1").await;
+    pass(40).await;
+    assert_eq!((swarm.nodes_of("db"), swarm.starts("db")), ("node2".into(), vec![0, 1]));
+    assert_eq!(swarm.listed(), ["node1: old copy", "node2: "]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_node_that_returns_during_the_download_keeps_its_database() {
+    let swarm = Swarm::with_backup().await;
+    swarm.lose("node1").await;
+    pass(20).await;
+    let request = RestoreBackupsRequest { stop: true, ..Default::default() };
+    let number = swarm.backups.restore(&request).await.unwrap().runs[0].number;
+    swarm.bring_back("node1").await;
+    let run = swarm.until_run(number, RunPhase::Done).await;
+    pass(20).await;
+    assert_eq!((swarm.nodes_of("db"), swarm.starts("db")), ("node1".into(), vec![0, 7]), "{run:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_restore_leaves_a_missing_volume_waiting() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").replicas(0)).await;
+    swarm.nodes.disk("node1").prune();
+    swarm.create(labelled("files")).await;
+    let number = swarm.start_restore("", false).await.unwrap();
+    swarm.nodes.repository.content().is_down = true;
+    assert_eq!(swarm.until_run(number, RunPhase::Done).await.phase(), RunPhase::Failed);
+    swarm.assert_waits("db", "had data on node1");
+    swarm.nodes.repository.content().is_down = false;
+    swarm.until_run(swarm.start_restore("", false).await.unwrap(), RunPhase::Done).await;
+    assert_eq!(swarm.starts("db"), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cleanup_keeps_the_last_good_backup_and_those_of_the_original_swarm() {
+    let spec = labelled("files").label("skep.volume-backup.keep=last=1");
+    let mut swarm = Swarm::with_repository(spec).await;
+    let back_up = async |swarm: &Swarm, writes| {
+        swarm.nodes.disk("node1").writes = Some(writes);
+        swarm.finish(Kind::Volumes).await;
+    };
+    for writes in [8, 9, 2] {
+        back_up(&swarm, writes).await;
+    }
+    assert_eq!(swarm.status(Kind::Volumes).last.unwrap().shrunk_from_bytes, 9 << 20);
+    swarm.finish(Kind::Cleanup).await;
+    assert_eq!(swarm.saved().await, [2, 9]);
+
+    let restore = |cluster: &mut Cluster| {
+        let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
+        annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
+    };
+    swarm.store.update(|tx| tx.modify::<Cluster>(&"cluster".parse().unwrap(), restore)).await.unwrap();
+    swarm.change_leader();
+    pass(30).await;
+    for writes in [3, 4] {
+        back_up(&swarm, writes).await;
+    }
+    swarm.finish(Kind::Cleanup).await;
+    assert_eq!(swarm.saved().await, [4, 2, 9]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_is_reported_until_all_data_is_good_and_so_is_a_deleted_backup() {
+    let swarm = Swarm::with_backup().await;
+    swarm.nodes.repository.content().damaged_part = Some(2);
+    let mut phases = Vec::new();
+    for _ in 0..3 {
+        phases.push(swarm.finish(Kind::Check).await.phase());
+    }
+    assert_eq!(phases, [RunPhase::Done, RunPhase::Failed, RunPhase::Failed]);
+    assert!(swarm.finish(Kind::Cleanup).await.message.contains("removed nothing"));
+    swarm.nodes.repository.content().damaged_part = None;
+    assert!(swarm.finish(Kind::Check).await.message.contains("read all data"));
+    swarm.nodes.repository.content().snapshots.pop();
+    assert!(swarm.finish(Kind::Check).await.message.contains("is the last one of data"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_hangs_ends_at_its_timeout() {
+    let spec = labelled("files").label("skep.volume-backup.timeout=1m");
+    let swarm = Swarm::with_repository(spec).await;
+    *swarm.nodes.fault.lock() = Some((Action::Save, None));
+    assert!(swarm.finish(Kind::Volumes).await.message.contains("not ended within 1m"));
+}

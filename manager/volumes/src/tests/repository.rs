@@ -1,0 +1,98 @@
+//! A repository whose snapshots are counters of writes.
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use parking_lot::{Mutex, MutexGuard};
+use skep_restic::{Prepared, ResticError, Snapshot};
+
+use super::*;
+use crate::backups::{Repositories, SwarmState};
+
+type Done<T> = std::result::Result<T, ResticError>;
+
+#[derive(Default)]
+pub struct FakeRepository(Mutex<Content>);
+
+#[derive(Default)]
+pub struct Content {
+    pub snapshots: Vec<(Snapshot, u64)>,
+    pub is_down: bool,
+    /// The part of the data that is damaged.
+    pub damaged_part: Option<u32>,
+    saved: u64,
+}
+
+impl FakeRepository {
+    pub fn content(&self) -> MutexGuard<'_, Content> {
+        self.0.lock()
+    }
+
+    pub fn open(&self) -> Done<MutexGuard<'_, Content>> {
+        let content = self.content();
+        if content.is_down { Err(ResticError::Failed("it is down".into())) } else { Ok(content) }
+    }
+}
+
+impl Content {
+    pub fn add(&mut self, host: &str, tags: &[String], writes: u64) -> String {
+        self.saved += 1;
+        let id = format!("{:08x}", self.saved);
+        let snapshot = Snapshot { id: id.clone(), hostname: host.into(), tags: tags.to_vec() };
+        self.snapshots.push((snapshot, writes));
+        id
+    }
+
+    pub fn writes(&self, id: &str) -> Option<u64> {
+        self.snapshots.iter().find(|(snapshot, _)| snapshot.id == id).map(|(_, writes)| *writes)
+    }
+}
+
+#[async_trait::async_trait]
+impl Repositories for FakeRepository {
+    async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
+        let node_access = ResticAccess { password: "of nodes".into(), ..access.clone() };
+        let is_new = self.open()?.snapshots.is_empty();
+        Ok(Prepared { id: access.url.clone(), is_new, access, node_access })
+    }
+
+    async fn snapshots(&self, _: ResticAccess) -> Done<Vec<Snapshot>> {
+        Ok(self.open()?.snapshots.iter().map(|(snapshot, _)| snapshot.clone()).collect())
+    }
+
+    async fn save(&self, _: ResticAccess, host: &str, tags: &[String], _: &str, _: Bytes) -> Done<String> {
+        pass(1).await;
+        Ok(self.open()?.add(host, tags, 0))
+    }
+
+    fn read(&self, _: ResticAccess, _: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
+        stream::iter([self.open().map(|_| Bytes::new())]).boxed()
+    }
+
+    async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
+        self.open()?.snapshots.retain(|(snapshot, _)| !ids.contains(&snapshot.id));
+        Ok(())
+    }
+
+    async fn check(&self, _: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
+        match self.open()?.damaged_part {
+            Some(damaged) if part.is_none_or(|(read, _)| read == damaged) => {
+                Err(ResticError::Damaged("a pack".into()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl SwarmState for FakeRepository {
+    async fn seal(&self, _: &str) -> std::result::Result<Bytes, String> {
+        Ok("state".into())
+    }
+
+    async fn verify(&self, _: Vec<u8>, _: &str) -> std::result::Result<(), String> {
+        Ok(())
+    }
+}

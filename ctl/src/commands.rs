@@ -106,7 +106,7 @@ enum Command {
     /// Manage networks
     #[command(subcommand)]
     Network(network::Command),
-    /// List, pin, move, export and import the local volumes of all nodes
+    /// List, pin, move, export, import and restore the local volumes of all nodes
     #[command(subcommand)]
     Volume(volume::Command),
     /// Deploy and manage stacks: services of Compose files, together
@@ -124,7 +124,7 @@ enum Command {
     /// Replace the managers of a running Docker Swarm, or restore them
     #[command(subcommand)]
     Takeover(takeover::Command),
-    /// Back up and restore the swarm, or single objects of it
+    /// Back up the swarm and its volumes, and restore the swarm or single objects of it
     #[command(subcommand)]
     Backup(backup::Command),
     /// Inspect the raft group and transfer leadership
@@ -188,6 +188,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
 
         Command::Backup(backup::Command::Inspect(inspect)) => inspect.run(),
         Command::Backup(backup::Command::Verify(verify)) => verify.run(),
+        Command::Backup(backup::Command::List(list)) if list.is_direct() => list.run_direct().await,
         Command::Context(command) => remote::commands::run(command),
         Command::Login(login) => login.run(timeout).await,
         Command::Logout(logout) => logout.run(&target()?, timeout).await,

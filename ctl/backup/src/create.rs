@@ -11,7 +11,7 @@ use skep_ctl_operations::backup::{receive, save};
 
 use crate::{is_standard, passphrase};
 
-/// Back up the swarm while it runs
+/// Back up the swarm's state to a file
 ///
 /// The file has everything that the managers store, also secrets, the CA key and join tokens. Any
 /// manager can write it.

@@ -14,7 +14,7 @@ use skep_proto::{
 
 use crate::BackupFile;
 
-/// Show what a backup has, without a daemon
+/// Show what a backup file has, without a daemon
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep backup inspect --format json swarm.backup")]
 pub struct Inspect {
@@ -24,7 +24,7 @@ pub struct Inspect {
     backup: BackupFile,
 }
 
-/// Check that a backup is complete and can be restored, without a daemon
+/// Check that a backup file is complete and can be restored, without a daemon
 #[derive(Debug, clap::Args)]
 pub struct Verify {
     #[command(flatten)]

@@ -1,4 +1,8 @@
-//! `skep backup`: the whole swarm in a file, and back.
+//! `skep backup`: backups in a repository, and the whole swarm in a file.
+//!
+//! `repository` gives the leader a repository, with the keys that `access` reads. `start` lets the
+//! leader work with it, and `status` and `list` show the results. `direct` reads a repository
+//! without a swarm.
 //!
 //! The crate `skep-backup` has the format of the files. `create` writes what a manager sends,
 //! `inspect` reads a file without a daemon, `restore` sends one to a daemon that is in no swarm,
@@ -10,12 +14,19 @@
 #[macro_use]
 extern crate skep_ctl_base;
 
+mod access;
 mod create;
+mod direct;
+mod env_file;
 mod inspect;
+mod list;
+mod repository;
 mod restore;
 mod saved;
 mod selected;
 mod selector;
+mod start;
+mod status;
 mod volumes;
 
 use std::{
@@ -26,14 +37,27 @@ use std::{
 
 use clap::Subcommand;
 use skep_backup::{BackupError, Passphrase, Reader};
-use skep_ctl_base::{errors::Failure, session::Session};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    session::Session,
+};
 
 /// The commands of `skep backup`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Manage the restic repository that backups go to
+    #[command(subcommand)]
+    Repository(repository::Command),
+    Status(status::Status),
+    #[command(name = "ls", visible_alias = "list")]
+    List(Box<list::List>),
+    Run(start::Run),
+    Check(start::Check),
+    Prune(start::Prune),
+    Cancel(start::Cancel),
+    Restore(Box<restore::Restore>),
     Create(create::Create),
     Inspect(inspect::Inspect),
-    Restore(restore::Restore),
     Verify(inspect::Verify),
 }
 
@@ -47,6 +71,13 @@ impl Command {
 /// Runs a command of `skep backup`.
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
+        Command::Repository(command) => repository::run(command, session).await,
+        Command::Status(status) => status.run(session).await,
+        Command::List(list) => list.run(session).await,
+        Command::Run(run) => run.run(session).await,
+        Command::Check(check) => check.run(session).await,
+        Command::Prune(prune) => prune.run(session).await,
+        Command::Cancel(cancel) => cancel.run(session).await,
         Command::Create(create) => create.run(session).await,
         Command::Restore(restore) => restore.run(session).await,
         Command::Inspect(inspect) => inspect.run(),
@@ -78,13 +109,24 @@ impl BackupFile {
     }
 
     fn unusable(&self, error: BackupError) -> Failure {
-        let name = if is_standard(&self.file) {
+        unusable(&self.name(), error)
+    }
+
+    fn name(&self) -> String {
+        if is_standard(&self.file) {
             "from standard input".into()
         } else {
-            self.file.to_string_lossy()
-        };
-        Failure::Invalid(format!("cannot use backup {name}: {error}"))
+            self.file.display().to_string()
+        }
     }
+}
+
+fn unusable(name: &str, error: BackupError) -> Failure {
+    Failure::Invalid(format!("cannot use backup {name}: {error}"))
+}
+
+fn warn(text: &str) {
+    eprintln!("Warning: {}", one_line(text));
 }
 
 fn passphrase(file: Option<&Path>) -> Result<Option<Passphrase>, Failure> {

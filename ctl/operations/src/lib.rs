@@ -1,7 +1,8 @@
 //! Operations on a swarm that several groups of `skep` commands use.
 //!
 //! They update services and the cluster, preview a change, wait for it, list tasks, download a
-//! backup and check the local machine. No command is defined here.
+//! backup, follow the work with a repository, and check the local machine. No command is defined
+//! here.
 
 #![forbid(unsafe_code)]
 
@@ -20,5 +21,6 @@ pub mod moves;
 pub mod payloads;
 pub mod placement;
 pub mod plan;
+pub mod repository;
 pub mod task;
 pub mod wait;

@@ -1,5 +1,6 @@
 //! `skep` against a real daemon.
 
+mod backups;
 mod dashboard;
 mod demo;
 mod dev;

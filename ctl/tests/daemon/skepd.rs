@@ -33,6 +33,8 @@ impl Daemon {
         let at = |name| folder.path().join(name);
         let process = Command::new(skepd)
             .env_clear()
+            // For restic.
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
             .args(["--init", "--listen", "127.0.0.1:0", "--hostname", "manager-1"])
             .arg("--state-dir")
             .arg(at("state"))

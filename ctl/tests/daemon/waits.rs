@@ -1,13 +1,15 @@
 //! `skepd` is killed and restarted under every command that waits.
 //!
 //! Each row has a swarm of its own. Its workers are disconnected before the command starts and
-//! come back after the restart, so the operation cannot end in between.
+//! come back after the restart, so the operation cannot end in between. For the same reason, restic
+//! hangs until the daemon is killed.
 
 mod swarm;
 
 use std::{panic::AssertUnwindSafe, path::Path};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
+use skep_testkit::requirements::{missing_programs, skipped};
 
 use self::swarm::Swarm;
 
@@ -48,6 +50,8 @@ const DB: &str = "skep service create -q --name db --sticky --update-monitor 100
 const DB_NODE: &str = "skep service ps -f desired-state=running --format '{{.Node}}' db";
 const ONLY_FIRST_WORKER: &str = "skep node update --availability pause worker-2";
 const BOTH_WORKERS: &str = "skep node activate worker-2";
+const REPOSITORY: &str =
+    "echo secret | skep backup repository add --password-file - $PWD/repository";
 const MANAGERS: &str = "skep node ls -q -f role=manager | wc -l";
 
 /// The defaults of rows: an update of the service `web`.
@@ -70,6 +74,13 @@ const VOLUME_ROW: Row = Row {
     setup: &[ONLY_FIRST_WORKER, DB, BOTH_WORKERS],
     waiting: Waiting::Prints("data: stopping db"),
     check: DB_NODE,
+    ..SERVICE_ROW
+};
+const BACKUP_ROW: Row = Row {
+    setup: &[REPOSITORY],
+    waiting: Waiting::Prints("swarm state: "),
+    check: "skep backup ls --format '{{.Kind}}' | uniq",
+    expected: "swarm",
     ..SERVICE_ROW
 };
 const TAKEOVER_ROW: Row = Row {
@@ -115,6 +126,20 @@ const ROWS: &[Row] = &[
         command: "skep volume restore --stop data",
         expected: "worker-1",
         ..VOLUME_ROW
+    },
+    Row { name: "backup repository add", setup: &[], command: REPOSITORY, ..BACKUP_ROW },
+    Row { name: "backup run", command: "skep backup run", ..BACKUP_ROW },
+    Row {
+        name: "backup check",
+        command: "skep backup check",
+        waiting: Waiting::Prints("check: "),
+        ..BACKUP_ROW
+    },
+    Row {
+        name: "backup prune",
+        command: "skep backup prune",
+        waiting: Waiting::Prints("cleanup: "),
+        ..BACKUP_ROW
     },
     Row {
         name: "takeover run",
@@ -274,6 +299,8 @@ const WITHOUT_ROW: &[&str] = &[
     "certificate renew",
     "volume cancel",
     "volume detach",
+    // It ends at once. `transcripts/repository.rs` has it.
+    "backup cancel",
     // These need a stock manager, and have the loop of `takeover run`.
     "takeover abort",
     "takeover undo",
@@ -285,7 +312,9 @@ async fn every_command_that_waits_survives_a_restart_of_the_daemon() {
         let outcome = AssertUnwindSafe(restart_under(row)).catch_unwind().await;
         outcome.is_err().then_some(row.name)
     };
-    let rows = stream::iter(ROWS).map(has_failed).buffer_unordered(ROWS_AT_ONCE);
+    let has_restic = !skipped(missing_programs("the rows of backups", &["restic"]));
+    let rows = ROWS.iter().filter(|row| has_restic || !row.name.starts_with("backup"));
+    let rows = stream::iter(rows).map(has_failed).buffer_unordered(ROWS_AT_ONCE);
     let failed: Vec<&str> = rows.filter_map(std::future::ready).collect().await;
     assert!(failed.is_empty(), "{failed:?}");
 }
@@ -297,6 +326,7 @@ async fn restart_under(row: &Row) {
     }
     let manager = if row.runs_on_worker { Some(swarm.switch_to_worker().await) } else { None };
     swarm.disconnect_workers();
+    swarm.hold_restic();
     let command = match row.waiting {
         Waiting::Prints(text) => {
             let mut command = swarm.spawn(row.command);
@@ -310,6 +340,7 @@ async fn restart_under(row: &Row) {
             swarm.spawn_until_it_dials(row.command).await
         }
     };
+    swarm.release_restic();
     swarm.daemon.restart().await.unwrap();
     swarm.reconnect_workers().await;
     if let Some(manager) = &manager {

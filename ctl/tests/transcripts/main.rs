@@ -19,6 +19,7 @@ mod options;
 mod outages;
 mod raft;
 mod reach;
+mod repository;
 mod service;
 mod stack;
 mod swarm;

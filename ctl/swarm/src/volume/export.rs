@@ -1,24 +1,13 @@
 //! `skep volume export`.
 
-use std::{
-    fs::File,
-    io::Write,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
-use skep_ctl_base::{
-    connect::Connection,
-    console::{Stream, interrupted},
-    errors::Failure,
-    session::Session,
-};
+use skep_ctl_base::{connect::Connection, console::interrupted, errors::Failure, session::Session};
 use skep_ctl_operations::wait::WaitOptions;
 use skep_input::duration::duration;
 use skep_proto::skep::{ExportVolumeRequest, SnapshotVolumeRequest};
-use tempfile::NamedTempFile;
 
-use super::{NodeOption, follow::until_done, slow_request, warn};
+use super::{NodeOption, destination::Destination, follow::until_done, slow_request, warn};
 
 /// Write the content of a volume as a tar archive
 ///
@@ -51,34 +40,12 @@ pub struct Export {
 
 impl Export {
     pub(super) async fn run(self, session: Session) -> Result<(), Failure> {
-        let Some(path) = self.output.as_deref().filter(|path| *path != Path::new("-")) else {
-            if Stream::Out.is_terminal() {
-                return Err(Failure::Usage(
-                    "redirect the output, or name a file with --output".into(),
-                ));
-            }
-            return self.write(&session.connection, &mut Stream::Out).await;
-        };
-        let cannot_write =
-            |error| Failure::Invalid(format!("cannot write {}: {error}", path.display()));
-        // A device, a pipe or a link must not be replaced.
-        if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-            return self
-                .write(&session.connection, &mut File::create(path).map_err(cannot_write)?)
-                .await;
-        }
-        let mut file =
-            NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(cannot_write)?;
-        self.write(&session.connection, &mut file).await?;
-        file.as_file().sync_all().map_err(cannot_write)?;
-        file.persist(path).map(drop).map_err(|failed| cannot_write(failed.error))
+        let mut destination = Destination::open(self.output.as_deref())?;
+        self.write(&session.connection, &mut destination).await?;
+        destination.finish()
     }
 
-    async fn write(
-        &self,
-        connection: &Connection,
-        out: &mut (impl Write + Send),
-    ) -> Result<(), Failure> {
+    async fn write(&self, connection: &Connection, out: &mut Destination) -> Result<(), Failure> {
         let failed = || Failure::call(format!("export {}", self.volume));
         let mut request = ExportVolumeRequest {
             name: self.volume.clone(),
@@ -111,9 +78,7 @@ impl Export {
                 if !part.warning.is_empty() {
                     warn(&part.warning);
                 }
-                out.write_all(&part.data)
-                    .and_then(|()| out.flush())
-                    .map_err(|error| incomplete(&error))?;
+                out.write(&part.data).map_err(|error| incomplete(&error))?;
                 if part.is_end {
                     return Ok(());
                 }

@@ -27,7 +27,7 @@ pub async fn until_done(
     let ended = until_ended(connection, operation, wait).await?;
     // An operation can also fail after it has replaced data.
     if operation.may_replace && !wait.is_quiet() {
-        super::kept::print_hints(connection, &ended).await;
+        super::kept::print_hints(connection, &ended.volumes, ended.transfer_id).await;
     }
     if ended.phase() == Phase::Done {
         return Ok(ended);

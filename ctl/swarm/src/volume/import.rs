@@ -4,7 +4,6 @@ use std::{
     fs::File,
     io::{self, BufReader, Cursor, IsTerminal as _, Read},
     path::PathBuf,
-    time::Duration,
 };
 
 use flate2::read::MultiGzDecoder;
@@ -16,7 +15,6 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::wait::WaitOptions;
 use skep_folder_copy::archive::ambiguity;
-use skep_input::duration::duration;
 use skep_proto::skep::{ImportVolumeRequest, UploadVolumeRequest, VolumeOperation};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -41,7 +39,8 @@ type Input = Box<dyn Read + Send>;
 /// Fill a volume from a tar archive, and pin it
 ///
 /// The volume changes in one step, after the whole archive has arrived. The checksum of an export
-/// is verified. An archive with one top folder needs --from-folder or --keep-top-folder.
+/// is verified. An archive with one top folder needs --from-folder or --keep-top-folder. --detach
+/// and --wait apply after the upload.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db db.tar.gz\n  skep volume import --from-folder data uploads backup.tar"
@@ -49,7 +48,7 @@ type Input = Box<dyn Read + Send>;
 pub struct Import {
     #[command(flatten)]
     node: NodeOption,
-    /// Replace the data that the volume has; see 'skep volume restore'
+    /// Replace the data that the volume has; see 'skep volume restore --kept'
     #[arg(long)]
     replace: bool,
     /// Fill the volume with the content of this folder of the archive, and leave out the rest
@@ -64,12 +63,8 @@ pub struct Import {
     /// Only check the request; the archive is not sent
     #[arg(long)]
     dry_run: bool,
-    /// Suppress progress output
-    #[arg(short, long)]
-    quiet: bool,
-    /// Timeout for the import, after the upload; exit code 3 on timeout
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    wait: Option<Duration>,
+    #[command(flatten)]
+    wait: WaitOptions,
     /// Name of the volume
     volume: String,
     /// Archive, plain or compressed with gzip; '-' for standard input
@@ -83,14 +78,17 @@ impl Import {
         let input = self.open()?;
         let mut operation = self.start(connection, self.node.id(connection).await?, None).await?;
         self.check_top_folder().await?;
+        let mut verb = "would be imported";
         if !self.dry_run {
             let transfer_id = self.upload(connection, &operation.node_id, input).await?;
-            let started = self.start(connection, operation.node_id, Some(transfer_id)).await?;
-            operation =
-                until_done(connection, &started, &WaitOptions::attached(self.wait, self.quiet))
-                    .await?;
+            operation = self.start(connection, operation.node_id, Some(transfer_id)).await?;
+            verb = if self.wait.is_detached() {
+                "is being imported"
+            } else {
+                operation = until_done(connection, &operation, &self.wait).await?;
+                "imported"
+            };
         }
-        let verb = if self.dry_run { "would be imported" } else { "imported" };
         output.line(one_line(&format!(
             "{} {verb} on {}{}",
             self.volume,

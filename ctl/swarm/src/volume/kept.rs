@@ -9,7 +9,7 @@ use skep_ctl_base::{
 use skep_diagnosis::finding::command;
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{KeptData, ListLocalVolumesRequest, VolumeOperation},
+    skep::{KeptData, ListLocalVolumesRequest},
 };
 use skep_shapes::time::{ago_or_nothing, timestamp};
 
@@ -64,13 +64,13 @@ pub fn print_hint(kept: &KeptData) {
     eprintln!("{}\nTo bring it back: {}", one_line(&notice), one_line(&restore));
 }
 
-/// Prints the hint for the data that an ended operation has replaced, if its node keeps it.
-pub async fn print_hints(connection: &Connection, operation: &VolumeOperation) {
-    let request = connection.request(ListLocalVolumesRequest { names: operation.volumes.clone() });
+/// Prints the hint for the data that a transfer has replaced, if its node keeps it.
+pub async fn print_hints(connection: &Connection, volumes: &[String], transfer_id: u64) {
+    let request = connection.request(ListLocalVolumesRequest { names: volumes.to_vec() });
     // A missing hint does not change the result of the operation.
     let Ok(reply) = connection.volumes().list_local_volumes(request).await else { return };
     for kept in reply.into_inner().kept {
-        if !kept.is_removed && kept.transfer_id == operation.transfer_id {
+        if !kept.is_removed && kept.transfer_id == transfer_id {
             print_hint(&kept);
         }
     }

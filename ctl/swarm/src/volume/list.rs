@@ -123,7 +123,7 @@ impl Inspect {
     }
 }
 
-async fn list(
+pub(super) async fn list(
     connection: &Connection,
     names: &[String],
 ) -> Result<ListLocalVolumesResponse, Failure> {

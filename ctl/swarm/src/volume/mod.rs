@@ -1,6 +1,7 @@
 //! `skep volume`.
 
 mod accept;
+mod destination;
 mod detach;
 mod export;
 mod follow;
@@ -13,11 +14,15 @@ mod prune;
 mod remove;
 mod restore;
 
-use std::time::Duration;
+use std::{
+    io::{self, IsTerminal as _},
+    time::Duration,
+};
 
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    input,
     name_arg::NameArg,
     resolve::resolve_node,
     session::Session,
@@ -39,7 +44,7 @@ pub enum Command {
     Cancel(moves::Cancel),
     Export(export::Export),
     Import(import::Import),
-    Restore(restore::Restore),
+    Restore(Box<restore::Restore>),
     Detach(detach::Detach),
     Prune(prune::Prune),
     #[command(name = "rm", visible_alias = "remove")]
@@ -84,6 +89,17 @@ impl NodeOption {
 
 fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
     connection.request_within(message, connection.timeout().max(CHECK_TIMEOUT_MIN))
+}
+
+/// Fails unless the user says yes. `otherwise` is the result without that, for the error.
+fn confirm(question: &str, otherwise: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Err(Failure::Invalid(format!("{otherwise}; without a terminal, add --yes")));
+    }
+    if !input::confirmed(&format!("{question} [y/N] "))? {
+        return Err(Failure::Invalid(format!("aborted: {otherwise}")));
+    }
+    Ok(())
 }
 
 fn warn(text: &str) {

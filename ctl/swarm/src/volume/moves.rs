@@ -9,8 +9,12 @@ use skep_ctl_base::{
     resolve::resolve_node,
     session::Session,
     stored,
+    wait::is_transient,
 };
-use skep_ctl_operations::wait::WaitOptions;
+use skep_ctl_operations::{
+    repository::{self, runs},
+    wait::WaitOptions,
+};
 use skep_diagnosis::finding::command;
 use skep_input::duration::duration;
 use skep_proto::skep::{
@@ -36,7 +40,7 @@ pub struct Move {
     #[command(flatten)]
     node: NodeOption,
     /// Replace the data that the target has under these names, such as an old copy; see 'skep
-    /// volume restore'
+    /// volume restore --kept'
     #[arg(long)]
     replace: bool,
     /// Also move tasks that write to bind mounts or anonymous volumes, without that data
@@ -55,13 +59,14 @@ pub struct Move {
     volumes: Vec<String>,
 }
 
-/// Cancel the move, export, import or job that has a volume, and start its tasks again
+/// Cancel the move, export, import, backup, restore or job of a volume, and start its tasks again
 #[derive(Debug, clap::Args)]
 pub struct Cancel {
     /// Timeout for the operation to end; exit code 3 on timeout
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     wait: Option<Duration>,
     /// Name of the volume
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     volume: String,
 }
 
@@ -125,13 +130,20 @@ fn summary(operation: &VolumeOperation, verb: &str) -> String {
 impl Cancel {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let (Session { connection, output }, name) = (&mut session, self.volume);
+        let cancelled_runs = match repository::cancel(connection, &name).await {
+            Err(failure) if repository::is_absent(&failure) => Vec::new(),
+            cancelled => cancelled?,
+        };
         let request = connection.request(CancelVolumeOperationsRequest { name: name.clone() });
-        let reply = connection.volumes().cancel_volume_operations(request).await;
-        for operation in reply
-            .map_err(Failure::call(format!("cancel the operation on {name}")))?
-            .into_inner()
-            .operations
-        {
+        let operations = match connection.volumes().cancel_volume_operations(request).await {
+            Ok(reply) => reply.into_inner().operations,
+            // A backup or a restore has an operation only in some of its phases.
+            Err(status) if !cancelled_runs.is_empty() && !is_transient(status.code()) => Vec::new(),
+            Err(status) => {
+                return Err(Failure::call(format!("cancel the operation on {name}"))(status));
+            }
+        };
+        for operation in operations {
             let ended =
                 until_ended(connection, &operation, &WaitOptions::attached(self.wait, true))
                     .await?;
@@ -143,6 +155,6 @@ impl Cancel {
             }
             output.line(one_line(&format!("{what}: {}", ended.message)))?;
         }
-        Ok(())
+        runs::finish_cancelled(&mut session, cancelled_runs, self.wait).await
     }
 }

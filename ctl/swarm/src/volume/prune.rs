@@ -1,12 +1,9 @@
 //! `skep volume prune`.
 
-use std::io::{self, IsTerminal as _};
-
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
-    input,
     output::{Column, bytes, column},
     session::Session,
     stored,
@@ -18,7 +15,7 @@ use skep_proto::skep::{
 };
 use tonic::Code;
 
-use super::{kept, pin::print, slow_request};
+use super::{confirm, kept, pin::print, slow_request};
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),
@@ -69,7 +66,8 @@ impl Prune {
             return Ok(());
         }
         if !self.yes {
-            confirm(volumes.len())?;
+            let count = counted(volumes.len(), "volume");
+            confirm(&format!("Remove all of this, with {count}?"), "nothing was removed")?;
         }
 
         let mut failures = Vec::new();
@@ -118,17 +116,6 @@ fn row(volume: &UnusedVolume) -> Value {
         "Owner": volume.owner,
         "Problem": volume.problem,
     })
-}
-
-fn confirm(count: usize) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
-        return Err(Failure::Invalid("nothing was removed; without a terminal, add --yes".into()));
-    }
-    let question = format!("Remove all of this, with {}? [y/N] ", counted(count, "volume"));
-    if !input::confirmed(&question)? {
-        return Err(Failure::Invalid("aborted: nothing was removed".into()));
-    }
-    Ok(())
 }
 
 async fn prune_slots(session: &mut Session, service_names: Vec<String>) -> Result<(), Failure> {

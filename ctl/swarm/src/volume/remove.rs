@@ -9,7 +9,7 @@ use super::{kept, pin::print, slow_request};
 ///
 /// It must not be in use there, or have the data of a pin. The containers of its old tasks are
 /// removed with it. The node keeps the data for 7 days, or until its disk needs the room; see 'skep
-/// volume restore'.
+/// volume restore --kept'.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep volume rm --node node-1 shop_db")]
 pub struct Remove {

@@ -1,7 +1,10 @@
 //! A manager that can be restarted, simulated workers with volumes, and scripts that use them.
 
 use std::{
+    fs::Permissions,
     future::pending,
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
     process::{Child, Command, Stdio},
     sync::Arc,
     time::Duration,
@@ -41,6 +44,19 @@ services:
       update_config: {monitor: 100ms}
       rollback_config: {monitor: 100ms}
 ";
+/// Stands before the real restic on the manager's path. While the file `hold` is beside it, the
+/// calls of a run hang. They then fail, because their daemon was killed.
+const RESTIC: &str = r#"#!/bin/sh
+PATH='REAL_PATH'
+hold="$(dirname "$0")/hold"
+case " $* " in *swarm.backup*|*" check "*|*" prune "*|*" forget "*)
+    if [ -e "$hold" ]; then
+        while [ -e "$hold" ]; do sleep 0.1; done
+        exit 1
+    fi
+esac
+exec restic "$@"
+"#;
 
 pub struct Swarm {
     /// The daemon that scripts talk to.
@@ -53,9 +69,11 @@ pub struct Swarm {
 impl Swarm {
     /// One manager without tasks, and the workers `worker-1` and `worker-2`.
     pub async fn start() -> Swarm {
-        let manager = start_daemon("manager-1").await;
-        let token = manager.init().await.unwrap().worker_join_token.parse().unwrap();
         let folder = tempfile::tempdir().unwrap();
+        let mut options = daemon_options("manager-1");
+        options.environment.push(("PATH".into(), path_with_restic(folder.path()).into()));
+        let manager = Skepd::start(options).await.unwrap();
+        let token = manager.init().await.unwrap().worker_join_token.parse().unwrap();
         let with_canary = format!("{COMPOSE_FILE}      labels: {{skep.canary: '1'}}\n");
         std::fs::write(folder.path().join("compose.yaml"), COMPOSE_FILE).unwrap();
         std::fs::write(folder.path().join("canary.yaml"), with_canary).unwrap();
@@ -77,6 +95,15 @@ impl Swarm {
         self.fleet.workers().iter().for_each(Worker::disconnect);
     }
 
+    /// Backups, checks and cleanups stop making progress.
+    pub fn hold_restic(&self) {
+        std::fs::write(self.folder.path().join("hold"), "").unwrap();
+    }
+
+    pub fn release_restic(&self) {
+        std::fs::remove_file(self.folder.path().join("hold")).unwrap();
+    }
+
     pub async fn reconnect_workers(&self) {
         self.daemon.wait_until_active().await.unwrap();
         self.fleet.workers().iter().for_each(Worker::start);
@@ -85,7 +112,7 @@ impl Swarm {
     /// Joins the daemon `second` as a worker, and lets scripts talk to it. Returns the manager.
     pub async fn switch_to_worker(&mut self) -> Skepd {
         let token = self.daemon.keys().await.unwrap().worker_join_token;
-        let second = start_daemon("second").await;
+        let second = Skepd::start(daemon_options("second")).await.unwrap();
         second.join(&self.daemon, &token).await.unwrap();
         self.daemon.wait_until_ready(4, 1).await.unwrap();
         std::mem::replace(&mut self.daemon, second)
@@ -110,8 +137,16 @@ impl Swarm {
     }
 }
 
-async fn start_daemon(hostname: &str) -> Skepd {
-    Skepd::start(SkepdOptions::new(programs().join("skepd"), hostname)).await.unwrap()
+fn daemon_options(hostname: &str) -> SkepdOptions {
+    SkepdOptions::new(programs().join("skepd"), hostname)
+}
+
+/// Writes [`RESTIC`] into the folder, and returns a value for `PATH` that begins there.
+fn path_with_restic(folder: &Path) -> String {
+    let (script, path) = (folder.join("restic"), std::env::var("PATH").unwrap());
+    std::fs::write(&script, RESTIC.replace("REAL_PATH", &path)).unwrap();
+    std::fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+    format!("{}:{path}", folder.display())
 }
 
 /// Makes a worker look like one with an engine, on which every command for a volume succeeds.

@@ -1,31 +1,45 @@
 //! `skep backup restore`: sends a backup to a daemon that is in no swarm, or restores single
 //! objects.
 
+mod new_machines;
+mod source;
+
 use std::iter;
 
 use bytes::Bytes;
 use futures::stream;
 use skep_ctl_base::{
+    connect::Connection,
     errors::{Failure, one_line},
     session::Session,
+    wait::Wait,
 };
-use skep_ctl_operations::backup::summary;
-use skep_proto::skep::{BackupFacts, ListUsersRequest, RestoreBackupRequest, RestoreOptions};
+use skep_ctl_operations::{backup::summary, cluster::cluster};
+use skep_proto::skep::{
+    BackupFacts, ListUsersRequest, RepositorySettings, ResticAccess, RestoreBackupRequest,
+    RestoreOptions,
+};
 use tonic::Request;
 
-use crate::{BackupFile, selected, selector::Selector, volumes};
+use self::{
+    new_machines::OldMachines,
+    source::{Loaded, Source},
+};
+use crate::{repository, selected, selector::Selector, volumes, warn};
 
 /// Content in a message: few messages, and below the most that the daemon takes.
 const PART_BYTES: usize = 1 << 20;
+const LOCKED: &str = "The swarm is locked: after each start of a manager, run 'skep swarm unlock'.";
 
-/// Restore the swarm, or single objects of it
+/// Restore the swarm, or single objects of it, from a file or a repository
 ///
 /// The swarm comes back with this daemon as its only manager. Workers that know the address connect
 /// by themselves, and keep their containers. With --only, objects are created or updated in the
-/// running swarm.
+/// running swarm. For the data of volumes, see 'skep volume restore'.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup restore swarm.backup
+  skep backup restore --new-machines --repository s3:s3.example.org/backups --password-file password
   skep backup restore --only service/web --with-missing swarm.backup")]
 pub struct Restore {
     /// Prove that the backup restores, in a temporary folder of the daemon; contacts nobody and
@@ -36,6 +50,10 @@ pub struct Restore {
     /// stop them
     #[arg(long, conflicts_with = "only")]
     force: bool,
+    /// Remove all nodes of the backup, because their machines are gone; a machine that still runs
+    /// must then leave and join again
+    #[arg(long, conflicts_with_all = ["only", "force", "rehearse"])]
+    new_machines: bool,
     /// Address that other nodes use to reach this one [default: that of skepd]
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "only")]
     advertise_addr: Option<String>,
@@ -53,7 +71,7 @@ pub struct Restore {
     #[arg(long, requires = "only")]
     dry_run: bool,
     #[command(flatten)]
-    backup: BackupFile,
+    source: Source,
 }
 
 impl Restore {
@@ -64,23 +82,28 @@ impl Restore {
 
     /// Restores the swarm, or objects.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let unusable = |error| self.backup.unusable(error);
-        // Nothing of a damaged file is used.
-        let (facts, content) = self.backup.open()?.into_content().map_err(unusable)?;
-        if !self.is_whole() {
-            let objects = skep_backup::decode(&facts, &content).map_err(unusable)?;
+        let loaded = self.source.load().await?;
+        let objects = loaded.objects();
+        if !self.only.is_empty() {
             let options = selected::Options {
                 wanted: self.only,
                 with_missing: self.with_missing,
                 dry_run: self.dry_run,
             };
-            return selected::restore(&mut session, objects, options).await;
+            return selected::restore(&mut session, objects?, options).await;
         }
-        // The daemon decides whether the content can be used: it may be newer than this program.
-        let pins = skep_backup::decode(&facts, &content).map(|objects| volumes::pins(&objects));
-        for line in volumes::of_swarm(&pins.unwrap_or_default()) {
-            eprintln!("{}", one_line(&line));
-        }
+        let old_machines = if self.new_machines {
+            Some(OldMachines::new(objects?))
+        } else {
+            // The daemon decides whether the content can be used: it may be newer than this
+            // program.
+            let pins = objects.map(|objects| volumes::pins(&objects));
+            for line in volumes::of_swarm(&pins.unwrap_or_default()) {
+                eprintln!("{}", one_line(&line));
+            }
+            None
+        };
+        let Loaded { facts, content, access, .. } = loaded;
         let options = RestoreOptions {
             facts: Some(facts.clone()),
             force: self.force,
@@ -107,28 +130,51 @@ impl Restore {
         let reply = session.connection.restore().restore_backup(request).await;
         let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();
         session.output.line(format!("Restored {}.", summary(&facts)))?;
-        let addr = session.connection.status().await?.advertise_addr;
-        let has_others =
-            facts.objects.get("node").is_some_and(|nodes| *nodes > facts.managers.len() as u64);
-        if has_others && facts.managers.iter().all(|manager| manager.addr != addr) {
-            eprintln!(
-                "Warning: workers on other machines look for a manager at {}, and this one is at {addr}. Start a manager at one of those addresses, or let the workers leave and join again.",
-                one_line(&addresses(&facts))
-            );
+        warn_about_users(&session.connection).await;
+
+        let Some(mut old_machines) = old_machines else {
+            update_repository(&session.connection, access).await;
+            return print_next_steps(&mut session, &facts, &restored.node_id).await;
+        };
+        // The operator needs the next steps also if some nodes are left.
+        let removed = old_machines.remove(&mut session).await;
+        update_repository(&session.connection, access).await;
+        if facts.locked {
+            session.output.line(LOCKED)?;
         }
-        let users = session
-            .connection
-            .users()
-            .list_users(session.connection.request(ListUsersRequest::default()))
-            .await;
-        if users.is_ok_and(|users| {
-            users.get_ref().users.iter().any(|user| !user.credentials.is_empty())
-        }) {
-            eprintln!(
-                "Warning: users have the roles and credentials of the backup, also those that were revoked since. Check them with 'skep user ls'."
-            );
+        for line in old_machines.next_steps(&session.connection).await? {
+            session.output.line(line)?;
         }
-        next_steps(&facts, &restored.node_id).iter().try_for_each(|line| session.output.line(line))
+        removed
+    }
+}
+
+async fn warn_about_users(connection: &Connection) {
+    let users =
+        connection.users().list_users(connection.request(ListUsersRequest::default())).await;
+    if users
+        .is_ok_and(|users| users.get_ref().users.iter().any(|user| !user.credentials.is_empty()))
+    {
+        warn(
+            "users have the roles and credentials of the backup, also those that were revoked since. Check them with 'skep user ls'.",
+        );
+    }
+}
+
+/// Gives the restored swarm the access that has just worked: the URL or the keys may have changed
+/// since the backup.
+async fn update_repository(connection: &Connection, access: Option<ResticAccess>) {
+    let Some(access) = access else { return };
+    let stored = async {
+        // The new manager may not lead yet.
+        Wait::new(None, false).retry(async || cluster(connection).await).await?;
+        repository::store(connection, access, RepositorySettings::default(), true).await
+    };
+    if let Err(failure) = stored.await {
+        warn(&format!(
+            "the swarm keeps the repository's URL and keys from the backup: {failure}. To change \
+             them, run 'skep backup repository add --replace'."
+        ));
     }
 }
 
@@ -136,13 +182,24 @@ fn addresses(facts: &BackupFacts) -> String {
     facts.managers.iter().map(|manager| manager.addr.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// The instructions that are printed after a restore.
-fn next_steps(facts: &BackupFacts, own: &str) -> Vec<String> {
-    let mut lines = vec![format!("This node, {own}, is the only manager.")];
+/// Prints the instructions for a swarm whose other machines may come back.
+async fn print_next_steps(
+    session: &mut Session,
+    facts: &BackupFacts,
+    node_id: &str,
+) -> Result<(), Failure> {
+    let addr = session.connection.status().await?.advertise_addr;
+    let has_others =
+        facts.objects.get("node").is_some_and(|nodes| *nodes > facts.managers.len() as u64);
+    if has_others && facts.managers.iter().all(|manager| manager.addr != addr) {
+        warn(&format!(
+            "workers on other machines look for a manager at {}, and this one is at {addr}. Start a manager at one of those addresses, or let the workers leave and join again.",
+            addresses(facts)
+        ));
+    }
+    let mut lines = vec![format!("This node, {node_id}, is the only manager.")];
     if facts.locked {
-        lines.push(
-            "The swarm is locked: after each start of a manager, run 'skep swarm unlock'.".into(),
-        );
+        lines.push(LOCKED.into());
     }
     let former: Vec<&str> = facts.managers.iter().map(|manager| manager.node_id.as_str()).collect();
     lines.push(
@@ -157,5 +214,8 @@ fn next_steps(facts: &BackupFacts, own: &str) -> Vec<String> {
     lines.push(
         "In a minute, run 'skep doctor': it names the nodes that cannot come back, and why.".into(),
     );
-    lines
+    if has_others {
+        lines.push("If all old machines are gone, remove all their nodes, as --new-machines would have done, and run 'skep volume restore --all'.".into());
+    }
+    lines.iter().try_for_each(|line| session.output.line(line))
 }

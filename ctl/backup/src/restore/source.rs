@@ -1,0 +1,82 @@
+//! Where the backup of a restore comes from: a file, or a repository.
+
+use std::path::PathBuf;
+
+use clap::builder::NonEmptyStringValueParser;
+use skep_backup::{BackupError, Passphrase, Reader};
+use skep_ctl_base::errors::{Failure, one_line};
+use skep_ctl_operations::repository::rows::age;
+use skep_proto::{
+    skep::{BackupFacts, ResticAccess},
+    swarmkit::StoreSnapshot,
+};
+use skep_restic::Restic;
+
+use crate::{BackupFile, access::AccessFiles, direct, passphrase, unusable};
+
+const HEADING: &str = "Source";
+
+#[derive(Debug, clap::Args)]
+pub struct Source {
+    /// File with the passphrase that the backup is sealed with [default with --repository: its
+    /// password]
+    #[arg(long, help_heading = HEADING, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// Read the backup from this repository, with restic on this machine
+    #[arg(long, help_heading = HEADING, value_name = "URL", requires = "password_file")]
+    repository: Option<String>,
+    /// With --repository: ID of the backup, from 'skep backup ls' [default: the newest]
+    #[arg(long, help_heading = HEADING, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    id: Option<String>,
+    #[command(flatten)]
+    access: AccessFiles,
+    /// Backup to read; '-' is standard input
+    #[arg(required_unless_present = "repository", conflicts_with_all = ["repository", "id", "access"])]
+    file: Option<PathBuf>,
+}
+
+/// A backup that was read to its end. Nothing of a damaged one is used.
+pub struct Loaded {
+    pub facts: BackupFacts,
+    pub content: Vec<u8>,
+    /// The repository that it came from.
+    pub access: Option<ResticAccess>,
+    /// Its name in messages.
+    name: String,
+}
+
+impl Source {
+    pub async fn load(self) -> Result<Loaded, Failure> {
+        let Some(file) = self.file else { return self.download().await };
+        let backup = BackupFile { passphrase_file: self.passphrase_file, file };
+        let read = backup.open()?.into_content();
+        let (facts, content) = read.map_err(|error| backup.unusable(error))?;
+        Ok(Loaded { facts, content, access: None, name: backup.name() })
+    }
+
+    async fn download(&self) -> Result<Loaded, Failure> {
+        let access = self.access.read(self.repository.as_deref().unwrap_or_default())?;
+        let passphrase = passphrase(self.passphrase_file.as_deref())?
+            .or_else(|| Passphrase::new(access.password.as_str()));
+        let restic = Restic::new(access.clone());
+        let (state, file) = direct::swarm_state(&restic, self.id.as_deref()).await?;
+        let name = one_line(state.short_id());
+        eprintln!("Using backup {name} from {}.", age(state.created_at));
+        let read =
+            Reader::open(file.as_slice(), passphrase.as_ref()).and_then(Reader::into_content);
+        let (facts, content) = read.map_err(|error| match error {
+            BackupError::WrongPassphrase => Failure::Invalid(format!(
+                "backup {name} is sealed with another password; give the one that the repository \
+                 had at that time with --passphrase-file"
+            )),
+            other => unusable(&name, other),
+        })?;
+        Ok(Loaded { facts, content, access: Some(access), name })
+    }
+}
+
+impl Loaded {
+    pub fn objects(&self) -> Result<StoreSnapshot, Failure> {
+        skep_backup::decode(&self.facts, &self.content).map_err(|error| unusable(&self.name, error))
+    }
+}

@@ -1,0 +1,126 @@
+//! `skep backup run`, `check`, `prune` and `cancel`: work with the repository outside its schedule.
+
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use skep_ctl_base::{connect::Connection, errors::Failure, session::Session};
+use skep_ctl_operations::{
+    repository::{self, failed, runs},
+    wait::WaitOptions,
+};
+use skep_input::duration::duration;
+use skep_proto::skep::{BackupRun, StartBackupRunsRequest, backup_run::Kind};
+
+/// Back up volumes and the swarm's state to the repository now
+///
+/// Each volume is saved in the way that the label skep.volume-backup of its service says, which may
+/// stop its tasks briefly. The exit code is 1 if a backup fails.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep backup run
+  skep backup run shop_data
+  skep backup run --swarm")]
+pub struct Run {
+    /// Back up the swarm's state, and only the volumes that are named
+    #[arg(long)]
+    swarm: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Names of the volumes [default: all with the label, and the swarm's state]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    volumes: Vec<String>,
+}
+
+/// Check the repository now, and read a quarter of its data back
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep backup check --all")]
+pub struct Check {
+    /// Read all data
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+}
+
+/// Delete the backups that the retention does not keep, as the daily cleanup does
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep backup prune")]
+pub struct Prune {
+    #[command(flatten)]
+    wait: WaitOptions,
+}
+
+/// Cancel running backups, restores, checks and cleanups
+#[derive(Debug, clap::Args)]
+pub struct Cancel {
+    /// Timeout for them to end; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
+    /// Only the backups and restores of this volume
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    volume: Option<String>,
+}
+
+impl Run {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let mut started = Vec::new();
+        if !self.swarm || !self.volumes.is_empty() {
+            let request =
+                StartBackupRunsRequest { volumes: self.volumes, ..request(Kind::Volumes) };
+            started = start(&session.connection, request, "start the backup").await?;
+        }
+        if self.swarm {
+            started.extend(swarm_backup(&session.connection).await?);
+        }
+        runs::finish(&mut session, started, &self.wait).await
+    }
+}
+
+impl Check {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let request = StartBackupRunsRequest { read_all: self.all, ..request(Kind::Check) };
+        let started = start(&session.connection, request, "start the check").await?;
+        runs::finish(&mut session, started, &self.wait).await
+    }
+}
+
+impl Prune {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let started =
+            start(&session.connection, request(Kind::Cleanup), "start the cleanup").await?;
+        runs::finish(&mut session, started, &self.wait).await
+    }
+}
+
+impl Cancel {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let volume = self.volume.unwrap_or_default();
+        let cancelled = repository::cancel(&session.connection, &volume).await?;
+        if cancelled.is_empty() {
+            eprintln!(
+                "Nothing was cancelled. To end a restore that has its data, use 'skep volume cancel'."
+            );
+        }
+        runs::finish_cancelled(&mut session, cancelled, self.wait).await
+    }
+}
+
+/// Starts a backup of the swarm's state.
+pub async fn swarm_backup(connection: &Connection) -> Result<Vec<BackupRun>, Failure> {
+    start(connection, request(Kind::Swarm), "start the backup of the swarm's state").await
+}
+
+fn request(kind: Kind) -> StartBackupRunsRequest {
+    StartBackupRunsRequest { kind: kind.into(), ..Default::default() }
+}
+
+async fn start(
+    connection: &Connection,
+    request: StartBackupRunsRequest,
+    doing: &str,
+) -> Result<Vec<BackupRun>, Failure> {
+    let reply = connection.repository().start_backup_runs(connection.request(request)).await;
+    let started = reply.map_err(failed(doing))?.into_inner();
+    started.warnings.iter().for_each(|text| crate::warn(text));
+    Ok(started.runs)
+}

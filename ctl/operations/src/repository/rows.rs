@@ -1,0 +1,76 @@
+//! How commands show backups.
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::Failure,
+    output::{Column, ListOptions, Output, bytes, column, without_empty_last},
+};
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{Backup, backup::Kind},
+};
+use skep_shapes::time::{ago, timestamp};
+
+/// What lists show in place of a volume's name for the state of the swarm.
+pub const SWARM_STATE: &str = "swarm state";
+
+/// Prints a list of backups. The table names their swarms if there are several.
+pub fn print(
+    output: &mut Output,
+    backups: &[Backup],
+    options: &ListOptions,
+) -> Result<(), Failure> {
+    let mut columns: Vec<Column> = vec![
+        column("ID", "ID"),
+        column("Name", "NAME"),
+        column("Kind", "KIND"),
+        column("Created", "CREATED"),
+        column("Size", "SIZE"),
+        column("Node", "NODE"),
+    ];
+    if backups.windows(2).any(|pair| pair[0].swarm != pair[1].swarm) {
+        columns.push(column("Swarm", "SWARM"));
+    }
+    columns.push(column("Warning", "WARNING"));
+    let rows = Vec::from_iter(backups.iter().map(row));
+    output.list(without_empty_last(&columns, &rows), &rows, options)
+}
+
+/// A backup in lists and inspections.
+pub fn row(backup: &Backup) -> Value {
+    let name = match backup.kind() {
+        Kind::Swarm => SWARM_STATE.to_owned(),
+        Kind::Files | Kind::Dump => name_with_slot(&backup.volume, backup.slot),
+    };
+    json!({
+        "ID": backup.short_id(),
+        "Name": name,
+        "Kind": backup.kind().word(),
+        "Created": timestamp(backup.created_at),
+        "Size": bytes(backup.size_bytes),
+        "SizeBytes": backup.size_bytes,
+        "Files": backup.files,
+        "Volume": backup.volume,
+        "Slot": backup.slot,
+        "Service": backup.service_name,
+        "Node": backup.hostname,
+        "Swarm": backup.swarm,
+        "Warning": shrinkage(backup).unwrap_or_default(),
+    })
+}
+
+/// The name of a volume. Most have only the first slot, so that one is not shown.
+pub fn name_with_slot(volume: &str, slot: u64) -> String {
+    if slot > 1 { format!("{volume} (slot {slot})") } else { volume.to_owned() }
+}
+
+/// Such as `5 hours ago`, for a time in Unix seconds.
+pub fn age(seconds: i64) -> String {
+    ago(&Timestamp { seconds, nanos: 0 }).to_lowercase()
+}
+
+/// The warning about a backup that is much smaller than the previous one.
+pub(super) fn shrinkage(backup: &Backup) -> Option<String> {
+    let previous = backup.shrunk_from_bytes;
+    (previous > 0).then(|| format!("much smaller than the previous backup ({})", bytes(previous)))
+}

@@ -1,0 +1,227 @@
+//! Waits for backups, restores, checks and cleanups, with their progress on standard error.
+
+use std::time::Duration;
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    output::{Output, bytes},
+    session::Session,
+    stored::all_done,
+    wait::{Messages, Progress},
+};
+use skep_proto::skep::{
+    Backup, BackupRun, ListBackupRunsRequest, RunVolume,
+    backup_run::{Kind, Phase},
+};
+use tokio::time::Instant;
+
+use super::{
+    failed,
+    rows::{SWARM_STATE, age, name_with_slot, shrinkage},
+};
+use crate::wait::WaitOptions;
+
+/// The interval between two lines of a run that differ only in their numbers.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The runs that the leader remembers, the oldest first.
+pub async fn list(connection: &Connection) -> Result<Vec<BackupRun>, Failure> {
+    let request = connection.request(ListBackupRunsRequest {});
+    let reply = connection.repository().list_backup_runs(request).await;
+    Ok(reply.map_err(failed("list the running backups"))?.into_inner().runs)
+}
+
+/// Waits for runs that were just started, unless the options say not to, and prints their results.
+pub async fn finish(
+    session: &mut Session,
+    runs: Vec<BackupRun>,
+    wait: &WaitOptions,
+) -> Result<(), Failure> {
+    let runs = until_ended(&session.connection, runs, wait).await?;
+    report(&mut session.output, &runs)
+}
+
+/// Returns the runs when all have ended, or at once with `--detach`.
+pub async fn until_ended(
+    connection: &Connection,
+    runs: Vec<BackupRun>,
+    wait: &WaitOptions,
+) -> Result<Vec<BackupRun>, Failure> {
+    if wait.is_detached() || runs.is_empty() {
+        return Ok(runs);
+    }
+    let what = match runs.as_slice() {
+        [only] => one_line(&only.title()),
+        _ => "the work with the repository".to_owned(),
+    };
+    let hint = "it continues; see 'skep backup status', or run 'skep backup cancel'".to_owned();
+    let messages = Messages {
+        timed_out: format!("{what} did not end"),
+        interrupted: format!("interrupted during {what}; {hint}"),
+        hint,
+    };
+    let mut followed = Vec::from_iter(runs.into_iter().map(|run| Followed { run, shown_at: None }));
+    let poll = async || {
+        let listed = list(connection).await?;
+        let mut lines = Vec::new();
+        for one in followed.iter_mut().filter(|one| !one.run.has_ended()) {
+            lines.extend(one.update(&listed)?);
+        }
+        if followed.iter().all(|one| one.run.has_ended()) {
+            return Ok(Progress::Done(()));
+        }
+        Ok(Progress::Running(lines.join("\n")))
+    };
+    wait.start().until(messages, poll).await?;
+    Ok(followed.into_iter().map(|one| one.run).collect())
+}
+
+/// A run as it was last shown.
+struct Followed {
+    run: BackupRun,
+    shown_at: Option<Instant>,
+}
+
+impl Followed {
+    /// Returns a line of progress if there is news.
+    fn update(&mut self, listed: &[BackupRun]) -> Result<Option<String>, Failure> {
+        let Some(now) = listed.iter().find(|run| run.number == self.run.number) else {
+            return Err(Failure::Invalid(one_line(&format!(
+                "the record of {} is gone; see 'skep backup status'",
+                self.run.title()
+            ))));
+        };
+        let has_news = self.shown_at.is_none_or(|shown_at| {
+            now.phase != self.run.phase
+                || now.message != self.run.message
+                || (now.done_bytes != self.run.done_bytes
+                    && shown_at.elapsed() >= PROGRESS_INTERVAL)
+        });
+        if !has_news {
+            return Ok(None);
+        }
+        *self = Followed { run: now.clone(), shown_at: Some(Instant::now()) };
+        Ok(Some(one_line(&format!("{}: {}", subject(now), progress(now)))))
+    }
+}
+
+/// What a run works on.
+fn subject(run: &BackupRun) -> String {
+    match run.kind() {
+        Kind::Volumes | Kind::Restore => run.names().join(", "),
+        Kind::Swarm => SWARM_STATE.to_owned(),
+        Kind::Check | Kind::Cleanup => run.kind().word().to_owned(),
+    }
+}
+
+/// What a run is doing, such as `uploading, 1.1 GiB of 2.0 GiB`.
+pub fn progress(run: &BackupRun) -> String {
+    let phase = run.phase().word();
+    let is_transfer = matches!(run.phase(), Phase::Copying | Phase::Uploading | Phase::Downloading);
+    match (run.done_bytes, run.total_bytes) {
+        _ if !run.message.is_empty() => format!("{phase}: {}", run.message),
+        (done, _) if done == 0 || !is_transfer => phase.to_owned(),
+        (done, 0) => format!("{phase}, {}", bytes(done)),
+        (done, total) => format!("{phase}, {} of {}", bytes(done), bytes(total)),
+    }
+}
+
+/// Prints the result of each run. Fails with the cause of each one that has not succeeded.
+pub fn report(output: &mut Output, runs: &[BackupRun]) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for run in runs {
+        let failure = |how: &str| Failure::Invalid(one_line(&format!("{} {how}", run.title())));
+        match run.phase() {
+            Phase::Done => print_result(output, run)?,
+            Phase::Failed => failures.push(failure(&format!("has failed: {}", run.message))),
+            Phase::Cancelled => failures.push(failure("was cancelled")),
+            _ => output.line(one_line(&format!("Started {}", run.title())))?,
+        }
+    }
+    all_done(failures)
+}
+
+fn print_result(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
+    let saved = |name: &str, backup: &Backup| {
+        format!("{name} ({}) backed up as {}", bytes(backup.size_bytes), backup.short_id())
+    };
+    match run.kind() {
+        Kind::Volumes => {
+            for RunVolume { name, slot, backup } in &run.volumes {
+                let backup = backup.clone().unwrap_or_default();
+                let name = name_with_slot(name, *slot);
+                output.line(one_line(&format!("{}{}", saved(&name, &backup), downtime(run))))?;
+                warn_if_shrunk(&name, &backup);
+            }
+            Ok(())
+        }
+        Kind::Restore => print_restore(output, run),
+        Kind::Swarm => {
+            output.line(saved(SWARM_STATE, &run.swarm_backup.clone().unwrap_or_default()))
+        }
+        Kind::Check | Kind::Cleanup => {
+            let result = if run.message.is_empty() { "done" } else { run.message.as_str() };
+            output.line(one_line(&format!("{}: {result}", subject(run))))
+        }
+    }
+}
+
+/// Prints what a restore has done, or what one of a dry run would do.
+pub fn print_restore(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
+    let verb = if run.has_ended() { "restored" } else { "would be restored" };
+    for RunVolume { name, slot, backup } in &run.volumes {
+        let backup = backup.clone().unwrap_or_default();
+        let name = name_with_slot(name, *slot);
+        output.line(one_line(&format!(
+            "{name} ({}) {verb} on {} from {} ({}){}",
+            bytes(backup.size_bytes),
+            run.hostname,
+            backup.short_id(),
+            age(backup.created_at),
+            downtime(run)
+        )))?;
+    }
+    Ok(())
+}
+
+/// Warns of a backup that is much smaller than the previous one.
+pub fn warn_if_shrunk(name: &str, backup: &Backup) {
+    if let Some(shrinkage) = shrinkage(backup) {
+        eprintln!("Warning: backup {} of {} is {shrinkage}", backup.short_id(), one_line(name));
+    }
+}
+
+/// The end of a sentence that says which running tasks a run has stopped, or would stop.
+fn downtime(run: &BackupRun) -> String {
+    let services = run.stopped_service_names.join(", ");
+    match run.downtime_millis {
+        _ if services.is_empty() => String::new(),
+        0 if run.has_ended() => String::new(),
+        0 => format!(", with a restart of {services}"),
+        millis => {
+            let seconds = Duration::from_millis(millis).as_secs_f64();
+            format!(", with {services} stopped for {seconds:.1}s")
+        }
+    }
+}
+
+/// Waits for runs that were asked to end. Fails if one was done first.
+pub async fn finish_cancelled(
+    session: &mut Session,
+    runs: Vec<BackupRun>,
+    timeout: Option<Duration>,
+) -> Result<(), Failure> {
+    let wait = WaitOptions::attached(timeout, true);
+    let mut failures = Vec::new();
+    for run in until_ended(&session.connection, runs, &wait).await? {
+        let title = one_line(&run.title());
+        if run.phase() == Phase::Done {
+            failures
+                .push(Failure::Invalid(format!("{title} was done before it could be cancelled")));
+        } else {
+            session.output.line(format!("{title}: {}", run.phase().word()))?;
+        }
+    }
+    all_done(failures)
+}

@@ -68,7 +68,7 @@ pub(crate) fn hide_foreign_volumes(findings: &mut [DiagnosisFinding], scope: &Sc
     let services = scope.tables.all::<Service>().map(|service| &**service);
     for service in services.filter(|service| scope.may(View, stack_of(*service))) {
         let planned = service.spec.iter().flat_map(|spec| of_slot(spec, 1));
-        let mounted = tasks_of(scope.tables, service).flat_map(|task| of_task(task));
+        let mounted = tasks_of(scope.tables, service).flat_map(of_task);
         visible.extend(planned.chain(mounted).map(|volume| volume.name));
     }
     for finding in findings {

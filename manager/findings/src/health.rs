@@ -23,7 +23,7 @@ use crate::{rollouts, services::shortfall, workloads};
 /// The leader creates and places tasks within this time.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A pull and a health check may take this long together.
-const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+pub const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// How a service is doing. It reads all tasks of the service.
 pub fn service_health(tables: &Tables, service: &Service, now: SystemTime) -> ServiceHealth {
@@ -76,7 +76,7 @@ impl Subject<'_> {
 
     /// Why tasks are missing, unless they are just starting.
     fn missing_tasks(&self) -> Option<&'static str> {
-        let is_short = shortfall(self.tables, self.service).is_some();
+        let is_short = shortfall(self.tables, self.service, self.now).is_some();
         if !is_short && !is_job(self.service) {
             return None;
         }

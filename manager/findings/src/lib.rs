@@ -8,6 +8,7 @@
 mod access;
 mod actions;
 mod anonymous_volumes;
+mod backups;
 mod certificates;
 mod clocks;
 mod connections;
@@ -22,6 +23,7 @@ mod nodes;
 mod notifications;
 mod objects;
 mod pairs;
+mod planned_stops;
 mod plugins;
 mod rollouts;
 #[cfg(test)]
@@ -93,6 +95,7 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
+    backups::backups,
     anonymous_volumes::anonymous_volumes,
     plugins::missing,
     plugins::cluster_volumes,

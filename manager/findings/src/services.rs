@@ -1,5 +1,7 @@
 //! Services with fewer tasks than they should have.
 
+use std::time::SystemTime;
+
 use skep_control::control::service_status;
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
 use skep_objects::{cron::is_scheduled, names, service::is_global};
@@ -12,7 +14,7 @@ use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
-use super::{Facts, LISTED_MAX, actions, objects};
+use super::{Facts, LISTED_MAX, actions, objects, planned_stops};
 
 const ID: Id = Id::ServiceReplicas;
 /// Services that are explained: each explanation reads every task.
@@ -21,12 +23,17 @@ const EXPLAINED_MAX: usize = 5;
 /// Services below their replicas, the emptiest first, with the reason.
 pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
-    let mut below: Vec<(u64, u64, &Service)> =
-        tables.all::<Service>().filter_map(|service| shortfall(tables, service)).collect();
+    let mut below: Vec<(u64, u64, &Service)> = tables
+        .all::<Service>()
+        .filter_map(|service| shortfall(tables, service, facts.now))
+        .collect();
     if below.is_empty() {
         let what = match tables.count::<Service>() {
             0 => "there are no services".to_owned(),
-            count => format!("all tasks of {count} services run"),
+            count if planned_stops::all(tables, facts.now).is_empty() => {
+                format!("all tasks of {count} services run")
+            }
+            count => format!("all tasks of {count} services run, or are stopped as planned"),
         };
         return vec![Finding::fine(ID, what)];
     }
@@ -76,15 +83,22 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 /// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no
-/// such number.
-pub fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a Service)> {
+/// such number. Tasks that are stopped as planned are not missing.
+pub fn shortfall<'a>(
+    tables: &Tables,
+    service: &'a Service,
+    now: SystemTime,
+) -> Option<(u64, u64, &'a Service)> {
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
     if matches!(mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) || is_scheduled(service) {
         return None;
     }
     let status = service_status(tables, &service.id);
     let (running, wanted) = (status.running_tasks, status.desired_tasks);
-    (running < wanted || running == 0 && is_global(service)).then_some((running, wanted, service))
+    let is_short = |count: u64| count < wanted || count == 0 && is_global(service);
+    let stopped =
+        || planned_stops::stopped_tasks(tables, service, &planned_stops::all(tables, now));
+    (is_short(running) && is_short(running + stopped())).then_some((running, wanted, service))
 }
 
 /// The first task that does not run.

@@ -1,14 +1,14 @@
 //! Volumes whose data is split, missing or not backed up, and operations on them.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use skep_cron::Policy;
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::shortened, title,
 };
-use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::replicas,
+    backups::BackupPolicy,
     containers::{is_running, service},
     names,
     pinned_data::{self, Obstacle},
@@ -19,15 +19,23 @@ use skep_objects::{
 use skep_proto::{
     local_data::needs_local_data,
     skep::{
-        LocalVolume, local_volume::State, pinned_data::State as DataState, volume_operation::Phase,
+        LocalVolume,
+        local_volume::State,
+        pinned_data::State as DataState,
+        volume_operation::{Kind, Phase},
     },
     swarmkit::{Service, Task},
 };
 
+use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 use skep_volumes::listing;
 
-use super::{Facts, LISTED_MAX, actions, objects};
+use super::{
+    Facts, LISTED_MAX, actions,
+    backups::{age, missing::without_backup, restores},
+    objects, planned_stops,
+};
 
 /// A failed operation is reported for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
@@ -35,8 +43,8 @@ const FAILURE_SECONDS: i64 = 24 * 60 * 60;
 pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-    let mut found = Vec::new();
-    for copies in listing::all(tables, samples).chunk_by(|one, next| one.name == next.name) {
+    let (mut found, listed) = (Vec::new(), listing::all(tables, samples));
+    for copies in listed.chunk_by(|one, next| one.name == next.name) {
         let names = std::collections::BTreeSet::from_iter(
             copies.iter().flat_map(|copy| &copy.service_names),
         );
@@ -45,7 +53,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
         let of_copies = copies.iter().flat_map(|copy| {
             [
                 misplaced(tables, copy),
-                wrong_data(tables, copy).or_else(|| missing(copy)),
+                lost_data(tables, copy, now),
                 backup(tables, copy, now),
                 operation(copy, now),
             ]
@@ -59,6 +67,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
     }
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
+    found.extend(without_backup(tables, &listed));
     found
 }
 
@@ -129,6 +138,18 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     })
 }
 
+/// A pinned volume without its data. A restore that runs, or a backup, comes before other advice.
+fn lost_data(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
+    let mut finding = wrong_data(tables, volume).or_else(|| missing(volume))?;
+    if let Some(restore) = restores::in_progress(tables, &volume.name) {
+        return Some(restore);
+    }
+    if let Some(hint) = volume.pin.as_ref().and_then(|pin| restores::hint(tables, pin, now)) {
+        finding.remedy.text = format!("{}. {}", capitalized(&hint), finding.remedy.text);
+    }
+    Some(finding)
+}
+
 /// A pinned volume on which no task may start. A move confirms its data within moments.
 fn wrong_data(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     let pin = volume.pin.as_ref().filter(|_| !volume.service_names.is_empty())?;
@@ -177,24 +198,27 @@ fn missing(volume: &LocalVolume) -> Option<Finding> {
     })
 }
 
-/// A backup is overdue when two due times have passed since the last good run.
+/// The backup of a job is overdue when two due times have passed since the last good run.
 fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
-    let (LocalVolume { name, hostname, last_backup_at, .. }, first_job) =
-        (volume, volume.backup_names.first()?);
-    let second_due_time = |job: &String| {
-        let job = service(tables, job)?;
+    let LocalVolume { name, hostname, last_backup_at, .. } = volume;
+    let services = volume.backup_names.iter().filter_map(|name| service(tables, name));
+    let jobs = Vec::from_iter(services.filter(|job| BackupPolicy::of(job).is_none()));
+    let first_job = names::service(jobs.first()?);
+    let second_due_time = |job: &Service| {
         let (schedule, since) =
             (Policy::of(job)?.schedule, last_backup_at.or(job.meta?.created_at)?);
         schedule.next(schedule.next(since.seconds)?)
     };
     let what = match last_backup_at {
         Some(at) => {
-            let age = Duration::from_secs(now.abs_diff(at.seconds).div_ceil(60) * 60);
-            format!("the last backup of volume {name} on {hostname} is {} old", duration_text(age))
+            format!(
+                "the last backup of volume {name} on {hostname} is {} old",
+                age(now, at.seconds)
+            )
         }
         None => format!("volume {name} on {hostname} has no backup yet"),
     };
-    if volume.backup_names.iter().filter_map(second_due_time).min().is_some_and(|due| due >= now) {
+    if jobs.iter().copied().filter_map(second_due_time).min().is_some_and(|due| due >= now) {
         return Some(Finding::fine(Id::VolumeBackup, what));
     }
     let finding = Finding::new(
@@ -215,6 +239,9 @@ fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
     };
     if let Some(lock) = &volume.pin.as_ref()?.lock {
         let what = format!("the tasks of volume {name} are stopped for {}", lock.purpose);
+        if planned_stops::is_on_time(operation, now) {
+            return Some(Finding::fine(Id::VolumeOperation, format!("{what}, as planned")));
+        }
         return Some(
             finding(
                 title!("tasks are stopped for an operation"),
@@ -223,6 +250,10 @@ fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
             )
             .actions([Action::skep(ActionKind::CancelVolumeOperation, ["volume", "cancel", name])]),
         );
+    }
+    // The status of the backup has this failure, until the next success.
+    if operation.is_for_backup && operation.kind() == Kind::Snapshot {
+        return None;
     }
     let is_recent = now.saturating_sub(operation.created_at?.seconds) < FAILURE_SECONDS;
     let is_first = operation.volumes.first() == Some(name);

@@ -1,0 +1,98 @@
+//! Volumes with data that get no backups.
+
+use std::collections::BTreeSet;
+
+use skep_diagnosis::{Finding, Id, Severity, finding::shortened, title};
+use skep_objects::{
+    backups::{BackupPolicy, is_turned_off},
+    containers::service,
+    pinned_data,
+    service::is_global,
+    settings::ServiceSettings,
+    volumes::{Mounted, of_slot, slots},
+};
+use skep_proto::{
+    local_data::is_disposable,
+    skep::{LocalVolume, pinned_data::State},
+    swarmkit::Service,
+};
+use skep_resources::backups::repository;
+use skep_store::Tables;
+
+use crate::objects;
+
+/// Only so many slots of a service are searched for a volume.
+const SLOTS_MAX: usize = 100;
+
+/// One finding for all of them. It is only a note in a swarm that does not use a repository.
+pub fn without_backup(tables: &Tables, listed: &[LocalVolume]) -> Option<Finding> {
+    let volumes = Vec::from_iter(listed.iter().filter(|volume| lacks_backup(tables, volume)));
+    if volumes.is_empty() {
+        return None;
+    }
+    let names = BTreeSet::from_iter(volumes.iter().map(|volume| volume.name.as_str()));
+    let (severity, advice) = match repository(tables) {
+        Ok(None) => (
+            Severity::Note,
+            "Add a repository with 'skep backup repository add', and give their services the label \
+             skep.volume-backup.",
+        ),
+        _ => (
+            Severity::Warning,
+            "Give their services the label skep.volume-backup, with the value off if they need \
+             none. 'skep volume prune' removes the volumes of former services.",
+        ),
+    };
+    let listed_names = shortened(&Vec::from_iter(names.iter().copied()));
+    let what = format!("these volumes have data, but get no backups: {listed_names}");
+    let finding =
+        Finding::new(Id::BackupMissing, severity, title!("volumes get no backups"), what, advice);
+    let services = volumes.iter().flat_map(|volume| users(tables, volume));
+    Some(finding.objects(objects::volumes_and_services(names, services)))
+}
+
+fn lacks_backup(tables: &Tables, volume: &LocalVolume) -> bool {
+    if volume.is_old || !has_data(volume) || !volume.backup_names.is_empty() {
+        return false;
+    }
+    let users = users(tables, volume);
+    let writers = Vec::from_iter(users.iter().copied().filter(|user| writes(user, &volume.name)));
+    if writers.is_empty() {
+        // Data that nothing changes needs only one backup.
+        return volume.pin.is_some()
+            && volume.last_backup_at.is_none()
+            && !users.into_iter().any(needs_no_backup);
+    }
+    // A writer that has the label, but does not save this volume, has left it out on purpose.
+    let has_decided = |user: &&Service| needs_no_backup(user) || BackupPolicy::of(user).is_some();
+    !writers.iter().any(has_decided)
+        && (volume.pin.is_some() || writers.iter().any(|user| !is_global(user)))
+}
+
+/// While the node does not report, the pin tells whether the volume had data.
+fn has_data(volume: &LocalVolume) -> bool {
+    match volume.size_bytes {
+        Some(bytes) => bytes > 0,
+        None => volume.pin.as_ref().and_then(pinned_data::state) == Some(State::Matching),
+    }
+}
+
+fn users<'t>(tables: &'t Tables, volume: &LocalVolume) -> Vec<&'t Service> {
+    volume.service_names.iter().filter_map(|name| service(tables, name)).collect()
+}
+
+fn writes(user: &Service, name: &str) -> bool {
+    let written = Mounted { name: name.to_owned(), is_read_only: false };
+    user.spec.as_ref().is_some_and(|spec| {
+        slots(spec).take(SLOTS_MAX).any(|slot| of_slot(spec, slot).contains(&written))
+    })
+}
+
+/// A job with `skep.backup` writes only to its cache, or to its own copies.
+fn needs_no_backup(user: &Service) -> bool {
+    user.spec.as_ref().is_some_and(|spec| {
+        is_turned_off(spec)
+            || is_disposable(spec.annotations.as_ref())
+            || ServiceSettings::of(spec).backup.get() == Some(true)
+    })
+}

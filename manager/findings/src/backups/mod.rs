@@ -1,0 +1,299 @@
+//! Backups in the swarm's repository, from the results that the leader has stored.
+
+pub mod missing;
+pub mod restores;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use skep_diagnosis::{
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title,
+};
+use skep_input::{duration::duration_text, quantities::memory_text};
+use skep_objects::{backups::BackupPolicy, containers::service, names};
+use skep_proto::{
+    skep::{BackupRun, BackupStatus, backup_run::Kind},
+    swarmkit::Service,
+};
+use skep_resources::{ReadError, backups as records, list};
+use skep_store::Tables;
+
+use crate::{Facts, LISTED_MAX, objects};
+
+/// The leader has this long to start a run at its due time, for example after an election.
+const OVERDUE_DELAY_SECONDS: i64 = 5 * 60;
+const OVERDUE_ADVICE: &str = "Two due times have passed without a success. See its schedule:";
+
+/// Failed, overdue and shrunk backups, and the age of the last good ones.
+pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    match records::repository(tables) {
+        Ok(Some(_)) => {}
+        Ok(None) => return Vec::from_iter(without_repository(tables)),
+        Err(error) => return vec![unreadable(error)],
+    }
+    let (mut statuses, mut runs) = (records::statuses(tables), records::runs(tables));
+    statuses.retain(|status| !status.schedule.is_empty());
+    runs.retain(|run| !run.has_ended());
+    let results = Results { tables, statuses, runs, now: skep_https::seconds(facts.now) };
+    let mut found =
+        Vec::from_iter(results.statuses.iter().filter_map(|status| results.of_swarm(status)));
+    found.extend(list::<BackupStatus>(tables, &[]).find_map(Result::err).map(unreadable));
+    found.extend(results.failed_volumes().into_iter().take(LISTED_MAX));
+    found.extend(results.overdue_volumes());
+    found.extend(results.volumes().filter_map(|status| results.shrunk(status)).take(LISTED_MAX));
+    found.extend(results.good_volumes());
+    found
+}
+
+/// The time since `then`, rounded up to minutes.
+pub fn age(now: i64, then: i64) -> String {
+    duration_text(Duration::from_secs(now.abs_diff(then).div_ceil(60) * 60))
+}
+
+/// The leader starts no run without the record of the repository, or that of the run's schedule.
+fn unreadable(error: ReadError) -> Finding {
+    Finding::new(
+        Id::BackupRepository,
+        Severity::Problem,
+        title!("a record about backups cannot be read"),
+        format!("backups are not made, because {error}"),
+        "See docs/operations/troubleshooting.md.",
+    )
+}
+
+fn without_repository(tables: &Tables) -> Option<Finding> {
+    let services = tables.all::<Service>().map(|service| &**service);
+    let labelled = Vec::from_iter(services.filter(|service| BackupPolicy::of(service).is_some()));
+    if labelled.is_empty() {
+        return None;
+    }
+    let names = Vec::from_iter(labelled.iter().copied().map(names::service));
+    let finding = Finding::new(
+        Id::BackupRepository,
+        Severity::Problem,
+        title!("the swarm has no repository for backups"),
+        format!(
+            "the volumes of {} get no backups, because the swarm has no repository",
+            shortened(&names)
+        ),
+        "Add one with 'skep backup repository add'.",
+    );
+    Some(finding.objects(labelled.into_iter().map(objects::service)))
+}
+
+struct Results<'t> {
+    tables: &'t Tables,
+    /// Those with a schedule.
+    statuses: Vec<BackupStatus>,
+    /// Those that have not ended.
+    runs: Vec<BackupRun>,
+    now: i64,
+}
+
+/// The words for the runs of a kind that concerns the whole swarm.
+struct SwarmWork {
+    id: Id,
+    subject: &'static str,
+    failed: Title,
+    overdue: Title,
+    /// The arguments of `skep` that start it.
+    command: &'static [&'static str],
+}
+
+impl SwarmWork {
+    fn of(kind: Kind) -> Option<SwarmWork> {
+        match kind {
+            Kind::Swarm => Some(SwarmWork {
+                id: Id::SwarmBackup,
+                subject: "backup of the swarm's state",
+                failed: title!("the backup of the swarm's state has failed"),
+                overdue: title!("the backup of the swarm's state is overdue"),
+                command: &["backup", "run", "--swarm"],
+            }),
+            Kind::Check => Some(SwarmWork {
+                id: Id::BackupCheck,
+                subject: "check of the repository",
+                failed: title!("the check of the repository has failed"),
+                overdue: title!("the check of the repository is overdue"),
+                command: &["backup", "check"],
+            }),
+            Kind::Cleanup => Some(SwarmWork {
+                id: Id::BackupCleanup,
+                subject: "cleanup of the repository",
+                failed: title!("the cleanup of the repository has failed"),
+                overdue: title!("the cleanup of the repository is overdue"),
+                command: &["backup", "prune"],
+            }),
+            Kind::Volumes | Kind::Restore => None,
+        }
+    }
+}
+
+impl Results<'_> {
+    /// The result of the backup of the swarm's state, of the check, or of the cleanup.
+    fn of_swarm(&self, status: &BackupStatus) -> Option<Finding> {
+        let SwarmWork { id, subject, failed, overdue, command } = SwarmWork::of(status.kind())?;
+        if status.is_damaged {
+            return Some(damage(status));
+        }
+        // No cleanup runs in a damaged repository.
+        if status.kind() == Kind::Cleanup && self.statuses.iter().any(|other| other.is_damaged) {
+            return None;
+        }
+        let last = match status.succeeded_at {
+            0 => format!("no {subject} has succeeded yet"),
+            at => format!("the last good {subject} was {} ago", age(self.now, at)),
+        };
+        let finding = if !status.error.is_empty() {
+            let what = format!("the {subject} has failed; {last}");
+            Finding::new(id, Severity::Problem, failed, what, retry_advice(status))
+        } else if self.is_overdue(status) {
+            Finding::new(id, Severity::Problem, overdue, last, OVERDUE_ADVICE)
+        } else {
+            return (status.kind() != Kind::Cleanup).then(|| Finding::fine(id, last));
+        };
+        let start = Action::skep(ActionKind::RunBackup, command.iter().copied());
+        Some(finding.actions([show_backups(), start]))
+    }
+
+    /// One finding for each cause, because a repository that is down fails all backups.
+    fn failed_volumes(&self) -> Vec<Finding> {
+        let mut by_cause: BTreeMap<&str, Vec<&BackupStatus>> = BTreeMap::new();
+        for status in self.volumes().filter(|status| !status.error.is_empty()) {
+            by_cause.entry(&status.error).or_default().push(status);
+        }
+        let finding = |failed: Vec<&BackupStatus>| {
+            let finding = Finding::new(
+                Id::BackupFailed,
+                Severity::Problem,
+                title!("the backup has failed"),
+                format!("the backup has failed for volume {}", self.with_ages(&failed)),
+                retry_advice(failed[0]),
+            );
+            self.with_objects(
+                finding.actions([show_backups()]).actions(run_again(&failed)),
+                &failed,
+            )
+        };
+        by_cause.into_values().map(finding).collect()
+    }
+
+    fn overdue_volumes(&self) -> Option<Finding> {
+        let overdue = Vec::from_iter(self.volumes().filter(|status| self.is_overdue(status)));
+        if overdue.is_empty() {
+            return None;
+        }
+        let finding = Finding::new(
+            Id::VolumeBackup,
+            Severity::Problem,
+            title!("the backup is overdue"),
+            format!("the backup is overdue for volume {}", self.with_ages(&overdue)),
+            OVERDUE_ADVICE,
+        );
+        let finding = finding.actions([show_backups()]).actions(run_again(&overdue));
+        Some(self.with_objects(finding, &overdue))
+    }
+
+    fn shrunk(&self, status: &BackupStatus) -> Option<Finding> {
+        let last = status.last.as_ref().filter(|last| last.shrunk_from_bytes > 0)?;
+        let [size, before] = [last.size_bytes, last.shrunk_from_bytes]
+            .map(|bytes| memory_text(bytes.try_into().unwrap_or(i64::MAX)));
+        let finding = Finding::new(
+            Id::BackupShrunk,
+            Severity::Warning,
+            title!("the last backup is much smaller"),
+            format!(
+                "the last backup of volume {} has {size}, and the previous one had {before}",
+                volume_name(status)
+            ),
+            "If data was lost, restore an earlier backup with 'skep volume restore'. List them:",
+        );
+        let action = Action::skep(ActionKind::Run, ["backup", "ls", &status.volume]);
+        Some(self.with_objects(finding.actions([action]), &[status]))
+    }
+
+    /// The oldest backup comes first, because the list is cut.
+    fn good_volumes(&self) -> Option<Finding> {
+        let is_good = |status: &&BackupStatus| status.error.is_empty() && !self.is_overdue(status);
+        let mut good = Vec::from_iter(self.volumes().filter(is_good));
+        good.sort_by_key(|status| status.last.as_ref().map(|last| last.created_at));
+        let what = format!("backups are on schedule for volume {}", self.with_ages(&good));
+        (!good.is_empty()).then(|| self.with_objects(Finding::fine(Id::VolumeBackup, what), &good))
+    }
+
+    fn volumes(&self) -> impl Iterator<Item = &BackupStatus> {
+        self.statuses.iter().filter(|status| status.kind() == Kind::Volumes)
+    }
+
+    /// A run that has not ended has its own timeout, and a failure has its own finding.
+    fn is_overdue(&self, status: &BackupStatus) -> bool {
+        status.error.is_empty()
+            && status.overdue_at > 0
+            && self.now > status.overdue_at.saturating_add(OVERDUE_DELAY_SECONDS)
+            && !self.runs.iter().any(|run| run.is_for(status))
+    }
+
+    /// The volumes, each with the age of its last good backup.
+    fn with_ages(&self, statuses: &[&BackupStatus]) -> String {
+        let texts = statuses.iter().map(|status| match &status.last {
+            Some(last) => {
+                format!(
+                    "{} (last saved {} ago)",
+                    volume_name(status),
+                    age(self.now, last.created_at)
+                )
+            }
+            None => format!("{} (never saved)", volume_name(status)),
+        });
+        shortened(&Vec::from_iter(texts))
+    }
+
+    /// Users of a stack see a finding by its services.
+    fn with_objects(&self, finding: Finding, statuses: &[&BackupStatus]) -> Finding {
+        let volumes = statuses.iter().map(|status| status.volume.as_str());
+        let services =
+            statuses.iter().filter_map(|status| service(self.tables, &status.service_name));
+        finding.objects(objects::volumes_and_services(volumes, services))
+    }
+}
+
+fn damage(check: &BackupStatus) -> Finding {
+    let finding = Finding::new(
+        Id::BackupDamage,
+        Severity::Problem,
+        title!("the repository has damaged data"),
+        "the last check has found damage in the repository, so a restore may fail",
+        format!(
+            "Repair it with restic, or add another repository. Until a check succeeds, no backups \
+             are deleted. The result: {}. Check again:",
+            check.error.trim_end_matches('.')
+        ),
+    );
+    finding.actions([Action::skep(ActionKind::RunBackup, ["backup", "check"])])
+}
+
+/// Only administrators see the advice of these findings, so the error must be nowhere else.
+fn retry_advice(status: &BackupStatus) -> String {
+    format!("The cause: {}. Skep tries again by itself:", status.error.trim_end_matches('.'))
+}
+
+fn show_backups() -> Action {
+    Action::skep(ActionKind::ShowBackups, ["backup", "status"])
+}
+
+/// The command for a single volume.
+fn run_again(statuses: &[&BackupStatus]) -> Option<Action> {
+    let [status] = statuses else { return None };
+    let action = Action::skep(ActionKind::RunBackup, ["backup", "run", &status.volume]);
+    Some(action.on(Object::named(ObjectKind::Volume, &status.volume)))
+}
+
+/// The volumes of replicas can have the same name.
+fn volume_name(status: &BackupStatus) -> String {
+    match status.slot {
+        0 | 1 => status.volume.clone(),
+        slot => format!("{} of slot {slot}", status.volume),
+    }
+}

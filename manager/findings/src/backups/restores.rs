@@ -1,0 +1,36 @@
+//! What backups add to the findings about lost data.
+
+use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_proto::skep::{BackupRun, VolumePin, backup, backup_run::Kind};
+use skep_resources::backups::{repository, runs, status_of};
+use skep_store::Tables;
+
+use super::{age, show_backups};
+
+/// Replaces the finding of a volume without its data while that is being restored.
+pub fn in_progress(tables: &Tables, name: &str) -> Option<Finding> {
+    let restores =
+        |run: &BackupRun| run.kind() == Kind::Restore && !run.has_ended() && run.concerns(name);
+    let run = runs(tables).into_iter().find(restores)?;
+    let finding = Finding::new(
+        Id::VolumeData,
+        Severity::Note,
+        title!("a volume is being restored"),
+        format!("volume {name} is being restored on {} ({})", run.hostname, run.phase().word()),
+        "Its tasks start by themselves afterwards. See the progress:",
+    );
+    Some(finding.actions([show_backups()]))
+}
+
+/// How to restore the last backup of a pinned volume, if it has one.
+pub fn hint(tables: &Tables, pin: &VolumePin, now: i64) -> Option<String> {
+    repository(tables).ok()??;
+    let (name, last) = (&pin.name, status_of(tables, pin)?.last?);
+    let age = age(now, last.created_at);
+    Some(match last.kind() {
+        backup::Kind::Dump => format!(
+            "`skep volume restore {name}` prints a dump that is {age} old, for an empty volume"
+        ),
+        _ => format!("to restore a backup that is {age} old, run `skep volume restore {name}`"),
+    })
+}

@@ -158,6 +158,29 @@ groups:
         annotations:
           summary: "the newest backup of the swarm is older than two intervals"
           description: "The log of the leader has the reason: often a full disk. See docs/operations/backup.md, \"Backups on schedule\"."
+      - alert: SkepRepositoryFailing
+        # One alert for each kind of run: a repository that is down fails the backups of all volumes.
+        expr: max by (job, kind) (skep_repository_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "runs of the kind {{ $labels.kind }} fail in the repository for backups"
+          description: "`skep doctor` has the volumes and the cause."
+      - alert: SkepRepositoryOverdue
+        expr: |
+          time() - min by (job, kind) (skep_repository_overdue_seconds) > 300
+          unless max by (job, kind) (skep_repository_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a run of the kind {{ $labels.kind }} has missed two due times in the repository for backups"
+          description: "`skep doctor` has the volumes, and `skep backup status` their schedules."
+      - alert: SkepRepositoryDamaged
+        expr: max by (job) (skep_repository_damaged) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "the repository for backups has damaged data, so a restore may fail"
+          description: "`skep doctor` has the result of the check."
       - alert: SkepHttpsCertificateFailing
         expr: max by (job, name) (skep_https_certificate_failing) > 0
         for: 30m

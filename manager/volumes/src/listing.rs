@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    backups::BackupPolicy,
     containers::tasks_of,
     names,
     node::{machines, runs_tasks},
@@ -11,12 +12,19 @@ use skep_objects::{
     task::state,
 };
 use skep_proto::{
+    prost_types::Timestamp,
     skep::{
-        DataMark, LocalVolume, VolumeCopy, VolumePin, local_volume::State, volume_operation::Phase,
+        BackupStatus, DataMark, LocalVolume, VolumeCopy, VolumePin,
+        backup_run::{Kind, Mode},
+        local_volume::State,
+        volume_operation::Phase,
     },
     swarmkit::{Node, Service, Task, TaskState},
 };
-use skep_resources::{get, job_schedule, list, volumes};
+use skep_resources::{
+    backups::{slot_of, status_key, status_of},
+    get, job_schedule, list, volumes,
+};
 use skep_store::Tables;
 use skep_usage::Samples;
 
@@ -111,9 +119,32 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
         .clone()
         .filter(|user| !has_saved_another_copy(tables, &user.service, volume))
         .filter_map(|user| job_schedule::get(tables, &user.service.id).ok()?.last_success_at);
-    volume.last_backup_at = times.max_by_key(|time| time.seconds);
-    volume.backup_names = service_names(backups);
+    let mut labelled = Vec::new();
+    // A volume that has lost the label keeps its status.
+    let mut status = volume.pin.as_ref().and_then(|pin| status_of(tables, pin));
+    for user in users.iter().copied().filter(|_| !volume.is_old) {
+        let Some(saved_as) = saved_as(user, &volume.name) else { continue };
+        let slot = volume.pin.as_ref().map_or(1, slot_of);
+        let key = status_key(Kind::Volumes, &saved_as, slot);
+        status = get::<BackupStatus>(tables, &key).ok().flatten().or(status);
+        labelled.push(user);
+    }
+    let saved_at = status.and_then(|status| status.last);
+    let saved_at = saved_at.map(|last| Timestamp { seconds: last.created_at, nanos: 0 });
+    volume.last_backup_at = times.chain(saved_at).max_by_key(|time| time.seconds);
+    volume.backup_names = service_names(backups.chain(labelled));
     volume.service_names = service_names(users.iter().copied());
+}
+
+/// The volume under which the label of this user saves the data of a volume, if it does.
+fn saved_as(user: &User, name: &str) -> Option<String> {
+    let policy = BackupPolicy::of(&user.service)?;
+    let covered = policy.covered_volumes(user.service.spec.as_ref()?, user.task.slot);
+    let volume = covered.into_iter().find(|covered| covered == name)?;
+    match policy.mode {
+        Mode::Command => policy.volumes(&user.task).pop(),
+        Mode::Files | Mode::Stop => Some(volume),
+    }
 }
 
 /// Whether the last good run of a job was on a node whose data has not moved here.

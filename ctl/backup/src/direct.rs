@@ -54,9 +54,9 @@ fn newest_state(catalog: &Catalog) -> Result<&Backup, Failure> {
         [only] => Ok(*only),
         several => {
             for state in several {
-                let Backup { swarm, hostname, created_at, size_bytes, .. } = state;
+                let Backup { swarm, created_at, size_bytes, .. } = state;
                 let line = format!(
-                    "{}: swarm {swarm}, saved by {hostname} at {}, {}",
+                    "{}: swarm {swarm}, saved at {}, {}",
                     state.short_id(),
                     timestamp(*created_at),
                     bytes(*size_bytes)

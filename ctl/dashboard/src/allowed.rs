@@ -9,17 +9,19 @@ const WORDS_BYTES_MAX: usize = 512 << 10;
 
 struct Allowed {
     words: [&'static str; 2],
+    /// The third word, for a command that has subcommands.
+    subcommand: Option<&'static str>,
     /// Options, with their value behind `=`.
     options: &'static [&'static str],
     changes: bool,
 }
 
 const fn reads(words: [&'static str; 2], options: &'static [&'static str]) -> Allowed {
-    Allowed { words, options, changes: false }
+    Allowed { words, subcommand: None, options, changes: false }
 }
 
 const fn changes(words: [&'static str; 2], options: &'static [&'static str]) -> Allowed {
-    Allowed { words, options, changes: true }
+    Allowed { words, subcommand: None, options, changes: true }
 }
 
 const ALLOWED: &[Allowed] = &[
@@ -34,6 +36,8 @@ const ALLOWED: &[Allowed] = &[
     reads(["service", "runs"], &["--format"]),
     reads(["network", "inspect"], &["--format", "--verbose"]),
     reads(["stack", "history"], &["--format"]),
+    reads(["volume", "ls"], &["--format", "--kept"]),
+    Allowed { subcommand: Some("inspect"), ..reads(["backup", "repository"], &["--format"]) },
     changes(
         ["service", "create"],
         &["--detach", "--name", "--replicas", "--mode", "--publish", "--network", "--constraint"],
@@ -94,6 +98,9 @@ const ALLOWED: &[Allowed] = &[
     changes(["volume", "unpin"], &["--node"]),
     changes(["volume", "cancel"], &[]),
     changes(["volume", "rm"], &["--node"]),
+    changes(["backup", "run"], &["--detach", "--swarm"]),
+    changes(["backup", "check"], &["--detach"]),
+    changes(["backup", "prune"], &["--detach"]),
     changes(["certificate", "renew"], &["--detach"]),
     changes(["certificate", "rm"], &[]),
     changes(["user", "create"], &[]),
@@ -125,6 +132,9 @@ pub fn verdict(words: &[String]) -> Verdict {
     let Some(allowed) = ALLOWED.iter().find(|allowed| allowed.words == [group, name]) else {
         return Verdict::Refused;
     };
+    if allowed.subcommand.is_some_and(|word| rest.first().is_none_or(|first| first != word)) {
+        return Verdict::Refused;
+    }
     let is_allowed = |word: &String| match word.strip_prefix('-') {
         None | Some("" | "-dry-run") => true,
         Some(_) => {
@@ -150,6 +160,10 @@ mod tests {
             ("service create --detach --name=web --replicas=3 nginx", Verdict::Changes),
             ("node drain --detach worker-1", Verdict::Changes),
             ("raft transfer", Verdict::Changes),
+            ("backup repository inspect --format=json", Verdict::Reads),
+            ("backup repository rm", Verdict::Refused),
+            ("backup repository", Verdict::Refused),
+            ("backup run --detach shop_data", Verdict::Changes),
             ("service", Verdict::Refused),
             ("", Verdict::Refused),
             ("swarm join-token worker", Verdict::Refused),

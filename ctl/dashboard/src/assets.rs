@@ -26,12 +26,13 @@ const ALL: &[Asset] = assets! {
     "keys.js" "layout.css" "live.js" "main.js" "pages.css" "pages.js" "pages/audit.js"
     "pages/backups.js" "pages/certificates.js" "pages/events.js" "pages/explanation.js"
     "pages/history.js" "pages/logs.js" "pages/managers.js" "pages/networks.js" "pages/node.js"
-    "pages/nodes.js" "pages/overview.js" "pages/payloads.js" "pages/service.js" "pages/services.js"
-    "pages/spec.js" "pages/stacks.js" "pages/task.js" "pages/tasks.js" "pages/topology.js"
-    "pages/usage.js" "pages/users.js" "pages/volumes.js" "palette.js" "parts.css" "parts.js"
-    "plot.js" "preview.js" "problems.js" "range.js" "remedies.js" "route.js" "session.js" "shell.js"
-    "signin.js" "swarm.js" "table.js" "terminal-keys.js" "terminal-session.js" "terminal.css"
-    "terminal.js" "theme.css" "topology-draw.js" "topology-layout.js" "types.js" "words.js"
+    "pages/nodes.js" "pages/overview.js" "pages/payloads.js" "pages/repository.js"
+    "pages/service.js" "pages/services.js" "pages/spec.js" "pages/stacks.js" "pages/task.js"
+    "pages/tasks.js" "pages/topology.js" "pages/usage.js" "pages/users.js" "pages/volumes.js"
+    "palette.js" "parts.css" "parts.js" "plot.js" "preview.js" "problems.js" "range.js"
+    "remedies.js" "route.js" "session.js" "shell.js" "signin.js" "swarm.js" "table.js"
+    "terminal-keys.js" "terminal-session.js" "terminal.css" "terminal.js" "theme.css"
+    "topology-draw.js" "topology-layout.js" "types.js" "words.js"
 };
 
 /// The file of this name.

@@ -127,6 +127,16 @@ test('one crash is one problem with its remedies, and a service that starts is n
   assert.deepEqual(remedies('view'), ['Details']);
 });
 
+test('a swarm with a repository needs no folders for backups', () => {
+  const backup = { all: [{ id: 'm1', every: 0 }] };
+  fill({ backup, protection: { all: { has_repository: false, unsaved: [] } } });
+  assert.deepEqual(titles(), ['hint: A manager writes no backups']);
+  fill({ protection: { all: { has_repository: false, unsaved: ['data'] } } });
+  assert.deepEqual(titles(), ['hint: A volume with data has no backup']);
+  fill({ backup, protection: { all: { has_repository: true, unsaved: [] } } });
+  assert.deepEqual(titles(), []);
+});
+
 test('an editor changes only the lines that were edited', () => {
   const before = editable(['A=1', 'B=x=y', 'C=3', 'PEM=a\nb', 'BARE']);
   assert.deepEqual(pairChanges('env', before, before), []);

@@ -28,7 +28,7 @@ const SYMPTOMS = ['service-update', 'service-failures', 'sticky-slots', 'service
 
 /** The page for each kind of finding. @type {[RegExp, string][]} */
 const PAGES = [
-  [/backup$/, 'backups'],
+  [/backup/, 'backups'],
   [/^volume/, 'volumes'],
   [/^https/, 'certificates'],
   [/^network/, 'networks'],
@@ -177,12 +177,13 @@ const unchecked = (tables) =>
     'Unless its image has one, an update continues even if the new version does not respond.',
   );
 
-/** @type {Rule} */
+/** In a swarm with a repository, the findings report what has no backup. @type {Rule} */
 function backups(tables) {
+  const protection = tables.protection.get('all');
+  if (protection?.has_repository) return [];
   const lacksSchedule = tables.backup.get('all')?.some(({ every }) => every === 0);
-  const lacksJob = tables.volume.get('all')?.some((volume) => volume.services.length && volume.last_backup === null);
-  if (!lacksSchedule && !lacksJob) return [];
-  const title = lacksSchedule ? 'A manager writes no backups' : 'A volume in use has no backup job';
+  if (!lacksSchedule && !protection?.unsaved.length) return [];
+  const title = lacksSchedule ? 'A manager writes no backups' : 'A volume with data has no backup';
   return [{ key: 'backups', level: 'hint', title, detail: 'See what is not backed up.', href: path('backups') }];
 }
 

@@ -84,6 +84,7 @@ const OFFERS = new Map(
     'list-networks': link('Networks', 'networks'),
     'list-volumes': link('Volumes', 'volumes'),
     'show-managers': link('Managers', 'managers'),
+    'show-backups': link('Backups', 'backups'),
     'manage-users': link('Users', 'users'),
     'demote-node': demoteNode,
     'remove-node': removeNode,
@@ -97,6 +98,7 @@ const OFFERS = new Map(
     }),
     'pin-volume': button('Pin this copy too'),
     'cancel-volume-operation': button('Stop the operation'),
+    'run-backup': button('Run now', { options: ['--detach'] }),
     'renew-certificate': button('Renew', { options: ['--detach'] }),
   }),
 );

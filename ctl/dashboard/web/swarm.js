@@ -22,6 +22,7 @@ export function emptyTables() {
     'finding',
     'health',
     'backup',
+    'protection',
     'volume',
     'certificate',
     'sample',

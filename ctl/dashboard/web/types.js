@@ -41,6 +41,9 @@
  *   last_backup: number | null, status: string, node_id: string, is_busy: boolean, backup_jobs: string[]}} Volume
  * @typedef {{id: string, name: string, every: number | null, newest: number, size: number}} BackupSchedule
  *
+ * `unsaved` has the names of the volumes with data that get no backups.
+ * @typedef {{id: string, has_repository: boolean, unsaved: string[]}} Protection
+ *
  * Of a service. `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
  * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number}} Health
  *
@@ -68,7 +71,7 @@
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
  *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
  *   volume: Volume[], certificate: Certificate[], health: Health[], backup: BackupSchedule[],
- *   sample: Sample, event: SwarmEvent,
+ *   protection: Protection, sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */
 export {};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use skep_client::channel::Channel;
-use skep_diagnosis::{Action, Finding, Object, Severity};
+use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity};
 use skep_proto::skep::{
     DiagnoseRequest, DiagnosisFinding, DiagnosisManager, diagnosis_client::DiagnosisClient,
 };
@@ -84,6 +84,7 @@ pub async fn run(live: Live, channel: Channel) {
         match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
             Ok(Ok(answer)) => {
                 let answer = answer.into_inner();
+                set_protection(&live, &answer.findings);
                 set(&live, answer.findings);
                 set_backups(&live, &answer.managers);
             }
@@ -105,6 +106,17 @@ fn set_backups(live: &Live, managers: &[DiagnosisManager]) {
         })
     }));
     live.change(|tables| tables.set(Kind::Backup, "all", 0, Phase::default(), &rows));
+}
+
+/// These facts are also in findings that report nothing wrong, which pages do not get.
+fn set_protection(live: &Live, findings: &[DiagnosisFinding]) {
+    let has_repository = findings.iter().any(|finding| finding.id == Id::SwarmBackup.as_str());
+    let missing = findings.iter().filter(|finding| finding.id == Id::BackupMissing.as_str());
+    let objects = missing.flat_map(|finding| &finding.objects);
+    let volumes = objects.filter(|object| object.kind == ObjectKind::Volume.as_str());
+    let unsaved = Vec::from_iter(volumes.map(|volume| &volume.name));
+    let row = serde_json::json!({ "has_repository": has_repository, "unsaved": unsaved });
+    live.change(|tables| tables.set(Kind::Protection, "all", 0, Phase::default(), &row));
 }
 
 fn set(live: &Live, findings: Vec<DiagnosisFinding>) {

@@ -34,6 +34,8 @@ pub enum Kind {
     Health,
     /// The scheduled backups of each manager, in one row.
     Backup,
+    /// Whether the swarm has a repository, and the volumes that get no backups; one row.
+    Protection,
     /// The local volumes of all nodes, in one row.
     Volume,
     /// The certificates of services, in one row.

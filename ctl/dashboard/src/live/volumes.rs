@@ -19,7 +19,7 @@ struct Row<'v> {
     backup_jobs: &'v [String],
     is_pinned: bool,
     services: &'v [String],
-    /// `None` without a backup job, and 0 before its first good run.
+    /// `None` if it has no backup and gets none, and 0 before the first good one.
     last_backup: Option<i64>,
     status: String,
 }
@@ -48,7 +48,7 @@ fn row(volume: &LocalVolume) -> Row<'_> {
         backup_jobs: &volume.backup_names,
         is_pinned: volume.pin.is_some(),
         services: &volume.service_names,
-        last_backup: (!volume.backup_names.is_empty()).then_some(last_backup),
+        last_backup: (last_backup > 0 || !volume.backup_names.is_empty()).then_some(last_backup),
         status: match volume.operation.as_ref().filter(|operation| !operation.has_ended()) {
             Some(operation) => format!("{}, for {}", operation.phase().word(), operation.purpose()),
             None => volume.status().to_owned(),

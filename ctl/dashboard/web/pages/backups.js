@@ -13,6 +13,7 @@ import { find, swarm } from '../swarm.js';
 import { table } from '../table.js';
 import { bytes, span } from '../words.js';
 import { problemList } from './overview.js';
+import { repositorySections } from './repository.js';
 
 /** @param {BackupSchedule} row */
 function schedule({ every }) {
@@ -33,23 +34,29 @@ const MANAGER_COLUMNS = [
 ];
 
 /** @param {Volume} volume */
-const jobsOf = (volume) => volume.backup_jobs.slice(0, 1).flatMap((name) => find(swarm.tables.service, name) ?? []);
+const saversOf = (volume) => volume.backup_jobs.slice(0, 1).flatMap((name) => find(swarm.tables.service, name) ?? []);
+
+/** The managers decide which volumes need a backup. @param {Volume} volume */
+const lacksBackup = ({ name }) => Boolean(swarm.tables.protection.get('all')?.unsaved.includes(name));
+
+/** @param {Volume} volume */
+function lastBackup(volume) {
+  if (volume.last_backup) return when(volume.last_backup);
+  if (volume.last_backup === 0) return status('warn', 'not yet');
+  return status(lacksBackup(volume) ? 'warn' : 'off', 'no backup');
+}
 
 /** @type {Column<Volume>[]} */
 const VOLUME_COLUMNS = [
   { name: 'Volume', rank: 1, cell: ({ name }) => name },
   { name: 'Node', rank: 3, cell: ({ node }) => node },
-  {
-    name: 'Last backup',
-    rank: 1,
-    cell: ({ last_backup: at }) => (at ? when(at) : status('warn', at === 0 ? 'never' : 'no job')),
-  },
-  { name: 'Job', rank: 1, cell: (volume) => jobsOf(volume).map((job) => linkTo('service', job.id)) },
+  { name: 'Last backup', rank: 1, cell: lastBackup },
+  { name: 'Saved by', rank: 1, cell: (volume) => saversOf(volume).map((job) => linkTo('service', job.id)) },
   {
     name: 'State',
     rank: 2,
     cell: (volume) =>
-      jobsOf(volume)
+      saversOf(volume)
         .map(serviceHealth)
         .map(({ level, text }) => status(level, text)),
   },
@@ -59,7 +66,7 @@ const VOLUME_COLUMNS = [
     width: '110px',
     cell: (volume) =>
       rowActions(
-        jobsOf(volume)
+        saversOf(volume)
           .flatMap(serviceActions)
           .filter(({ name }) => name === 'Run now'),
       ),
@@ -68,22 +75,27 @@ const VOLUME_COLUMNS = [
 
 export function backupsPage() {
   const managers = swarm.tables.backup.get('all') ?? [];
+  // The folders of the managers are optional in a swarm with a repository.
+  const hasRepository = swarm.tables.protection.get('all')?.has_repository;
+  const showsFolders = !hasRepository || managers.some(({ every }) => every);
   const volumes = swarm.tables.volume
     .get('all')
-    ?.filter((volume) => volume.services.length || volume.backup_jobs.length);
+    ?.filter((volume) => volume.services.length || volume.backup_jobs.length || lacksBackup(volume));
   return [
     heading('Backups', null),
-    problemList(problems().filter(({ kind }) => kind?.endsWith('backup'))),
+    problemList(problems().filter(({ kind }) => kind?.includes('backup'))),
+    may('administer') && repositorySections(),
     may('administer') &&
+      showsFolders &&
       section(
-        'Services, secrets and other state of the swarm',
+        "The swarm's state in folders of the managers",
         null,
         table('Managers', MANAGER_COLUMNS, managers, 'The managers have not reported yet.'),
         managers.some(({ every }) => every === 0) &&
           nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
       ),
     section(
-      'Volumes in use',
+      'Volumes',
       null,
       table(
         'Volumes',

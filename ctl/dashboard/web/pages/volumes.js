@@ -3,9 +3,11 @@
 /** @import {Volume} from '../types.js' */
 
 import { volumeActions } from '../actions/volumes.js';
+import { ask, jsonLines } from '../command.js';
 import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
-import { filterField, heading, matcher, when } from '../parts.js';
+import { now } from '../live.js';
+import { filterField, heading, matcher, section, when } from '../parts.js';
 import { chosen } from '../route.js';
 import { swarm } from '../swarm.js';
 import { count, table } from '../table.js';
@@ -35,6 +37,25 @@ const COLUMNS = [
   { name: 'Actions', rank: 1, width: '216px', cell: (volume) => rowActions(volumeActions(volume)) },
 ];
 
+const KEPT_REFRESH_INTERVAL = 10_000;
+
+/** The fields of `skep volume ls --kept`. @type {import('../table.js').Column<Record<string, string>>[]} */
+const KEPT_COLUMNS = ['Name', 'Node', 'Size', 'Kept', 'Expires', 'ID'].map((name, at) => ({
+  name,
+  rank: at < 2 ? 1 : 2,
+  cell: (row) => h('bdi', null, row[name]),
+}));
+
+/** The former data of replaced and removed volumes. @param {(text: string) => boolean} matches */
+function keptData(matches) {
+  const words = ['volume', 'ls', '--kept', '--format=json'];
+  /** @type {Record<string, string>[]} */
+  const all = ask(words, Math.floor(now() / KEPT_REFRESH_INTERVAL), jsonLines).value ?? [];
+  const rows = all.filter((row) => matches(`${row.Name} ${row.Node}`)).map((row) => ({ ...row, id: row.ID }));
+  const hint = "'skep volume restore --kept' brings it back";
+  return rows.length > 0 && section('Kept data', hint, table('Kept data', KEPT_COLUMNS, rows));
+}
+
 export function volumesPage() {
   const matches = matcher(chosen('q'));
   const known = swarm.tables.volume.get('all');
@@ -45,5 +66,6 @@ export function volumesPage() {
     heading('Volumes', count(rows.length, all.length, 'volumes')),
     h('div.filters', null, filterField('Name, node or service')),
     table('Volumes', COLUMNS, rows, known ? none : 'The leader has not listed the volumes yet.'),
+    keptData(matches),
   ];
 }

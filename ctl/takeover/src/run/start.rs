@@ -121,9 +121,14 @@ impl Runner {
         let users = connection.users().list_users(connection.request(Default::default())).await;
         let access = users.ok().and_then(|reply| lost_access(&reply.get_ref().users));
         let pins = lost_pins(&pinned_volumes(connection).await.unwrap_or_default());
+        let request = connection.request(Default::default());
+        let has_repository = connection.repository().get_repository(request).await.is_ok();
+        let backups = has_repository
+            .then(|| "stock managers make no backups in the swarm's repository".to_owned());
         for lost in lost_features(&inventory.cluster, &inventory.services)
             .into_iter()
             .chain(pins)
+            .chain(backups)
             .chain(access)
         {
             eprintln!("Warning: {}", one_line(&lost));

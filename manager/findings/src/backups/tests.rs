@@ -219,6 +219,17 @@ async fn volumes_with_data_are_named_unless_a_label_has_decided() {
 }
 
 #[tokio::test]
+async fn a_backup_by_label_is_listed_and_not_judged_as_a_job() {
+    let swarm = Swarm::with_backups(&["db"]).await;
+    swarm.save(pin()).await;
+    swarm.save(saved("db")).await;
+    let listed = skep_volumes::listing::all(&swarm.store.view(), &Reports::default().samples());
+    assert_eq!(listed[0].backup_names, ["db"]);
+    assert_eq!(listed[0].last_backup_at.map(|time| time.seconds), Some(NOW - HOUR));
+    assert_eq!(brief(swarm.check(crate::volumes::volumes)), [""; 0]);
+}
+
+#[tokio::test]
 async fn lost_data_leads_to_its_backup_and_then_to_the_restore() {
     let swarm = Swarm::with_backups(&["db"]).await;
     let data = Some(PinnedData { state: State::Awaited.into(), ..Default::default() });

@@ -6825,7 +6825,7 @@ pub mod repository_client {
                 )
                 .await
         }
-        /// Starts backups, a check or a cleanup now. An equal run that has not ended is returned instead.
+        /// Starts backups, a check or a cleanup now. An equal run that has not started is returned instead.
         pub async fn start_backup_runs(
             &mut self,
             request: impl tonic::IntoRequest<super::StartBackupRunsRequest>,
@@ -6900,7 +6900,7 @@ pub mod repository_server {
             &self,
             request: tonic::Request<super::ReadBackupRequest>,
         ) -> Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>;
-        /// Starts backups, a check or a cleanup now. An equal run that has not ended is returned instead.
+        /// Starts backups, a check or a cleanup now. An equal run that has not started is returned instead.
         async fn start_backup_runs(
             &self,
             request: tonic::Request<super::StartBackupRunsRequest>,

@@ -7,6 +7,8 @@ use futures::stream::BoxStream;
 use skep_proto::skep::ResticAccess;
 use skep_restic::{Prepared, Restic, ResticError, Snapshot};
 
+use crate::VolumeError;
+
 type Done<T> = Result<T, ResticError>;
 
 /// The calls of [`Restic`] that the leader makes.
@@ -33,13 +35,13 @@ pub trait Repositories: Send + Sync {
     async fn check(&self, access: ResticAccess, part: Option<(u32, u32)>) -> Done<()>;
 }
 
-/// The state of the swarm as a sealed backup file. Errors are sentences for the operator.
+/// The state of the swarm as a sealed backup file.
 #[async_trait::async_trait]
 pub trait SwarmState: Send + Sync {
     /// The state with every write that was acknowledged before.
-    async fn seal(&self, password: &str) -> Result<Bytes, String>;
+    async fn seal(&self, password: &str) -> Result<Bytes, VolumeError>;
     /// Reads a file to its end.
-    async fn verify(&self, file: Vec<u8>, password: &str) -> Result<(), String>;
+    async fn verify(&self, file: Vec<u8>, password: &str) -> Result<(), VolumeError>;
 }
 
 /// The program `restic` of this machine.

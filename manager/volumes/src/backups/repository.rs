@@ -47,7 +47,7 @@ impl Backups {
     /// Opens or initializes a repository, and stores it.
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
         let (store, access) = (&self.volumes.store, request.access.unwrap_or_default());
-        validate(&access).or_else(refuse)?;
+        validate(&access).or_else(|error| refuse(error.to_string()))?;
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
         let prepared = self.repositories.prepare(access).await?;
@@ -164,7 +164,7 @@ fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepositor
 /// The results of one repository say nothing about another.
 fn forget_results(tx: &mut Tx) -> Result<()> {
     if let Some(run) = runs::open(tx).first() {
-        return refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", run.title()));
+        return runs::busy(run);
     }
     statuses(tx).iter().try_for_each(|status| Ok(delete::<BackupStatus>(tx, &status.key())?))
 }

@@ -315,12 +315,7 @@ fn lacking(tables: &Tables, choice: &Choice, warnings: &mut Vec<String>) -> Vec<
 }
 
 fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
-    match runs::open(tables).iter().find(|other| runs::overlap(run, other)) {
-        Some(other) => {
-            refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", other.title()))
-        }
-        None => Ok(()),
-    }
+    runs::open(tables).iter().find(|other| runs::overlap(run, other)).map_or(Ok(()), runs::busy)
 }
 
 /// What the operator should know before a restore.

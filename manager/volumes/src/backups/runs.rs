@@ -16,7 +16,7 @@ use skep_restic::catalog::restored_name;
 use skep_store::{Tables, Tx};
 
 use super::schedule::{overdue_after, status_keys};
-use crate::error::{Result, VolumeError};
+use crate::error::{Result, VolumeError, refuse};
 
 /// Ended runs that are kept beside those that a command may still be following.
 const KEPT_MAX: usize = 50;
@@ -53,6 +53,11 @@ pub fn overlap(one: &BackupRun, other: &BackupRun) -> bool {
         && (is_there(&one.node_id) || is_there(&one.from_node_id))
 }
 
+/// The refusal of a request that this run is in the way of.
+pub fn busy<T>(run: &BackupRun) -> Result<T> {
+    refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", run.title()))
+}
+
 /// Stores a new run. Its number is at least the time, so that the numbers in the repository also
 /// grow after a manager was started from an old copy of its state.
 pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {
@@ -74,7 +79,7 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
         let of_kind = || started.iter().filter(|other| other.kind == run.kind);
         let may_start = match run.kind() {
             Kind::Restore => of_kind().count() < STARTED_MAX,
-            Kind::Swarm => !is_locked,
+            Kind::Swarm => !is_locked && of_kind().count() == 0,
             Kind::Volumes => {
                 !is_locked
                     && of_kind().count() < STARTED_MAX

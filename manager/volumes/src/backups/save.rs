@@ -161,7 +161,7 @@ impl Runner {
         self.set(|run| enter(run, Phase::Uploading)).await?;
         let (attempt, access) = (self.new_id(), self.backups.access()?);
         let mut backup = draft(&self.store().view(), &self.run, self.backups.now())?;
-        let file = self.backups.state.seal(&access.password).await.or_else(refuse)?;
+        let file = self.backups.state.seal(&access.password).await?;
         (backup.size_bytes, backup.files) = (file.len() as u64, 1);
         let (host, tags) = (catalog::host(&backup.swarm), catalog::tags(&backup, attempt));
         backup.id = self.backups.repositories.save(access, &host, &tags, SWARM_FILE, file).await?;

@@ -8,9 +8,9 @@ use skep_proto::skep::{
     backup_run::{Kind, Mode},
 };
 use skep_resources::{
-    Typed as _,
+    ReadError, Typed as _,
     backups::{repository, status_key, statuses},
-    delete, get, save, select,
+    delete, get, repair, save, select,
     volumes::is_pinned,
 };
 use skep_store::{Selector, Tables, Tx};
@@ -139,8 +139,11 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
     let (run, mut changes) = (&plan.run, Vec::new());
     let Ok(schedule) = Schedule::from_text(&plan.schedule) else { return changes };
     for (index, key) in status_keys(run).iter().enumerate() {
-        // An unreadable status stays as it is, and the check of records reports it.
-        let Ok(old) = get::<BackupStatus>(tables, key) else { continue };
+        let old = match get::<BackupStatus>(tables, key) {
+            Err(ReadError::Newer(_)) => continue,
+            // A damaged status must not end the backups.
+            old => old.ok().flatten(),
+        };
         let volume = run.volumes.get(index).cloned().unwrap_or_default();
         let mut new = BackupStatus {
             kind: run.kind,
@@ -182,24 +185,35 @@ pub fn overdue_after(schedule: &Schedule, time: i64) -> i64 {
     schedule.next(time).and_then(|first| schedule.next(first)).unwrap_or(0)
 }
 
-/// Stores the statuses of a plan, and returns its run if one is due or requested. A run that has
-/// not ended takes its place.
+/// Stores the statuses of a plan, and returns its run if one is due or requested. A due time is
+/// skipped while the last run has not ended.
 fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRun>> {
     stored_repository(tx)?;
     let mut is_due = is_requested;
     for (status, due) in changes(tx, plan, tx.now().seconds) {
-        save(tx, &status)?;
+        repair(tx, &status)?.apply(tx)?;
         is_due |= due;
     }
     if !is_due {
         return Ok(None);
     }
-    let mut run = plan.run.clone();
-    match runs::open(tx).into_iter().find(|other| runs::overlap(&run, other)) {
+    let (mut run, mut others) = (plan.run.clone(), runs::open(tx));
+    others.retain(|other| runs::overlap(&run, other));
+    if !is_requested && !others.is_empty() {
+        return Ok(None);
+    }
+    if let Some(restore) = others.iter().find(|other| other.kind != run.kind) {
+        return runs::busy(restore);
+    }
+    // A run that has started may lack writes from before the request. But the first state belongs
+    // to the command that has added the repository.
+    let state = get::<BackupStatus>(tx, &status_key(Kind::Swarm, "", 0)).ok().flatten();
+    let is_first_state = run.kind() == Kind::Swarm && state.is_none_or(|state| state.last.is_none());
+    let is_enough = |other: &BackupRun| {
+        (other.started_at == 0 || is_first_state) && !other.is_cancelled && other.read_all >= run.read_all
+    };
+    match others.into_iter().find(is_enough) {
         None => runs::create(tx, &mut run).map(|()| Some(run)),
-        Some(other) if is_requested && (other.kind != run.kind || run.read_all && !other.read_all) => {
-            refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", other.title()))
-        }
         other => Ok(other),
     }
 }

@@ -88,11 +88,11 @@ impl Repositories for FakeRepository {
 
 #[async_trait::async_trait]
 impl SwarmState for FakeRepository {
-    async fn seal(&self, _: &str) -> std::result::Result<Bytes, String> {
+    async fn seal(&self, _: &str) -> Result<Bytes> {
         Ok("state".into())
     }
 
-    async fn verify(&self, _: Vec<u8>, _: &str) -> std::result::Result<(), String> {
+    async fn verify(&self, _: Vec<u8>, _: &str) -> Result<()> {
         Ok(())
     }
 }

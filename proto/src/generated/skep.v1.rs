@@ -6598,6 +6598,9 @@ pub struct BackupRuns {
     pub runs: ::prost::alloc::vec::Vec<BackupRun>,
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The volumes that a restore of all leaves without their data. Each has a warning.
+    #[prost(string, repeated, tag = "3")]
+    pub skipped_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Stored: the schedule and the last results of one volume, or of the swarm's state, the check or the cleanup.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

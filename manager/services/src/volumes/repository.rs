@@ -70,7 +70,7 @@ impl Repository for RepositoryService {
 
     async fn list_backup_runs(&self, _: Request<ListBackupRunsRequest>) -> Reply<BackupRuns> {
         let runs = runs(&self.current().await?.volumes.store.view());
-        Ok(Response::new(BackupRuns { runs, warnings: Vec::new() }))
+        Ok(Response::new(BackupRuns { runs, ..Default::default() }))
     }
 
     async fn cancel_backup_runs(&self, request: Request<CancelBackupRunsRequest>) -> Reply<BackupRuns> {

@@ -64,7 +64,7 @@ impl Backups {
         let (store, mut plan) = (&self.volumes.store, BackupRuns::default());
         let choice = Choice { catalog: self.catalog().await?, swarms: lineage(&store.view())? };
         let groups = if volumes.is_empty() {
-            lacking(&store.view(), &choice, &mut plan.warnings)
+            lacking(&store.view(), &choice, &mut plan)
         } else {
             named(&store.view(), &choice, request)?
         };
@@ -77,6 +77,7 @@ impl Backups {
                 Err(error) if volumes.is_empty() => {
                     let names = Vec::from_iter(group.volumes.iter().map(|one| one.name.as_str()));
                     plan.warnings.push(format!("{} cannot be restored: {error}", names.join(", ")));
+                    plan.skipped_volumes.extend(names.into_iter().map(str::to_owned));
                 }
                 Err(error) => return Err(error),
             }
@@ -279,7 +280,7 @@ fn place_of(tables: &Tables, name: &str, slot: u64, requested: &str) -> Result<(
 }
 
 /// The groups of the pinned volumes that lack their data or their node.
-fn lacking(tables: &Tables, choice: &Choice, warnings: &mut Vec<String>) -> Vec<Group> {
+fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group> {
     let mut pins: Vec<VolumePin> = list(tables, &[]).flatten().collect();
     pins.retain(|pin| {
         let node = tables.get_text::<Node>(&pin.node_id);
@@ -294,22 +295,25 @@ fn lacking(tables: &Tables, choice: &Choice, warnings: &mut Vec<String>) -> Vec<
         } else {
             format!("'skep volume accept --empty {name}'")
         };
-        match newest {
+        let warning = match newest {
             Some(backup) if backup.kind() == backup::Kind::Files => {
                 let key = (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
                 let (node_id, hostname) = (node_id.clone(), hostname.clone());
                 let group = groups.entry(key).or_insert(Group { node_id, hostname, volumes: Vec::new() });
                 let backup = Some(backup.clone());
                 group.volumes.push(RunVolume { name: name.clone(), slot: slot_of(&pin), backup });
+                continue;
             }
-            Some(_) => warnings.push(format!(
+            Some(_) => format!(
                 "the backup of volume {name} is a dump; start it empty with {start_empty}, and load the output of 'skep volume restore {name}'"
-            )),
-            None if may_be_new(&pin) && pin.service_name.is_empty() => {}
-            None => warnings.push(format!(
+            ),
+            None if may_be_new(&pin) && pin.service_name.is_empty() => continue,
+            None => format!(
                 "volume {name} of {hostname} has no backup, so its tasks wait; to start it empty, run {start_empty}"
-            )),
-        }
+            ),
+        };
+        plan.warnings.push(warning);
+        plan.skipped_volumes.push(name.clone());
     }
     groups.into_values().collect()
 }

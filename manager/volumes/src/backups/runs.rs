@@ -160,7 +160,7 @@ pub fn cancel(tx: &mut Tx, volume: &str) -> Result<BackupRuns> {
         run.is_cancelled = true;
         save(tx, run)?;
     }
-    Ok(BackupRuns { runs, warnings: Vec::new() })
+    Ok(BackupRuns { runs, ..Default::default() })
 }
 
 /// Prepares a swarm that was restored: it gets a new name, and its schedules begin anew.

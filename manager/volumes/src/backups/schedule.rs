@@ -103,7 +103,7 @@ impl Backups {
         for result in self.volumes.store.batch(&plans, |tx, plan| apply(tx, plan, true)).await {
             runs.extend(result?);
         }
-        Ok(BackupRuns { runs, warnings: Vec::new() })
+        Ok(BackupRuns { runs, ..Default::default() })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     output::{Column, bytes, column},
     session::Session,
 };
@@ -14,7 +14,7 @@ use skep_ctl_operations::repository::{
     rows::{age, name_with_slot},
     runs, slow_request,
 };
-use skep_diagnosis::finding::counted;
+use skep_diagnosis::finding::{counted, shortened};
 use skep_proto::skep::{BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume};
 
 use super::Restore;
@@ -73,7 +73,12 @@ pub async fn restore_all(session: &mut Session, options: &Restore) -> Result<(),
     let started = send(&session.connection, options, false).await?;
     let new_warnings = started.warnings.iter().filter(|text| !plan.warnings.contains(text));
     new_warnings.for_each(|text| warn(text));
-    finish(session, options, started.runs).await
+    finish(session, options, started.runs).await?;
+    if started.skipped_volumes.is_empty() {
+        return Ok(());
+    }
+    let names = one_line(&shortened(&started.skipped_volumes));
+    Err(Failure::Invalid(format!("still without data: {names}; see the warnings")))
 }
 
 async fn send(

@@ -38,7 +38,7 @@ fn run(kind: Kind, phase: Phase) -> BackupRun {
 }
 
 fn listed(runs: impl IntoIterator<Item = BackupRun>) -> BackupRuns {
-    BackupRuns { runs: runs.into_iter().collect(), warnings: Vec::new() }
+    BackupRuns { runs: runs.into_iter().collect(), ..Default::default() }
 }
 
 /// Answers the calls with which `volume restore` finds the newest backup.
@@ -102,7 +102,7 @@ fn all_volumes_are_restored_only_after_a_yes() {
     assert!(printed.ends_with("Started the restore of db\n"), "{printed}");
 
     let warnings = vec!["db cannot be restored: no node is ready".to_owned()];
-    answer(&daemon, "RestoreBackups", BackupRuns { runs: Vec::new(), warnings });
+    answer(&daemon, "RestoreBackups", BackupRuns { runs: Vec::new(), warnings, ..Default::default() });
     let printed = daemon.skep(&["volume", "restore", "--all", "--yes"]);
     assert!(printed.contains("no node is ready") && printed.ends_with("exit 1\n"), "{printed}");
 }

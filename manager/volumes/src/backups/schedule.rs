@@ -65,8 +65,8 @@ impl Backups {
             let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
             let mut others = statuses(&view);
             others.retain(|status| {
-                !planned.contains(&status.key())
-                    && !(status.schedule.is_empty() && is_pinned(&view, &status.volume))
+                let stays = status.schedule.is_empty() && is_pinned(&view, &status.volume);
+                !stays && !planned.contains(&status.key())
             });
             plans.retain(|plan| {
                 !is_being_restored(&open, plan) && !changes(&view, plan, now).is_empty()

@@ -1,0 +1,146 @@
+//! Runs one command of restic to its end.
+
+use std::{path::PathBuf, time::Duration};
+
+use bytes::Bytes;
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::time::timeout;
+
+use crate::{
+    Progress, Restic, ResticError,
+    error::Done,
+    process::{Lines, Process},
+};
+
+/// For commands that need a few requests. Newer versions would retry each for 15 minutes.
+pub const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
+/// For commands that read all snapshots or the index.
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
+/// For commands whose time grows with the data. Their callers have a limit.
+pub const NO_TIMEOUT: Duration = Duration::MAX;
+/// Enough for a list of 100,000 snapshots.
+const OUTPUT_BYTES_MAX: usize = 128 << 20;
+const OLDEST_VERSION: Version = (0, 14);
+
+/// The major and the minor number.
+pub type Version = (u32, u32);
+
+pub struct Call {
+    pub arguments: Vec<String>,
+    pub timeout: Duration,
+    pub input: Bytes,
+    pub stdout: Stdout,
+    /// The working directory.
+    pub folder: Option<PathBuf>,
+    /// Whether files below it may be deleted while restic reads them.
+    pub files_may_vanish: bool,
+}
+
+/// What becomes of the standard output.
+pub enum Stdout {
+    Keep,
+    Ignore,
+    /// It has lines of JSON. Only the summary is kept.
+    Progress(Progress),
+}
+
+/// A line of `backup` or `restore`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    message_type: String,
+    total_bytes: u64,
+    #[serde(alias = "bytes_restored")]
+    bytes_done: u64,
+}
+
+impl Call {
+    pub fn new(arguments: &[&str], timeout: Duration) -> Call {
+        Call {
+            arguments: arguments.iter().map(ToString::to_string).collect(),
+            timeout,
+            input: Bytes::new(),
+            stdout: Stdout::Keep,
+            folder: None,
+            files_may_vanish: false,
+        }
+    }
+}
+
+impl Restic {
+    /// Returns the standard output. If a lock is in the way, it removes the stale ones, and tries
+    /// once more.
+    pub(crate) async fn run(&self, call: &Call) -> Done<Vec<u8>> {
+        match self.run_once(call).await {
+            Err(ResticError::Locked(_)) => {
+                self.run_once(&Call::new(&["unlock"], SHORT_TIMEOUT)).await?;
+                self.run_once(call).await
+            }
+            result => result,
+        }
+    }
+
+    /// Fails if restic is missing or too old. Does not contact the repository.
+    pub(crate) async fn version(&self) -> Done<Version> {
+        let output = self.run_once(&Call::new(&["version"], SHORT_TIMEOUT)).await?;
+        let text = String::from_utf8_lossy(&output);
+        let mut numbers = text.trim_start_matches("restic ").split('.').map(str::parse::<u32>);
+        match (numbers.next(), numbers.next()) {
+            (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < OLDEST_VERSION => {
+                Err(ResticError::TooOld(format!("{major}.{minor}")))
+            }
+            (Some(Ok(major)), Some(Ok(minor))) => Ok((major, minor)),
+            _ => Err(unexpected("no version")),
+        }
+    }
+
+    async fn run_once(&self, call: &Call) -> Done<Vec<u8>> {
+        let mut process = Process::start(self, call)?;
+        let output = timeout(call.timeout, collect(&mut process, &call.stdout)).await;
+        output.map_err(|_| process.timed_out(call.timeout))?
+    }
+}
+
+async fn collect(process: &mut Process, stdout: &Stdout) -> Done<Vec<u8>> {
+    let (mut output, mut lines) = (Vec::new(), Lines::default());
+    while let Some(data) = process.read().await? {
+        match stdout {
+            Stdout::Ignore => {}
+            Stdout::Keep if output.len() > OUTPUT_BYTES_MAX => {
+                return Err(unexpected(format!("more than {} MiB", OUTPUT_BYTES_MAX >> 20)));
+            }
+            Stdout::Keep => output.extend_from_slice(&data),
+            Stdout::Progress(progress) => {
+                for line in lines.push(&data) {
+                    let status: Status = serde_json::from_str(&line).unwrap_or_default();
+                    match status.message_type.as_str() {
+                        "status" => progress.send_modify(|progress| {
+                            progress.done_bytes = status.bytes_done;
+                            progress.total_bytes = status.total_bytes;
+                        }),
+                        "summary" => output = line.into_bytes(),
+                        _ => {}
+                    }
+                }
+            }
+        }
+    }
+    Ok(output)
+}
+
+pub fn parse<T: DeserializeOwned>(output: &[u8]) -> Done<T> {
+    serde_json::from_slice(output).map_err(unexpected)
+}
+
+pub fn unexpected(what: impl std::fmt::Display) -> ResticError {
+    ResticError::Failed(format!("unexpected output of restic: {what}"))
+}
+
+/// The ID of a snapshot as an argument. Other text could be an option, or select other snapshots.
+pub fn checked_id(id: &str) -> Done<&str> {
+    if (8..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Ok(id)
+    } else {
+        Err(ResticError::NoSnapshot)
+    }
+}

@@ -1,0 +1,43 @@
+//! Why a command of restic has failed.
+
+/// A cause with advice. No variant contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResticError {
+    /// The program is not in `PATH`.
+    #[error("restic is not installed; install it, for example with 'apt install restic'")]
+    NotInstalled,
+    /// With its version.
+    #[error("restic {0} is too old; install 0.14 or newer")]
+    TooOld(String),
+    /// The storage answers, and has no repository at the URL.
+    #[error("there is no restic repository at the URL; check it, and mount its disk if it has one")]
+    NoRepository,
+    /// The repository has no snapshot with the ID.
+    #[error("the repository does not have this snapshot; 'skep backup ls' lists the backups")]
+    NoSnapshot,
+    /// No key of the repository opens with the password.
+    #[error("the password does not open the repository; use the one that it was created with")]
+    WrongPassword,
+    /// The storage refuses the credentials, or a write.
+    #[error("access to the repository is denied ({0}); check the storage's keys and permissions")]
+    Denied(String),
+    /// Another restic has a lock that is not stale.
+    #[error(
+        "the repository is locked ({0}); try again later: the lock of a dead process expires after 30 minutes"
+    )]
+    Locked(String),
+    /// The storage does not answer.
+    #[error("cannot reach the repository ({0}); check its URL, its server and the network")]
+    Unreachable(String),
+    /// The storage has no space or quota left.
+    #[error("the repository is full ({0}); give it more space, or keep fewer backups")]
+    Full(String),
+    /// Data is missing from the repository, or has changed.
+    #[error("the repository is damaged ({0}); run 'restic check --read-data' for repair advice")]
+    Damaged(String),
+    /// Any other cause, as a sentence.
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub type Done<T = ()> = Result<T, ResticError>;

@@ -1,0 +1,130 @@
+//! Saves and restores a folder. A snapshot has it at its top, so that its owner and mode count.
+
+use std::{os::unix::fs::MetadataExt as _, path::Path};
+
+use serde::Deserialize;
+use skep_proto::skep::ResticProgress;
+use tokio::sync::watch;
+
+use crate::{
+    Restic, ResticError,
+    call::{Call, NO_TIMEOUT, Stdout, Version, checked_id, parse},
+    error::Done,
+};
+
+/// The first version that can restore holes.
+const SPARSE_VERSION: Version = (0, 15);
+
+/// Gets `done_bytes` and `total_bytes` about once a second.
+pub type Progress = watch::Sender<ResticProgress>;
+
+/// How restic tells which files have changed since the previous snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Programs use the files. Those that they delete meanwhile are left out.
+    Live,
+    /// A copy has new inodes, so only sizes and modification times count.
+    Copy,
+}
+
+/// What [`Restic::save_folder`] saves.
+pub struct Save<'s> {
+    /// A folder or a file. The snapshot has only its last name.
+    pub path: &'s Path,
+    /// What it is.
+    pub source: Source,
+    /// The host of the snapshot.
+    pub host: &'s str,
+    /// The tags of the snapshot.
+    pub tags: &'s [String],
+    /// The previous snapshot. Without it, or if it is gone or damaged, all files are read.
+    pub parent: Option<&'s str>,
+}
+
+#[derive(Deserialize)]
+struct Stats {
+    total_size: u64,
+}
+
+impl Restic {
+    /// Returns the ID of the snapshot, its size and its number of files. Fails if a file cannot be
+    /// read; restic has saved a snapshot without it then.
+    pub async fn save_folder(&self, save: &Save<'_>, progress: &Progress) -> Done<ResticProgress> {
+        match self.save_after(save.parent, save, progress).await {
+            Err(ResticError::NoSnapshot | ResticError::Damaged(_)) if save.parent.is_some() => {
+                self.save_after(None, save, progress).await
+            }
+            saved => saved,
+        }
+    }
+
+    /// The least space that a restore takes. Holes take none, if restic can restore them.
+    pub async fn restore_size(&self, snapshot_id: &str) -> Done<u64> {
+        let has_holes = self.version().await? >= SPARSE_VERSION;
+        let mode = if has_holes { "--mode=raw-data" } else { "--mode=restore-size" };
+        let arguments = ["stats", "--json", "--no-lock", mode, checked_id(snapshot_id)?];
+        Ok(parse::<Stats>(&self.run(&Call::new(&arguments, NO_TIMEOUT)).await?)?.total_size)
+    }
+
+    /// Gives an empty folder the content, owner and mode of the snapshot's top folder of the same
+    /// name. Versions before 0.16 report no progress.
+    ///
+    /// It takes no lock, so that the lock of a destroyed machine cannot delay it.
+    pub async fn restore(&self, snapshot_id: &str, folder: &Path, progress: &Progress) -> Done {
+        let (parent, name) = split(folder)?;
+        // Nothing else of the snapshot may appear beside the folder.
+        let include = format!("--include=/{name}");
+        let mut arguments = vec!["restore", "--json", "--no-lock", "--target=.", &include];
+        if self.version().await? >= SPARSE_VERSION {
+            arguments.push("--sparse");
+        }
+        arguments.push(checked_id(snapshot_id)?);
+        let call = Call {
+            folder: Some(parent.to_owned()),
+            stdout: Stdout::Progress(progress.clone()),
+            ..Call::new(&arguments, NO_TIMEOUT)
+        };
+        let before = times(folder);
+        self.run(&call).await?;
+        // restic also succeeds if nothing matches. Otherwise it has set the folder's metadata.
+        if times(folder).is_none_or(|after| Some(after) == before) {
+            return Err(ResticError::Failed(format!("the snapshot has no folder {name}")));
+        }
+        Ok(())
+    }
+
+    async fn save_after(
+        &self,
+        parent: Option<&str>,
+        save: &Save<'_>,
+        progress: &Progress,
+    ) -> Done<ResticProgress> {
+        let (folder, name) = split(save.path)?;
+        let mut arguments = vec!["backup", name];
+        match parent {
+            Some(id) => arguments.extend(["--parent", checked_id(id)?]),
+            // restic would choose a parent by the path, which says nothing about the data.
+            None => arguments.push("--force"),
+        }
+        if save.source == Source::Copy {
+            arguments.push("--ignore-inode");
+        }
+        let call = Call {
+            folder: Some(folder.to_owned()),
+            files_may_vanish: save.source == Source::Live,
+            ..Call::new(&arguments, NO_TIMEOUT)
+        };
+        self.back_up(call, save.host, save.tags, progress.clone()).await
+    }
+}
+
+fn split(path: &Path) -> Done<(&Path, &str)> {
+    let parts = path.parent().zip(path.file_name().and_then(|name| name.to_str()));
+    parts.ok_or_else(|| ResticError::Failed(format!("{} has no name", path.display())))
+}
+
+/// `None` if it is not a folder.
+fn times(folder: &Path) -> Option<[i64; 3]> {
+    let found = folder.symlink_metadata().ok().filter(|found| found.is_dir())?;
+    Some([found.mtime(), found.ctime(), found.ctime_nsec()])
+}

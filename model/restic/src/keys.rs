@@ -1,0 +1,100 @@
+//! Opens or initializes a repository, and gives the nodes a key of their own.
+
+use std::{num::NonZeroU32, time::Duration};
+
+use aws_lc_rs::pbkdf2::{PBKDF2_HMAC_SHA512, derive};
+use serde::Deserialize;
+use skep_proto::skep::ResticAccess;
+use tokio::task::spawn_blocking;
+
+use crate::{
+    Restic, ResticError,
+    call::{Call, SHORT_TIMEOUT, parse, unexpected},
+    error::Done,
+};
+
+/// Slows down a node that guesses the operator's password from its own. Another number would add a
+/// further key to each repository.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
+/// restic first measures the machine for some seconds, and an interrupted `init` leaves a key.
+const NEW_KEY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A repository that takes writes.
+#[derive(Clone, Debug)]
+pub struct Prepared {
+    /// The ID that restic has given it.
+    pub id: String,
+    /// Whether it was initialized just now.
+    pub is_new: bool,
+    /// With the operator's password, and the ID of its key.
+    pub access: ResticAccess,
+    /// With a password that does not reveal the operator's.
+    pub node_access: ResticAccess,
+}
+
+#[derive(Deserialize)]
+struct Config {
+    id: String,
+}
+
+#[derive(Deserialize)]
+struct Key {
+    id: String,
+    current: bool,
+}
+
+impl Restic {
+    /// Opens the repository, or initializes it if the storage says that there is none. Adds the key
+    /// of the nodes unless it exists. Each step writes a lock.
+    pub async fn prepare(&self) -> Done<Prepared> {
+        self.version().await?;
+        let (id, is_new) = match self.id().await {
+            Err(ResticError::NoRepository) => {
+                self.run(&Call::new(&["init"], NEW_KEY_TIMEOUT)).await?;
+                (self.id().await?, true)
+            }
+            id => (id?, false),
+        };
+        let access = self.access_with_key().await?;
+        let (secret, salt) = (access.password.clone(), id.clone());
+        let password = spawn_blocking(move || node_password(&secret, &salt)).await;
+        let password = password.map_err(|error| ResticError::Failed(error.to_string()))?;
+        let nodes = Restic::new(ResticAccess { password, key_id: String::new(), ..access.clone() });
+        let node_access = match nodes.access_with_key().await {
+            Err(ResticError::WrongPassword) => {
+                let add =
+                    Call::new(&["key", "add", "--user=skep", "--host=nodes"], NEW_KEY_TIMEOUT);
+                self.run(&Call { input: nodes.access.password.clone().into(), ..add }).await?;
+                nodes.access_with_key().await?
+            }
+            node_access => node_access?,
+        };
+        Ok(Prepared { id, is_new, access, node_access })
+    }
+
+    /// Opens the repository, and proves a write by taking a lock and releasing it.
+    pub async fn probe(&self) -> Done {
+        self.version().await?;
+        self.id().await.map(drop)
+    }
+
+    async fn id(&self) -> Done<String> {
+        let output = self.run(&Call::new(&["cat", "config", "--json"], SHORT_TIMEOUT)).await?;
+        Ok(parse::<Config>(&output)?.id)
+    }
+
+    /// Each key that restic tries in vain costs half a second.
+    async fn access_with_key(&self) -> Done<ResticAccess> {
+        let output = self.run(&Call::new(&["key", "list", "--json"], SHORT_TIMEOUT)).await?;
+        let key = parse::<Vec<Key>>(&output)?.into_iter().find(|key| key.current);
+        let key_id = key.ok_or_else(|| unexpected("no current key"))?.id;
+        Ok(ResticAccess { key_id, ..ResticAccess::clone(&self.access) })
+    }
+}
+
+/// It is the same after a rebuild, so the repository needs no further key then.
+fn node_password(password: &str, repository_id: &str) -> String {
+    let (salt, mut key) = (format!("skep nodes {repository_id}"), [0_u8; 32]);
+    derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt.as_bytes(), password.as_bytes(), &mut key);
+    key.map(|byte| format!("{byte:02x}")).concat()
+}

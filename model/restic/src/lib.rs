@@ -1,0 +1,54 @@
+//! Runs stock restic, 0.14 or newer, as a child process. [`catalog`] tells which snapshots are
+//! backups.
+//!
+//! Secrets reach restic through its environment or private files, never through its arguments.
+//! Every future and stream is safe to drop: restic is then interrupted, and removes its lock.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+mod access;
+mod call;
+pub mod catalog;
+mod command;
+mod error;
+mod folders;
+mod keys;
+mod messages;
+mod process;
+mod sftp;
+mod snapshots;
+#[cfg(test)]
+mod tests;
+
+use std::{path::PathBuf, sync::Arc};
+
+use skep_proto::skep::ResticAccess;
+
+pub use self::{
+    access::{shown_url, validate},
+    error::ResticError,
+    folders::{Progress, Save, Source},
+    keys::Prepared,
+    snapshots::Snapshot,
+};
+
+/// A repository, as the program `restic` of this machine reaches it.
+#[derive(Clone)]
+pub struct Restic {
+    access: Arc<ResticAccess>,
+    cache: Option<PathBuf>,
+}
+
+impl Restic {
+    /// Without a cache, every command downloads the metadata that it needs.
+    pub fn new(access: ResticAccess) -> Restic {
+        Restic { access: Arc::new(access), cache: None }
+    }
+
+    /// Lets restic keep encrypted metadata in this folder, which it creates.
+    pub fn with_cache(self, folder: PathBuf) -> Restic {
+        // Some commands have another working directory.
+        Restic { cache: std::path::absolute(folder).ok(), ..self }
+    }
+}

@@ -1,0 +1,88 @@
+//! The lines are those of restic 0.14 and 0.18, with shorter IDs and paths.
+
+use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus, sync::Arc};
+
+use crate::{ResticError, error::Done, messages::Messages};
+
+fn result(code: i32, stderr: &str, is_live: bool) -> Done {
+    let mut messages = Messages::new(Arc::default(), is_live.then(|| "/nonexistent".into()));
+    stderr.lines().try_for_each(|line| messages.add(line))?;
+    messages.result(ExitStatus::from_raw(code << 8))
+}
+
+#[test]
+fn each_failure_gets_its_cause() {
+    for (stderr, expected) in [
+        ("Fatal: unable to open config file: Lstat: file does not exist", "there is no restic"),
+        (
+            "Stat(<config/>) returned error, retrying after 1s: Stat: The specified bucket does not exist",
+            "there is no restic",
+        ),
+        (
+            "Fatal: unable to open config file: Stat: The Access Key Id you provided does not exist in our records.\nIs there a repository at the following location?",
+            "access to the repository is denied (The Access Key Id",
+        ),
+        (
+            "Fatal: unable to open config file: Stat: dial tcp 10.0.0.1:9000: connect: connection refused",
+            "cannot reach the repository (dial tcp",
+        ),
+        (
+            "subprocess ssh: me@host: Permission denied (publickey).\nFatal: unable to open repository at sftp:host:r: unable to start the sftp session, error: EOF",
+            "access to the repository is denied (me@host",
+        ),
+        (
+            r#"{"message_type":"exit_error","code":11,"message":"unable to create lock in backend: repository is already locked by PID 7 on n1\nlock was created"}"#,
+            "the repository is locked (by PID 7 on n1)",
+        ),
+        (
+            "Fatal: unable to save snapshot: write /r/data/fc: no space left on device",
+            "the repository is full",
+        ),
+        (
+            "ignoring error for /_data/a: write _data/a: no space left on device\nFatal: There were 1 errors",
+            "restic has failed: /_data/a: write",
+        ),
+        ("pack 8f: does not exist\nFatal: repository contains errors", "the repository is damaged"),
+        (
+            "Load(<data/8f>, 0, 0) returned error, retrying after 1s: 503\nFatal: repository contains errors",
+            "restic has failed: 503",
+        ),
+        (
+            "Fatal: failed to find snapshot: failed to load snapshot 11: The specified key does not exist.",
+            "the repository does not have this snapshot",
+        ),
+    ] {
+        let error = result(1, stderr, false).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{stderr}: {error}");
+    }
+}
+
+#[test]
+fn a_repository_that_is_down_is_not_retried_for_long() {
+    let line = "Stat(<config/>) returned error, retrying after 1.2s: Stat: connection refused\n";
+    assert_eq!(result(0, &line.repeat(3), false), Ok(()));
+    let error = ResticError::Unreachable("connection refused".into());
+    assert_eq!(result(0, &line.repeat(4), false), Err(error));
+}
+
+#[test]
+fn only_a_live_folder_may_lose_files_and_only_deleted_ones() {
+    let line = |error: &str| {
+        format!(r#"{{"message_type":"error","error":{error},"during":"archival","item":"a"}}"#)
+    };
+    for error in ["{}", r#"{"Err":2}"#, r#"{"message":"lstat a: no such file or directory"}"#] {
+        assert_eq!(result(3, &line(error), true), Ok(()));
+        assert!(result(3, &line(error), false).is_err());
+    }
+    let stderr = [line("{}"), line(r#"{"Err":5}"#)].join("\n");
+    assert!(result(3, &stderr, true).unwrap_err().to_string().contains("a: Input/output error"));
+    assert!(result(3, "", true).is_err());
+}
+
+#[test]
+fn a_list_fails_if_a_snapshot_could_not_be_downloaded() {
+    let list = |cause: &str| result(0, &format!("could not load snapshot 58: {cause}"), false);
+    assert!(list("connection reset by peer").is_err());
+    assert_eq!(list("load <snapshot/58>: invalid data returned"), Ok(()));
+    assert_eq!(list("open /r/snapshots/58: no such file or directory"), Ok(()));
+}

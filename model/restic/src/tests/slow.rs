@@ -1,0 +1,115 @@
+//! With the real restic. Each of its commands takes half a second.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use skep_proto::skep::{ResticAccess, ResticProgress};
+use skep_testkit::requirements::{missing_programs, skipped};
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+use crate::{Prepared, Progress, Restic, ResticError, Save, Source, catalog::TAG};
+
+async fn repository() -> Option<(TempDir, Prepared)> {
+    if skipped(missing_programs("tests of repositories", &["restic"])) {
+        return None;
+    }
+    let root = tempfile::tempdir().unwrap();
+    let url = root.path().join("repository").display().to_string();
+    let restic = Restic::new(ResticAccess { url, password: "secret".into(), ..Default::default() });
+    assert_eq!(restic.probe().await, Err(ResticError::NoRepository));
+    Some((root, restic.prepare().await.unwrap()))
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    folder.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), waiting).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_repository_is_prepared_once_and_keeps_a_file_until_it_is_forgotten() {
+    let Some((root, first)) = repository().await else { return };
+    let restic = Restic::new(first.access.clone());
+    let again = restic.prepare().await.unwrap();
+    assert!(first.is_new && !again.is_new && first.node_access == again.node_access);
+    assert_ne!(first.access.key_id, first.node_access.key_id);
+    assert_eq!(entries(&root.path().join("repository/keys")).len(), 2);
+    let wrong = Restic::new(ResticAccess { password: "wrong".into(), ..first.access });
+    assert_eq!(wrong.prepare().await.unwrap_err(), ResticError::WrongPassword);
+
+    // It is larger than a pipe.
+    let (tags, content) = ([TAG.to_owned(), "a=1".to_owned()], Bytes::from(vec![7_u8; 1 << 20]));
+    let id = restic.save_bytes("host", &tags, "file", content.clone()).await.unwrap();
+    let listed = restic.snapshots().await.unwrap();
+    assert!(listed[0].id == id && listed[0].hostname == "host" && listed[0].tags == tags);
+    let read = || restic.read(&id, "file").try_collect::<Vec<Bytes>>();
+    assert!(read().await.unwrap().concat() == content);
+    restic.forget(std::slice::from_ref(&id)).await.unwrap();
+    assert_eq!(read().await, Err(ResticError::NoSnapshot));
+}
+
+#[tokio::test]
+async fn a_folder_comes_back_unless_the_repository_is_damaged() {
+    let Some((root, prepared)) = repository().await else { return };
+    let restic = Restic::new(prepared.node_access).with_cache(root.path().join("cache"));
+    let [original, copy, other] = ["a/_data", "b/_data", "c/other"].map(|it| root.path().join(it));
+    for folder in [&original.join("empty"), &copy, &other] {
+        fs::create_dir_all(folder).unwrap();
+    }
+    fs::write(original.join("file"), "content").unwrap();
+    fs::set_permissions(&original, Permissions::from_mode(0o710)).unwrap();
+    let (progress, gone) = (Progress::new(ResticProgress::default()), "1".repeat(64));
+    let parent = Some(gone.as_str());
+    let save = Save { path: &original, source: Source::Live, host: "host", tags: &[], parent };
+    let saved = restic.save_folder(&save, &progress).await.unwrap();
+    assert_eq!((saved.snapshot_id.len(), saved.files, saved.total_bytes), (64, 1, 7));
+
+    assert!(restic.restore_size(&saved.snapshot_id).await.unwrap() > 0);
+    restic.restore(&saved.snapshot_id, &copy, &progress).await.unwrap();
+    assert_eq!(fs::read_to_string(copy.join("file")).unwrap(), "content");
+    assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o710);
+    assert!(copy.join("empty").is_dir());
+    assert!(restic.restore(&saved.snapshot_id, &other, &progress).await.is_err());
+    assert_eq!(entries(&root.path().join("c")), [other]);
+
+    for pack in entries(&root.path().join("repository/data")).iter().flat_map(|it| entries(it)) {
+        let mut content = fs::read(&pack).unwrap();
+        content[20] ^= 1;
+        fs::remove_file(&pack).unwrap();
+        fs::write(&pack, content).unwrap();
+    }
+    let checked = restic.check(None).await;
+    assert!(matches!(checked, Err(ResticError::Damaged(_))), "{checked:?}");
+}
+
+#[tokio::test]
+async fn a_command_that_is_dropped_removes_its_lock() {
+    let Some((root, prepared)) = repository().await else { return };
+    let (restic, path) = (Restic::new(prepared.access), root.path().join("zeros"));
+    fs::File::create(&path).unwrap().set_len(1 << 40).unwrap();
+    let save = Save { path: &path, source: Source::Copy, host: "host", tags: &[], parent: None };
+    let progress = Progress::new(ResticProgress::default());
+    let checking = async {
+        until(|| progress.borrow().done_bytes > 0).await;
+        restic.check(Some((1, 4))).await
+    };
+    tokio::select! {
+        saved = restic.save_folder(&save, &progress) => panic!("{saved:?}"),
+        checked = checking => assert!(matches!(checked, Err(ResticError::Locked(_))), "{checked:?}"),
+    }
+    until(|| entries(&root.path().join("repository/locks")).is_empty()).await;
+}

@@ -21,7 +21,7 @@ use skep_docker::server::{
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
     ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,
-    node_links_client::NodeLinksClient,
+    node_links_client::NodeLinksClient, volume_command::Action,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
@@ -90,6 +90,11 @@ impl Answerer {
             return self.serve_images(images, sender).await;
         }
         if let Some(volume) = &command.volume {
+            if volume.action() == Action::Dump {
+                let dump = volume.restic.clone().unwrap_or_default();
+                let exec = ContainerCall::new(&dump.task_id, Operation::CreateExec);
+                self.container(&exec, &dump.container_id).await?;
+            }
             self.volumes.answer(volume, sender, input).await?;
             sender.send(Kind::End(true)).await;
             return Ok(());

@@ -17,14 +17,16 @@ use skep_objects::volumes::is_valid_name;
 use skep_proto::skep::{
     KeptData, UploadVolumeResponse, VolumeCommand, VolumeFacts, volume_command::Action,
 };
+use skep_restic::Progress;
 use tokio::runtime::Handle;
 use tonic::Status;
 
 use super::{
     Volumes,
+    backups::reporting,
     kept::{Held, folders},
     streams::{blocking, consume, produce},
-    transfers::{Incoming, TEMPORARY_LABEL, lost},
+    transfers::{Incoming, TEMPORARY_LABEL, Transfer, lost},
 };
 
 type Done = Result<(), Status>;
@@ -37,6 +39,7 @@ impl Volumes {
         input: FrameReceiver,
     ) -> Done {
         let (name, id) = (command.name.as_str(), command.transfer_id);
+        let progress = Progress::default();
         match command.action() {
             Action::PullImage => self.docker.pull(&command.image, &command.registry_auth).await,
             _ if !is_valid_name(name) => Err(Status::invalid_argument("invalid name of a volume")),
@@ -80,6 +83,10 @@ impl Volumes {
                 }
                 Ok(())
             }
+            Action::Probe => self.probe(command).await,
+            Action::Dump => reporting(output, &progress, self.dump(command, &progress)).await,
+            Action::Save => reporting(output, &progress, self.save(command, &progress)).await,
+            Action::Fetch => reporting(output, &progress, self.fetch(command, &progress)).await,
             Action::Unspecified => {
                 Err(Status::unimplemented("skepd there does not know this command; upgrade it"))
             }
@@ -129,14 +136,22 @@ impl Volumes {
 
     pub(super) async fn begin(&self, name: &str, id: u64) -> Done {
         let transfer = self.transfers.lock().get_or_begin(name, id);
-        let labels = [(TEMPORARY_LABEL.to_owned(), name.to_owned())].into();
-        let folder =
-            self.docker.create(&transfer.temporary_name, &labels).await?.folder()?.to_owned();
+        let folder = self.create_temporary(name, &transfer).await?;
         let target = blocking(move || Target::open(&folder)).await?;
         let (kept, runtime) = (self.kept.clone(), Handle::current());
         let target = target.on_full_disk(move || runtime.block_on(kept.make_room()));
         *transfer.incoming.lock().await = Incoming::Open(target.into());
         Ok(())
+    }
+
+    /// Returns the folder of the transfer's temporary volume.
+    pub(super) async fn create_temporary(
+        &self,
+        name: &str,
+        transfer: &Transfer,
+    ) -> Result<PathBuf, Status> {
+        let labels = [(TEMPORARY_LABEL.to_owned(), name.to_owned())].into();
+        Ok(self.docker.create(&transfer.temporary_name, &labels).await?.folder()?.to_owned())
     }
 
     pub(super) async fn begin_restore(&self, name: &str, id: u64, kept_id: &str) -> Done {

@@ -10,7 +10,7 @@ use super::{
     kept::{Description, Held, folders},
     marks,
     streams::blocking,
-    transfers::Incoming,
+    transfers::{Incoming, lost},
 };
 
 /// The volume that gets the data.
@@ -28,12 +28,16 @@ impl Volumes {
     pub(super) async fn commit(&self, command: &VolumeCommand) -> Result<(), Status> {
         let VolumeCommand { name, mut labels, transfer_id, may_replace, mark, .. } =
             command.clone();
-        let transfer = self.transfers.lock().get(&name, transfer_id)?;
+        let transfer = match self.transfers.lock().get(&name, transfer_id) {
+            Err(_) if command.refuse_if_lost => return Err(lost_for_good()),
+            transfer => transfer?,
+        };
         self.check_stopped(&name).await?;
         let (is_open, restored) = match &*transfer.incoming.lock().await {
             Incoming::Open(_) => (true, None),
             Incoming::Kept(held) => (false, Some(held.kept.clone())),
-            Incoming::None | Incoming::Committed => (false, None),
+            Incoming::None if command.refuse_if_lost => return Err(lost_for_good()),
+            Incoming::None | Incoming::Dump(_) | Incoming::Committed => (false, None),
         };
         if let Some(kept) = restored {
             self.check_stopped(&kept.name).await?;
@@ -62,7 +66,7 @@ impl Destination {
     /// After a failed move of the data, the transfer cannot be committed any more.
     fn fill(&self, incoming: &mut Incoming) -> io::Result<()> {
         match std::mem::take(incoming) {
-            Incoming::None => return Err(io::ErrorKind::BrokenPipe.into()),
+            Incoming::None | Incoming::Dump(_) => return Err(io::ErrorKind::BrokenPipe.into()),
             Incoming::Open(target) if self.prepare()? => {
                 let spare = &self.spare.as_ref().ok_or_else(has_data)?.kept.folder;
                 folders::stage(target.path(), spare, self.former.clone())?;
@@ -96,6 +100,11 @@ impl Destination {
         marks::before_commit(&self.folder, self.mark.as_ref())?;
         Ok(!is_empty)
     }
+}
+
+/// A manager does not retry after this code.
+fn lost_for_good() -> Status {
+    Status::failed_precondition(lost().message())
 }
 
 fn has_data() -> io::Error {

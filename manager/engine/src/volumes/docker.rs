@@ -187,7 +187,7 @@ fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-fn failed(error: ApiError) -> Status {
+pub fn failed(error: ApiError) -> Status {
     match error.status() {
         StatusCode::NOT_FOUND => Status::not_found(error.to_string()),
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {

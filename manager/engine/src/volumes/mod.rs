@@ -3,8 +3,10 @@
 //!
 //! New data first goes into a temporary volume (`transfers`). A `commit` exchanges the folders in
 //! one step, so a volume never has a part of a copy. Its former data is `kept` for some days.
+//! `backups` moves data between volumes and a repository.
 
 pub(crate) mod anonymous;
+mod backups;
 mod commands;
 mod commit;
 mod docker;
@@ -25,7 +27,7 @@ use self::{docker::Docker, kept::KeptVolumes, transfers::Transfers};
 
 pub struct Volumes {
     docker: Docker,
-    /// For the hashes of the blocks that were sent.
+    /// For the hashes of the blocks that were sent, and for restic's cache.
     temporary_folder: PathBuf,
     transfers: Mutex<Transfers>,
     kept: KeptVolumes,

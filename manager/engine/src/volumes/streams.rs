@@ -16,11 +16,15 @@ pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     let result = spawn_blocking(work).await.unwrap_or_else(|error| Err(error.into()));
-    result.map_err(|error| match error.kind() {
+    result.map_err(disk_error)
+}
+
+pub fn disk_error(error: io::Error) -> Status {
+    match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe => super::transfers::lost(),
         io::ErrorKind::StorageFull => Status::resource_exhausted("its disk is full"),
         _ => Status::failed_precondition(error.to_string()),
-    })
+    }
 }
 
 /// Sends all that `work` writes. It must flush at its end.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -31,6 +32,8 @@ pub enum Incoming {
     Open(Box<Target>),
     /// It is kept data that is being restored.
     Kept(Box<Held>),
+    /// This file in the temporary volume has the output of a command. It can only be saved.
+    Dump(PathBuf),
     /// The volume has it.
     Committed,
 }
@@ -73,6 +76,12 @@ impl Transfers {
             self.current.insert(name.to_owned(), transfer.clone());
             transfer
         })
+    }
+
+    /// Also replaces a transfer with this ID, whose earlier attempt may still be writing.
+    pub fn begin_again(&mut self, name: &str, id: u64) -> Arc<Transfer> {
+        self.current.remove(name);
+        self.get_or_begin(name, id)
     }
 
     pub fn get(&mut self, name: &str, id: u64) -> Result<Arc<Transfer>, Status> {

@@ -1,0 +1,86 @@
+//! Restores a snapshot into a temporary volume.
+
+use std::{future::pending, path::Path, time::Duration};
+
+use skep_folder_copy::{Target, measure, room};
+use skep_proto::skep::{ResticProgress, VolumeCommand};
+use skep_restic::Progress;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::{Done, OpenFolder, details, refused};
+use crate::volumes::{
+    Volumes,
+    streams::blocking,
+    transfers::{Incoming, lost},
+};
+
+/// The folder is measured again after this time, and after this multiple of the time that it took.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(3);
+const MEASURE_PAUSE_FACTOR: u32 = 20;
+
+impl Volumes {
+    /// The transfer can be committed only after a success.
+    pub(in crate::volumes) async fn fetch(
+        &self,
+        command: &VolumeCommand,
+        progress: &Progress,
+    ) -> Done<ResticProgress> {
+        let details = details(command)?;
+        let (restic, id) = (self.restic(details), &details.snapshot_id);
+        let transfer = self.transfers.lock().begin_again(&command.name, command.transfer_id);
+        let path = self.create_temporary(&command.name, &transfer).await?;
+        let folder = OpenFolder::open(path.clone()).await?;
+        self.check_fits(restic.restore_size(id).await.map_err(refused)?, &path).await?;
+        let restored = tokio::select! {
+            restored = restic.restore(id, &path, progress) => restored.map_err(refused),
+            status = self.until_disk_is_full(&path) => Err(status),
+            never = keep_measuring(&path, progress) => never,
+        };
+        // If the volume was pruned meanwhile, restic has put the remaining files into a new folder.
+        if !self.still_has(&transfer.temporary_name, &folder).await? {
+            return Err(lost());
+        }
+        restored?;
+        let file = folder.file;
+        let target = blocking(move || {
+            rustix::fs::syncfs(file)?;
+            Target::open(&path)
+        })
+        .await?;
+        *transfer.incoming.lock().await = Incoming::Open(target.into());
+        let last = progress.borrow().clone();
+        Ok(ResticProgress { done_bytes: last.done_bytes.max(last.total_bytes), ..last })
+    }
+
+    /// Kept data would be deleted in vain for a snapshot that cannot fit.
+    async fn check_fits(&self, bytes: u64, folder: &Path) -> Done {
+        let folder = folder.to_owned();
+        let kept = self.kept.measure(&self.kept.list().await?).await;
+        let free = blocking(move || room(&folder)).await?.bytes.saturating_add(kept.bytes);
+        if bytes <= free {
+            return Ok(());
+        }
+        Err(Status::resource_exhausted(format!(
+            "its disk has room for {} MiB, and the backup needs at least {} MiB; free some space, or restore onto another node",
+            free >> 20,
+            bytes.div_ceil(1 << 20)
+        )))
+    }
+}
+
+/// For the versions of restic that report no progress.
+async fn keep_measuring<T>(folder: &Path, progress: &Progress) -> T {
+    let mut pause = MEASURE_INTERVAL;
+    loop {
+        sleep(pause).await;
+        if progress.borrow().total_bytes > 0 {
+            return pending().await;
+        }
+        let (started, folder) = (Instant::now(), folder.to_owned());
+        if let Ok(size) = blocking(move || measure(&folder)).await {
+            progress.send_modify(|progress| progress.done_bytes = size.bytes);
+        }
+        pause = MEASURE_INTERVAL.max(started.elapsed() * MEASURE_PAUSE_FACTOR);
+    }
+}

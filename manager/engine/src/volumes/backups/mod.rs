@@ -1,0 +1,119 @@
+//! The commands for backups. restic runs on this machine, and gets its access with each command.
+
+mod changes;
+mod dump;
+mod fetch;
+mod save;
+
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use prost::Message as _;
+use skep_client::containers::FrameSender;
+use skep_folder_copy::is_full;
+use skep_node::node::NodeFiles;
+use skep_proto::skep::{ResticCommand, ResticProgress, VolumeCommand};
+use skep_restic::{Progress, Restic, ResticError};
+use tokio::time::sleep;
+use tonic::{Code, Status};
+
+use super::{Volumes, streams::blocking};
+
+/// The reports also tell the manager that the node is alive.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A fast disk does not fill its reserve in this time.
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+
+type Done<T = ()> = Result<T, Status>;
+
+impl Volumes {
+    pub(super) async fn probe(&self, command: &VolumeCommand) -> Done {
+        self.restic(details(command)?).probe().await.map_err(refused)
+    }
+
+    fn restic(&self, details: &ResticCommand) -> Restic {
+        let cache = NodeFiles::new(&self.temporary_folder).restic_cache();
+        Restic::new(details.access.clone().unwrap_or_default()).with_cache(cache)
+    }
+
+    /// Returns when the disk has reached its reserve, and has no kept data left to delete.
+    async fn until_disk_is_full(&self, folder: &Path) -> Status {
+        loop {
+            if check_room(folder).await.is_err() {
+                self.kept.make_room().await;
+                if let Err(status) = check_room(folder).await {
+                    return status;
+                }
+            }
+            sleep(ROOM_INTERVAL).await;
+        }
+    }
+
+    /// Whether the volume still has this folder. The engine answers only after a removal that is
+    /// in progress.
+    async fn still_has(&self, name: &str, folder: &OpenFolder) -> Done<bool> {
+        match self.folder(name).await {
+            Err(status) if status.code() == Code::NotFound => Ok(false),
+            found => Ok(found?.metadata().is_ok_and(|found| found.ino() == folder.inode)),
+        }
+    }
+}
+
+/// While it is open, no other folder can get its inode.
+struct OpenFolder {
+    file: File,
+    inode: u64,
+}
+
+impl OpenFolder {
+    async fn open(path: PathBuf) -> Done<OpenFolder> {
+        blocking(move || {
+            let file = File::open(path)?;
+            Ok(OpenFolder { inode: file.metadata()?.ino(), file })
+        })
+        .await
+    }
+}
+
+/// Sends the progress while `work` runs, and then its result.
+pub async fn reporting(
+    output: &FrameSender,
+    progress: &Progress,
+    work: impl Future<Output = Done<ResticProgress>>,
+) -> Done {
+    let last = tokio::select! {
+        last = work => last?,
+        never = keep_reporting(output, progress) => never,
+    };
+    output.send_data(last.encode_length_delimited_to_vec().into()).await;
+    Ok(())
+}
+
+async fn keep_reporting<T>(output: &FrameSender, progress: &Progress) -> T {
+    loop {
+        let message = progress.borrow().encode_length_delimited_to_vec();
+        output.send_data(message.into()).await;
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+async fn check_room(folder: &Path) -> Done {
+    let folder = folder.to_owned();
+    blocking(
+        move || if is_full(&folder)? { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) },
+    )
+    .await
+}
+
+fn details(command: &VolumeCommand) -> Done<&ResticCommand> {
+    command.restic.as_ref().ok_or_else(|| Status::invalid_argument("the command has no repository"))
+}
+
+fn refused(error: ResticError) -> Status {
+    Status::failed_precondition(error.to_string())
+}

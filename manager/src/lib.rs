@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod comments;
 pub mod config;
 pub mod dev;
 pub mod docker_api;

@@ -9,6 +9,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use skep_ca::Clock;
 use skep_engine::local_engine;
 use skep_manager::{
+    comments::{kept_comments, restart_without_comments},
     dev, docker_api,
     options::{Command, DaemonOptions, Options},
     systemd::{self, ActivatedSockets},
@@ -41,6 +42,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
+    // This comes first, while the sockets of systemd can still be inherited.
+    if let Err(error) = restart_without_comments() {
+        eprintln!("skepd: cannot restart without the comments in its variables: {error}");
+        return ExitCode::from(2);
+    }
     let activated = match ActivatedSockets::from_env() {
         Ok(activated) => activated,
         Err(error) => {
@@ -125,6 +131,9 @@ async fn daemon(
     let config = skep_manager::config::from_options(options)?;
     for (option, reason) in unused_options(options) {
         warn!("{option} has no effect {reason}");
+    }
+    for warning in kept_comments() {
+        warn!("{warning}");
     }
     let schedule = Schedule::new(&options.backups)?;
     let socket = control_socket::bind(&config.control).with_context(|| {

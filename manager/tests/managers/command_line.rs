@@ -99,6 +99,27 @@ async fn a_manager_is_named_by_its_host_alone_or_by_an_interface() {
 }
 
 #[tokio::test]
+async fn a_comment_is_not_part_of_a_value_unless_that_path_exists() {
+    let folder = tempfile::tempdir().unwrap();
+    let backups = folder.path().join("disk #2");
+    std::fs::create_dir(&backups).unwrap();
+    let mut options = SkepdOptions::new(skepd(), "manager");
+    for (name, value) in [
+        ("SKEP_INIT", "true # only here"),
+        ("SKEP_TOKEN", "# hunter2"),
+        ("SKEP_BACKUP_DIR", backups.to_str().unwrap()),
+    ] {
+        options.environment.extend([(name.to_owned(), value.into())]);
+    }
+    let manager = Skepd::start(options).await.unwrap();
+    manager.wait_until_active().await.unwrap();
+    let log = manager.log();
+    assert!(log.contains("ignoring the comment behind the value of SKEP_INIT"), "{log}");
+    assert!(log.contains("SKEP_BACKUP_DIR seems to end in a comment"), "{log}");
+    assert!(!log.contains("hunter2") && !folder.path().join("disk").exists(), "{log}");
+}
+
+#[tokio::test]
 async fn empty_variables_count_as_unset() {
     let mut options = SkepdOptions::new(skepd(), "manager");
     let names = ["SKEP_METRICS", "SKEP_ADVERTISE", "SKEP_JOIN", "SKEP_TOKEN", "SKEP_LOG_LEVEL"];

@@ -5,8 +5,10 @@ COPY . .
 RUN cargo build --profile dist --locked --bin skepd --bin skep
 
 FROM debian:bookworm-slim
-# skepd and skep verify the certificates of registries when they look up images.
-RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
+# skepd and skep verify the certificates of registries when they look up images. restic makes the backups, and
+# needs ssh for SFTP.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates openssh-client restic \
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=build /src/target/dist/skepd /src/target/dist/skep /usr/local/bin/
 COPY LICENSE /usr/local/share/doc/skep/LICENSE
 VOLUME /var/lib/skep

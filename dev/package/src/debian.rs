@@ -77,7 +77,7 @@ Architecture: {architecture}
 Maintainer: Skep <skep@skep.invalid>
 Installed-Size: {kib}
 Depends: libc6 (>= {}){libgcc}
-Recommends: ca-certificates, iproute2
+Recommends: ca-certificates, iproute2, restic
 Section: admin
 Priority: optional
 Description: control plane of a container swarm

@@ -15,6 +15,7 @@ pub mod docker_hosts;
 pub mod examples;
 pub mod log_tail;
 pub mod messages;
+pub mod minio;
 pub mod network;
 pub mod packages;
 pub mod reference;

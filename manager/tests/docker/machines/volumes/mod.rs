@@ -3,6 +3,7 @@
 pub mod archives;
 mod identity;
 mod postgres;
+mod repository;
 mod restic;
 
 use super::machine::Machine;
@@ -12,6 +13,12 @@ const HOST_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
 
 fn host_paths() -> impl Iterator<Item = &'static str> {
     HOST_PATHS.into_iter().filter(|path| std::path::Path::new(path).exists())
+}
+
+/// The block of code in a page of the manual that has this text.
+fn block(page: &str, text: &str) -> String {
+    let block = page.split("```").skip(1).step_by(2).find(|block| block.contains(text)).unwrap();
+    block.split_once('\n').unwrap().1.to_owned()
 }
 
 /// Makes the first machine a manager, and the others workers, all with `skepd`.

@@ -2,16 +2,10 @@
 
 use skep_testkit::requirements::{missing_programs, skipped};
 
-use super::{form_swarm, host_paths, wait_for_reports};
+use super::{block, form_swarm, host_paths, wait_for_reports};
 use crate::docker::machines::machine::{IMAGE, Machine};
 
 const MANUAL: &str = include_str!("../../../../../docs/guides/volumes.md");
-
-/// The block of code in the manual that has this text.
-fn block(text: &str) -> String {
-    let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text)).unwrap();
-    block.split_once('\n').unwrap().1.to_owned()
-}
 
 /// Replaces the images, and the remote repository by a folder that all machines see.
 fn overrides(repository: &std::path::Path) -> String {
@@ -37,7 +31,7 @@ async fn a_backup_is_restored_onto_a_new_machine() {
         ([0, 1, 2].map(|number| &machines[number]), tempfile::tempdir().unwrap());
     form_swarm(&machines[..2]);
     for (name, text) in
-        [("shop.yml", block("skep.backup")), ("test.yml", overrides(repository.path()))]
+        [("shop.yml", block(MANUAL, "skep.backup")), ("test.yml", overrides(repository.path()))]
     {
         std::fs::write(manager.host().lib_dir().join(name), text).unwrap();
     }
@@ -66,8 +60,10 @@ async fn a_backup_is_restored_onto_a_new_machine() {
     new.start_skepd(&[]);
     new.join(manager, "worker");
     wait_for_reports(manager);
-    manager
-        .sh(&format!("set -e; {}", block("run shop_restore").replace("node-3", new.host().name())));
+    manager.sh(&format!(
+        "set -e; {}",
+        block(MANUAL, "run shop_restore").replace("node-3", new.host().name())
+    ));
     assert_eq!(
         new.sh("xargs < docker/volumes/shop_data/_data/log"),
         "started stopped started stopped started"

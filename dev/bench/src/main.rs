@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod all;
+mod backups;
 mod clusters;
 mod docker_api;
 mod exec;
@@ -69,6 +70,8 @@ enum Command {
     Exec(exec::Exec),
     /// Compare moves of volumes with rsync, on real engines; needs root
     Volumes(volumes::Volumes),
+    /// Compare backups of a volume with restic by hand, on a real engine and MinIO; needs root
+    Backups(backups::Backups),
     /// Measure the CPU that the usage reports of simulated nodes cost each manager
     Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
@@ -95,6 +98,7 @@ async fn main() -> ExitCode {
             Command::Stacks(stacks) => stacks.run().await,
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
+            Command::Backups(backups) => tokio::task::spawn_blocking(|| backups.run()).await?,
             Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Train(train) => train.run().await,

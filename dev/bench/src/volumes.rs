@@ -24,11 +24,13 @@ use crate::{
     statistics::Summary,
 };
 
-const FOLDER: &str = "docker/volumes/data/_data";
+pub const FOLDER: &str = "docker/volumes/data/_data";
 /// The size of a small file, and of a change.
-const PAGE_BYTES: u64 = 4096;
+pub const PAGE_BYTES: u64 = 4096;
 /// The task has this file while it runs.
 const RUNNING: &str = "running";
+/// The writer looks for that file this often, so that it does not miss a short stop.
+const STOP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Measure moves of volumes.
 #[derive(Debug, clap::Args)]
@@ -51,7 +53,7 @@ pub struct Volumes {
 }
 
 #[derive(Clone, Copy)]
-struct Shape {
+pub struct Shape {
     files: u64,
     pages_per_file: u64,
 }
@@ -66,8 +68,7 @@ impl Volumes {
     /// Prints medians and ranges. Fails if a copy differs, or the swarm is disturbed.
     pub fn run(self) -> anyhow::Result<()> {
         let skepd = skepd_programs(self.skepd.as_slice())?.remove(0).canonicalize()?;
-        let large = Shape { files: 2, pages_per_file: (self.mebibytes << 19) / PAGE_BYTES };
-        let shapes = [large, Shape { files: self.files, pages_per_file: 1 }];
+        let shapes = [Shape::large(self.mebibytes), Shape { files: self.files, pages_per_file: 1 }];
         shapes
             .into_iter()
             .filter(|shape| shape.pages() > 0)
@@ -86,7 +87,7 @@ impl Volumes {
             let copy = move_volume(leader, worker)?.copy;
             let folder = worker.0.lib_dir().join(FOLDER);
             let writer =
-                thread::spawn(move || shape.change(&folder, Duration::from_secs_f64(copy)));
+                thread::spawn(move || shape.change(&folder, Duration::from_secs_f64(copy), 1));
             let down = move_volume(leader, leader)?.down;
             writer.join().ok().context("the writer has panicked")??;
             let sum = format!("tar -C {FOLDER}/files --sort=name -c . | cksum");
@@ -137,12 +138,18 @@ impl Volumes {
             worker.0.name()
         );
         until_blocking("the reports", SETTLE_LIMIT, || leader.sh(&check))?;
-        leader.sh(&format!(
-            "skep service create --quiet --no-resolve-image --name db --update-monitor 1ms --mount src=data,dst=/data \
-             --workdir /data {IMAGE} sh -c 'trap \"rm {RUNNING}; exit\" TERM; touch {RUNNING}; sleep 9999 & wait'"
-        ))?;
+        create_service(leader, "")?;
         Ok(processes)
     }
+}
+
+/// Creates the service `db` on the volume `data`, with further options.
+pub fn create_service(leader: Machine<'_>, options: &str) -> anyhow::Result<()> {
+    leader.sh(&format!(
+        "skep service create --quiet --no-resolve-image --name db --update-monitor 1ms --mount src=data,dst=/data \
+         {options} --workdir /data {IMAGE} sh -c 'trap \"rm {RUNNING}; exit\" TERM; touch {RUNNING}; sleep 9999 & wait'"
+    ))?;
+    Ok(())
 }
 
 /// Stops the service, copies and syncs its volume, and starts it.
@@ -183,16 +190,21 @@ fn move_volume(leader: Machine<'_>, to: Machine<'_>) -> anyhow::Result<Times> {
 }
 
 /// No measurement pays for the writes of the one before, and each finds its files in the cache.
-fn settle(machine: Machine<'_>) -> anyhow::Result<()> {
+pub fn settle(machine: Machine<'_>) -> anyhow::Result<()> {
     machine.sh(&format!("sync -f . && tar -C {FOLDER} -c . | wc -c")).map(drop)
 }
 
 impl Shape {
+    /// Two files of this size in all.
+    pub fn large(mebibytes: u64) -> Shape {
+        Shape { files: 2, pages_per_file: (mebibytes << 19) / PAGE_BYTES }
+    }
+
     fn pages(self) -> u64 {
         self.files * self.pages_per_file
     }
 
-    fn fill(self, folder: &Path) -> io::Result<()> {
+    pub fn fill(self, folder: &Path) -> io::Result<()> {
         let random = File::open("/dev/urandom")?;
         for number in 0..self.files {
             let path = file_path(folder, number);
@@ -205,22 +217,29 @@ impl Shape {
         Ok(())
     }
 
-    /// Changes scattered pages until the task stops: 1 % of them in each `period`.
-    fn change(self, folder: &Path, period: Duration) -> io::Result<()> {
+    /// Changes scattered runs of this many pages until the task stops: 1 % of all pages in each
+    /// `period`. Returns the number of changed pages.
+    pub fn change(self, folder: &Path, period: Duration, run_pages: u64) -> io::Result<u64> {
         const PRIME: u64 = 2_654_435_761;
-        let (mut random, mut data) = (File::open("/dev/urandom")?, [0; PAGE_BYTES as usize]);
-        let (mut due, interval) = (Instant::now(), period.div_f64(self.pages() as f64 / 100.0));
-        let mut page = 0;
+        let mut random = File::open("/dev/urandom")?;
+        let mut data = vec![0; (run_pages * PAGE_BYTES) as usize];
+        let runs = self.pages() / run_pages;
+        let (mut due, interval) = (Instant::now(), period.div_f64(runs as f64 / 100.0));
+        let (mut run, mut changed) = (0, 0);
         while folder.join(RUNNING).exists() {
-            page = (page + PRIME) % self.pages();
+            if Instant::now() < due {
+                thread::sleep(due.saturating_duration_since(Instant::now()).min(STOP_INTERVAL));
+                continue;
+            }
+            run = (run + PRIME) % runs;
+            let page = run * run_pages;
             random.read_exact(&mut data)?;
             let file =
                 File::options().write(true).open(file_path(folder, page / self.pages_per_file))?;
             file.write_all_at(&data, page % self.pages_per_file * PAGE_BYTES)?;
-            due += interval;
-            thread::sleep(due.saturating_duration_since(Instant::now()));
+            (due, changed) = (due + interval, changed + run_pages);
         }
-        Ok(())
+        Ok(changed)
     }
 }
 

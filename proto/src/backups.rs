@@ -46,7 +46,8 @@ impl BackupRun {
     pub fn is_for(&self, status: &BackupStatus) -> bool {
         let mut keys = self.volumes.iter().map(|volume| (&volume.name, volume.slot));
         self.kind == status.kind
-            && (self.kind() != Kind::Volumes || keys.any(|key| key == (&status.volume, status.slot)))
+            && (self.kind() != Kind::Volumes
+                || keys.any(|key| key == (&status.volume, status.slot)))
     }
 
     /// What it does, such as `the backup of shop_data`.

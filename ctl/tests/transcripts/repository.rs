@@ -102,7 +102,11 @@ fn all_volumes_are_restored_only_after_a_yes() {
     assert!(printed.ends_with("Started the restore of db\n"), "{printed}");
 
     let warnings = vec!["db cannot be restored: no node is ready".to_owned()];
-    answer(&daemon, "RestoreBackups", BackupRuns { runs: Vec::new(), warnings, ..Default::default() });
+    answer(
+        &daemon,
+        "RestoreBackups",
+        BackupRuns { runs: Vec::new(), warnings, ..Default::default() },
+    );
     let printed = daemon.skep(&["volume", "restore", "--all", "--yes"]);
     assert!(printed.contains("no node is ready") && printed.ends_with("exit 1\n"), "{printed}");
 }

@@ -77,7 +77,9 @@ impl From<UpdateError<VolumeError>> for VolumeError {
 impl From<VolumeError> for Status {
     fn from(error: VolumeError) -> Status {
         match error {
-            VolumeError::NotFound(_) | VolumeError::NoRepository => Status::not_found(error.to_string()),
+            VolumeError::NotFound(_) | VolumeError::NoRepository => {
+                Status::not_found(error.to_string())
+            }
             VolumeError::Interrupted(_) => Status::aborted(error.to_string()),
             _ => Status::failed_precondition(error.to_string()),
         }

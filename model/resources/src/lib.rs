@@ -62,7 +62,8 @@ pub fn is_reserved(name: &str) -> bool {
 /// Whether resources of this kind hold keys or digests, which no reply may contain.
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
-        AcmeAccount, BackupRepository, IdentityProvider, NotificationReceiver, SiteCertificate, User, UserAuthority,
+        AcmeAccount, BackupRepository, IdentityProvider, NotificationReceiver, SiteCertificate,
+        User, UserAuthority,
     };
     [
         User::KIND,

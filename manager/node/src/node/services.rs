@@ -19,9 +19,9 @@ use skep_proto::{
         local_volumes_server::LocalVolumesServer, moves_server::MovesServer,
         networks_server::NetworksServer, node_links_server::NodeLinksServer,
         notifications_server::NotificationsServer, pairing_server::PairingServer,
-        raft_admin_server::RaftAdminServer, repository_server::RepositoryServer, scheduling_server::SchedulingServer,
-        sessions_server::SessionsServer, stats_server::StatsServer,
-        summaries_server::SummariesServer, users_server::UsersServer,
+        raft_admin_server::RaftAdminServer, repository_server::RepositoryServer,
+        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
+        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
         workloads_server::WorkloadsServer,
     },
     swarmkit::{
@@ -31,9 +31,16 @@ use skep_proto::{
     },
 };
 use skep_services::{
-    containers::ContainersService, deployments::DeploymentsService, https::CertificatesService,
-    images::Cleaner, moves::MovesService, networks::NetworksService, pairing::PairingService,
-    scheduling::SchedulingService, usage::StatsService, volumes::{RepositoryService, VolumesService},
+    containers::ContainersService,
+    deployments::DeploymentsService,
+    https::CertificatesService,
+    images::Cleaner,
+    moves::MovesService,
+    networks::NetworksService,
+    pairing::PairingService,
+    scheduling::SchedulingService,
+    usage::StatsService,
+    volumes::{RepositoryService, VolumesService},
     workloads::WorkloadsService,
 };
 use tonic::{body::Body, server::NamedService, service::Routes};
@@ -79,7 +86,8 @@ impl ManagerServices<'_> {
         let stats = StatsService { store: store(), reports, history };
         let images = Cleaner::new(store(), group(), leader.reports.clone(), leader.links.clone());
         let volumes = VolumesService::new(leader.volumes(store()), group(), random.rng());
-        let repository = RepositoryService { backups: self.context.backups.clone(), group: group() };
+        let repository =
+            RepositoryService { backups: self.context.backups.clone(), group: group() };
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());
         let scheduling =
             SchedulingService::new(store(), group(), clock()).with_https(leader.https.clone());

@@ -5,4 +5,6 @@ mod node_data;
 mod repository;
 mod service;
 
-pub use self::{metrics::register as register_metrics, repository::RepositoryService, service::VolumesService};
+pub use self::{
+    metrics::register as register_metrics, repository::RepositoryService, service::VolumesService,
+};

@@ -38,7 +38,10 @@ impl RepositoryService {
 impl Repository for RepositoryService {
     type ReadBackupStream = BoxStream<'static, Result<ReadBackupResponse, Status>>;
 
-    async fn add_repository(&self, request: Request<AddRepositoryRequest>) -> Reply<RepositorySummary> {
+    async fn add_repository(
+        &self,
+        request: Request<AddRepositoryRequest>,
+    ) -> Reply<RepositorySummary> {
         Ok(Response::new(self.current().await?.add(request.into_inner()).await?))
     }
 
@@ -46,21 +49,33 @@ impl Repository for RepositoryService {
         Ok(Response::new(self.current().await?.summary()?))
     }
 
-    async fn remove_repository(&self, _: Request<RemoveRepositoryRequest>) -> Reply<RepositorySummary> {
+    async fn remove_repository(
+        &self,
+        _: Request<RemoveRepositoryRequest>,
+    ) -> Reply<RepositorySummary> {
         Ok(Response::new(self.backups.remove().await?))
     }
 
-    async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Reply<ListBackupsResponse> {
+    async fn list_backups(
+        &self,
+        request: Request<ListBackupsRequest>,
+    ) -> Reply<ListBackupsResponse> {
         let backups = self.current().await?.list(request.get_ref()).await?;
         Ok(Response::new(ListBackupsResponse { backups }))
     }
 
-    async fn read_backup(&self, request: Request<ReadBackupRequest>) -> Reply<Self::ReadBackupStream> {
+    async fn read_backup(
+        &self,
+        request: Request<ReadBackupRequest>,
+    ) -> Reply<Self::ReadBackupStream> {
         let parts = self.current().await?.read(&request.get_ref().id).await?;
         Ok(Response::new(parts.err_into().boxed()))
     }
 
-    async fn start_backup_runs(&self, request: Request<StartBackupRunsRequest>) -> Reply<BackupRuns> {
+    async fn start_backup_runs(
+        &self,
+        request: Request<StartBackupRunsRequest>,
+    ) -> Reply<BackupRuns> {
         Ok(Response::new(self.current().await?.start(request.get_ref()).await?))
     }
 
@@ -73,8 +88,12 @@ impl Repository for RepositoryService {
         Ok(Response::new(BackupRuns { runs, ..Default::default() }))
     }
 
-    async fn cancel_backup_runs(&self, request: Request<CancelBackupRunsRequest>) -> Reply<BackupRuns> {
-        let cancelled = self.backups.volumes.store.update(|tx| cancel(tx, &request.get_ref().volume));
+    async fn cancel_backup_runs(
+        &self,
+        request: Request<CancelBackupRunsRequest>,
+    ) -> Reply<BackupRuns> {
+        let cancelled =
+            self.backups.volumes.store.update(|tx| cancel(tx, &request.get_ref().volume));
         Ok(Response::new(cancelled.await.map_err(VolumeError::from)?))
     }
 }

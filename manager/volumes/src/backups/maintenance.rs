@@ -45,7 +45,8 @@ impl Runner {
         let catalog = self.backups.catalog().await?;
         check_recorded(&self.store().view(), &catalog)?;
         self.open_newest_state(&catalog).await?;
-        let read = part.map_or("all data".into(), |(part, of)| format!("part {part} of {of} of the data"));
+        let read =
+            part.map_or("all data".into(), |(part, of)| format!("part {part} of {of} of the data"));
         self.set(|run| run.message = format!("read {read}, and found no damage")).await
     }
 

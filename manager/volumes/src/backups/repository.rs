@@ -76,7 +76,8 @@ impl Backups {
     /// Removes the record of the repository, also a damaged one.
     pub async fn remove(&self) -> Result<RepositorySummary> {
         let remove = |tx: &mut Tx| -> Result<RepositorySummary> {
-            let (key, mut removed) = (BackupRepository::default().key(), RepositorySummary::default());
+            let (key, mut removed) =
+                (BackupRepository::default().key(), RepositorySummary::default());
             if !delete_damaged::<BackupRepository>(tx, &key)? {
                 removed = summary(tx)?;
                 delete::<BackupRepository>(tx, &key)?;

@@ -104,7 +104,8 @@ pub fn is_lost(tables: &Tables, node_id: &str) -> bool {
 
 /// Whether a pin of the run is still on the node that it leaves.
 fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
-    let is_there = |name: &String| pin(tables, name, &run.from_node_id).is_ok_and(|pin| pin.is_some());
+    let is_there =
+        |name: &String| pin(tables, name, &run.from_node_id).is_ok_and(|pin| pin.is_some());
     !run.from_node_id.is_empty() && run.names().iter().any(is_there)
 }
 
@@ -145,7 +146,8 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     let BackupRun { from_node_id, node_id, .. } = run;
     let names = with_companions(tx, &run.names(), from_node_id);
     let tasks = tasks_on(tx, &names, from_node_id);
-    let ids = Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
+    let ids =
+        Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
     for name in &names {
         let Some(old) = pin(tx, name, from_node_id)? else { continue };
         if pin(tx, name, node_id)?.is_some() {
@@ -155,7 +157,10 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
         if let Some(new) = pin(tx, name, node_id)? {
             set_data(tx, &new, in_state(&new.data.clone().unwrap_or_default(), State::Awaited))?;
         }
-        record_copy(tx, &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false })?;
+        record_copy(
+            tx,
+            &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false },
+        )?;
     }
     replace_tasks(tx, &ids, "a restore")?;
     Ok(update_waiting_tasks(tx, &names)?)

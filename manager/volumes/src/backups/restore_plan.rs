@@ -117,7 +117,8 @@ impl Backups {
             match self.check_restore(&mut run).await {
                 Ok(()) => {
                     // Tasks that start later have found their data again.
-                    run.may_stop &= !request.volumes.is_empty() || !run.stopped_service_names.is_empty();
+                    run.may_stop &=
+                        !request.volumes.is_empty() || !run.stopped_service_names.is_empty();
                     return Ok(run);
                 }
                 Err(error) => reasons.insert(error.to_string()),
@@ -161,14 +162,17 @@ impl Backups {
         check_free(&view, run)?;
         for node_id in [&run.node_id, &run.from_node_id] {
             let is_needed = *node_id == run.node_id || !is_lost(&view, node_id);
-            if let Some(node) = view.get_text::<Node>(node_id).filter(|node| is_needed && !is_ready(node)) {
+            if let Some(node) =
+                view.get_text::<Node>(node_id).filter(|node| is_needed && !is_ready(node))
+            {
                 return refuse(format!(
                     "node {} is not ready; wait for it, or remove it with 'skep node rm --force' if it is gone",
                     names::hostname(node)
                 ));
             }
         }
-        let (mut import, is_from_lost_node) = (import_of(&view, run), is_from_lost_node(&view, run));
+        let (mut import, is_from_lost_node) =
+            (import_of(&view, run), is_from_lost_node(&view, run));
         check_stop(&import, run)?;
         if is_from_lost_node {
             let names = with_companions(&view, &run.names(), &run.from_node_id);
@@ -220,17 +224,23 @@ impl Choice {
             let backup = find(&self.catalog, &request.backup_id)?;
             if backup.volume != name {
                 let id = backup.short_id();
-                return refuse(format!("backup {id} is not one of volume {name}; see 'skep backup ls'"));
+                return refuse(format!(
+                    "backup {id} is not one of volume {name}; see 'skep backup ls'"
+                ));
             }
             return Ok(backup.clone());
         }
         let is_meant = |backup: &&Backup| request.slot == 0 || backup.slot == request.slot;
         let mut backups = self.of_volume(name).filter(is_meant);
         let Some(newest) = backups.next() else {
-            return refuse(format!("volume {name} has no backup; see 'skep backup ls --all-swarms'"));
+            return refuse(format!(
+                "volume {name} has no backup; see 'skep backup ls --all-swarms'"
+            ));
         };
         if backups.any(|other| other.slot != newest.slot) {
-            return refuse(format!("several replicas have a volume {name}; choose one with --slot"));
+            return refuse(format!(
+                "several replicas have a volume {name}; choose one with --slot"
+            ));
         }
         Ok(newest.clone())
     }
@@ -291,15 +301,19 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
         let VolumePin { name, node_id, hostname, .. } = &pin;
         let newest = choice.of_volume(name).find(|backup| backup.slot == slot_of(&pin));
         let start_empty = if is_lost(tables, node_id) {
-            format!("'skep volume pin --force --node NODE {name}' and 'skep volume accept --empty {name}'")
+            format!(
+                "'skep volume pin --force --node NODE {name}' and 'skep volume accept --empty {name}'"
+            )
         } else {
             format!("'skep volume accept --empty {name}'")
         };
         let warning = match newest {
             Some(backup) if backup.kind() == backup::Kind::Files => {
-                let key = (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
+                let key =
+                    (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
                 let (node_id, hostname) = (node_id.clone(), hostname.clone());
-                let group = groups.entry(key).or_insert(Group { node_id, hostname, volumes: Vec::new() });
+                let group =
+                    groups.entry(key).or_insert(Group { node_id, hostname, volumes: Vec::new() });
                 let backup = Some(backup.clone());
                 group.volumes.push(RunVolume { name: name.clone(), slot: slot_of(&pin), backup });
                 continue;
@@ -346,13 +360,15 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     }
     for name in with_companions(tables, &run.names(), from_node_id) {
         if !run.concerns(&name) {
-            warnings.insert(format!("volume {name} is pinned on {hostname} too, and awaits its data"));
+            warnings
+                .insert(format!("volume {name} is pinned on {hostname} too, and awaits its data"));
         }
     }
     for user in users::of_volumes(tables, &run.names(), from_node_id) {
         if let Some(mount) = other_data(user.task.spec.as_deref()) {
             let (service, path) = (user.name(), bare(&mount.source));
-            warnings.insert(format!("{service} also writes to {path}, which stays on {from_hostname}"));
+            warnings
+                .insert(format!("{service} also writes to {path}, which stays on {from_hostname}"));
         }
     }
     warnings.into_iter().collect()

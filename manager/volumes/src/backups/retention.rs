@@ -16,7 +16,8 @@ pub fn has_shrunk(previous: &Backup, new: &Backup) -> bool {
     previous.kind == new.kind
         && previous.size_bytes > 0
         && (new.size_bytes == 0
-            || previous.size_bytes >= COMPARED_BYTES_MIN && new.size_bytes < previous.size_bytes / 2)
+            || previous.size_bytes >= COMPARED_BYTES_MIN
+                && new.size_bytes < previous.size_bytes / 2)
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.

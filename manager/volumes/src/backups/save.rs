@@ -262,8 +262,9 @@ fn record(tx: &mut Tx, backup: Backup) -> Result<()> {
 
 fn dump_command(tables: &Tables, run: &BackupRun) -> Result<ResticCommand> {
     let names = run.names();
-    let is_meant =
-        |task: &&Task| is_wanted(task) && is_running(task) && service_name(task) == run.service_name;
+    let is_meant = |task: &&Task| {
+        is_wanted(task) && is_running(task) && service_name(task) == run.service_name
+    };
     let container = tasks_on(tables, &names, &run.node_id).filter(is_meant).find_map(|task| {
         let RuntimeStatus::Container(container) = task.status.as_ref()?.runtime_status.as_ref()?;
         Some((task.id.clone(), container.container_id.clone()))

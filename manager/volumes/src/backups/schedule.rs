@@ -208,9 +208,12 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     // A run that has started may lack writes from before the request. But the first state belongs
     // to the command that has added the repository.
     let state = get::<BackupStatus>(tx, &status_key(Kind::Swarm, "", 0)).ok().flatten();
-    let is_first_state = run.kind() == Kind::Swarm && state.is_none_or(|state| state.last.is_none());
+    let is_first_state =
+        run.kind() == Kind::Swarm && state.is_none_or(|state| state.last.is_none());
     let is_enough = |other: &BackupRun| {
-        (other.started_at == 0 || is_first_state) && !other.is_cancelled && other.read_all >= run.read_all
+        (other.started_at == 0 || is_first_state)
+            && !other.is_cancelled
+            && other.read_all >= run.read_all
     };
     match others.into_iter().find(is_enough) {
         None => runs::create(tx, &mut run).map(|()| Some(run)),
@@ -245,7 +248,8 @@ mod tests {
     fn due(mode: Mode, fails: bool, minutes: impl Iterator<Item = i64>) -> Vec<i64> {
         let run = BackupRun { mode: mode.into(), ..Default::default() };
         let plan = Plan { run, schedule: "0 3 * * *".into() };
-        let (schedule, mut status) = (Schedule::from_text(&plan.schedule).unwrap(), BackupStatus::default());
+        let (schedule, mut status) =
+            (Schedule::from_text(&plan.schedule).unwrap(), BackupStatus::default());
         let is_due = |minute: &i64| {
             let now = 240 * HOUR + minute * 60;
             let is_due = advance(&mut status, &plan, &schedule, now);

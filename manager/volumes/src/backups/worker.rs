@@ -194,7 +194,12 @@ impl Runner {
     }
 
     /// A command for the run's transfer of a volume.
-    pub fn command(&self, action: Action, name: &str, part: ResticCommand) -> Result<VolumeCommand> {
+    pub fn command(
+        &self,
+        action: Action,
+        name: &str,
+        part: ResticCommand,
+    ) -> Result<VolumeCommand> {
         let restic = Some(ResticCommand { access: self.backups.repository()?.node_access, ..part });
         Ok(VolumeCommand { restic, ..VolumeCommand::new(action, name, self.run.transfer_id) })
     }
@@ -207,7 +212,9 @@ impl Runner {
         let mut answer = pin!(timeout(SILENCE_TIMEOUT, call).await.map_err(silent)??);
         let (mut buffer, mut last) = (BytesMut::new(), ResticProgress::default());
         let mut shown_at = Instant::now();
-        while let Some(data) = timeout(SILENCE_TIMEOUT, answer.try_next()).await.map_err(silent)?? {
+        while let Some(data) =
+            timeout(SILENCE_TIMEOUT, answer.try_next()).await.map_err(silent)??
+        {
             buffer.extend_from_slice(&data);
             while let Some(progress) = take_progress(&mut buffer) {
                 last = progress;
@@ -241,7 +248,8 @@ impl Runner {
             self.set(|run| {
                 run.message.clone_from(&operation.message);
                 if run.kind() == Kind::Volumes {
-                    (run.done_bytes, run.total_bytes) = (operation.copied_bytes, operation.size_bytes);
+                    (run.done_bytes, run.total_bytes) =
+                        (operation.copied_bytes, operation.size_bytes);
                 }
                 if !run.stopped_service_names.is_empty() {
                     run.downtime_millis = downtime_millis(&operation).unwrap_or(0);

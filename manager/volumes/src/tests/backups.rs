@@ -15,8 +15,11 @@ impl Swarm {
     /// The service runs on node1, and the swarm has a repository.
     async fn with_repository(first: Spec) -> Swarm {
         let swarm = Swarm::with(first).await;
-        let access =
-            ResticAccess { url: "/backups".into(), password: "secret".into(), ..Default::default() };
+        let access = ResticAccess {
+            url: "/backups".into(),
+            password: "secret".into(),
+            ..Default::default()
+        };
         let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
         assert_eq!(swarm.backups.add(request).await.unwrap().warnings, [""; 0]);
         pass(10).await;
@@ -48,7 +51,8 @@ impl Swarm {
     }
 
     async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
-        let find = || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
+        let find =
+            || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
         for _ in 0..10_000 {
             if find().phase() >= phase {
                 return find();
@@ -95,7 +99,11 @@ async fn only_the_mode_stop_restarts_the_service_and_the_label_pins_its_volume()
     ] {
         let swarm = Swarm::with_repository(spec).await;
         let run = swarm.finish(Kind::Volumes).await;
-        assert_eq!((run.phase(), run.downtime_millis > 0), (RunPhase::Done, starts.len() > 1), "{run:?}");
+        assert_eq!(
+            (run.phase(), run.downtime_millis > 0),
+            (RunPhase::Done, starts.len() > 1),
+            "{run:?}"
+        );
         assert_eq!((swarm.saved().await, swarm.starts("db")), (vec![1], starts));
         assert_eq!(swarm.status(Kind::Volumes).last.unwrap().kind(), kind);
         assert!(swarm.status(Kind::Swarm).last.is_some());
@@ -142,7 +150,10 @@ async fn a_backup_survives_each_fault_in_each_phase_or_fails_with_the_database_r
             assert_eq!(is_done, !saved.is_empty());
             let starts = swarm.starts("db");
             assert!(saved.iter().all(|writes| *writes > 0 && starts.contains(writes)));
-            assert_eq!((swarm.nodes_of("db"), &starts), ("node1".into(), &(0..starts.len() as u64).collect()));
+            assert_eq!(
+                (swarm.nodes_of("db"), &starts),
+                ("node1".into(), &(0..starts.len() as u64).collect())
+            );
         }
     }
 }
@@ -161,7 +172,11 @@ async fn a_restore_survives_each_fault_in_each_phase_or_leaves_the_old_data() {
             if run.phase() == RunPhase::Done {
                 assert_eq!(found, (node.into(), 1), "{fault} after {millis} ms");
             } else {
-                assert_eq!((fault, found), ("repository", ("node1".into(), 0)), "{millis}: {run:?}");
+                assert_eq!(
+                    (fault, found),
+                    ("repository", ("node1".into(), 0)),
+                    "{millis}: {run:?}"
+                );
             }
         }
     }
@@ -242,7 +257,11 @@ async fn a_cleanup_keeps_the_last_good_backup_and_those_of_the_original_swarm() 
         let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
         annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
     };
-    swarm.store.update(|tx| tx.modify::<Cluster>(&"cluster".parse().unwrap(), restore)).await.unwrap();
+    swarm
+        .store
+        .update(|tx| tx.modify::<Cluster>(&"cluster".parse().unwrap(), restore))
+        .await
+        .unwrap();
     swarm.change_leader();
     pass(30).await;
     for writes in [3, 4] {

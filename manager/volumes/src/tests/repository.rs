@@ -62,7 +62,14 @@ impl Repositories for FakeRepository {
         Ok(self.open()?.snapshots.iter().map(|(snapshot, _)| snapshot.clone()).collect())
     }
 
-    async fn save(&self, _: ResticAccess, host: &str, tags: &[String], _: &str, _: Bytes) -> Done<String> {
+    async fn save(
+        &self,
+        _: ResticAccess,
+        host: &str,
+        tags: &[String],
+        _: &str,
+        _: Bytes,
+    ) -> Done<String> {
         pass(1).await;
         Ok(self.open()?.add(host, tags, 0))
     }

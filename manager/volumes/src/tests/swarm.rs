@@ -64,8 +64,10 @@ impl Swarm {
             Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
         let (starts, loops) = (Starts::default(), JoinSet::new());
         let (repositories, state) = (nodes.repository.clone(), nodes.repository.clone());
-        let backups = Backups { volumes: volumes.clone(), clock: clock.clone(), repositories, state };
-        let mut swarm = Swarm { store, volumes, backups, nodes, starts, clock, loops, leaders: 0, _solo };
+        let backups =
+            Backups { volumes: volumes.clone(), clock: clock.clone(), repositories, state };
+        let mut swarm =
+            Swarm { store, volumes, backups, nodes, starts, clock, loops, leaders: 0, _solo };
         swarm.change_leader();
         pass(1).await;
         swarm
@@ -280,8 +282,10 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
                     starts.lock().push((service_name(&task).into(), start(&nodes, &task)));
                 }
                 let (state, timestamp) = (next.into(), Some(tx.now()));
-                let runtime_status = Some(task_status::RuntimeStatus::Container(Default::default()));
-                task.status = Some(TaskStatus { state, timestamp, runtime_status, ..Default::default() });
+                let runtime_status =
+                    Some(task_status::RuntimeStatus::Container(Default::default()));
+                task.status =
+                    Some(TaskStatus { state, timestamp, runtime_status, ..Default::default() });
                 tx.update(task)?;
             }
             Ok::<_, StoreError>(())

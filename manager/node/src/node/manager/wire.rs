@@ -25,8 +25,7 @@ use crate::{
     diagnosis::{DiagnosisService, ManagerParts, Reporter},
     leader::{LeaderContext, LeaderServices, ManagerContext, defaults::ClusterSeed},
     node::{
-        NodeFiles,
-        NodeError,
+        NodeError, NodeFiles,
         identity::{NodeIdentity, RaftLeader, StoreBlacklist},
         raft_admin::RaftAdminService,
         raft_group_handle::RaftGroupHandle,

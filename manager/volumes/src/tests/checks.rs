@@ -60,7 +60,7 @@ async fn a_move_is_refused_for_what_the_nodes_say() {
         ("node2", |facts| facts.other_containers.push("psql".into()), "psql on node2 uses"),
         ("node2", |facts| facts.files = 1, "on node2 has data; --replace"),
         ("node2", |facts| facts.id_mapping = "1.1".into(), "differ in userns-remap"),
-        ("node1", |facts| facts.size_bytes = 1, "has room for 0 MiB"),
+        ("node1", |facts| facts.size_bytes = 100 << 20, "has room for 99 MiB"),
         ("node2", |facts| facts.free_files = 0, "has room for 0 files"),
     ];
     let swarm = Swarm::with(database()).await;

@@ -91,7 +91,9 @@ impl Spec {
     }
 
     pub fn restart_attempts(self, attempts: u64) -> Spec {
-        self.task(|task| task.restart.get_or_insert_default().max_attempts = attempts)
+        let condition = RestartCondition::Any.into();
+        let policy = RestartPolicy { condition, max_attempts: attempts, ..Default::default() };
+        self.task(|task| task.restart = Some(policy))
     }
 
     fn task(mut self, change: impl FnOnce(&mut TaskSpec)) -> Spec {

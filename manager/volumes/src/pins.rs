@@ -9,13 +9,13 @@ use skep_objects::{
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
     skep::{
-        PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
+        BackupStatus, PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
         local_volume::State, pinned_data::State as DataState,
     },
     swarmkit::Node,
 };
 use skep_resources::{
-    delete_damaged, job_schedule,
+    backups, delete_damaged, job_schedule,
     volumes::{self, add_pin, hostname, new_pin, record_copy},
 };
 use skep_store::{Tables, Tx};
@@ -119,7 +119,10 @@ fn has_had_data(
         let schedule = job_schedule::get(tables, &user.service.id);
         user.backs_up(name) && schedule.is_ok_and(|schedule| schedule.last_success_at.is_some())
     };
-    former.is_some_and(had_data) || users::all(tables).iter().any(has_saved)
+    let is_saved = |status: &BackupStatus| status.volume == name && status.last.is_some();
+    former.is_some_and(had_data)
+        || backups::statuses(tables).iter().any(is_saved)
+        || users::all(tables).iter().any(has_saved)
 }
 
 fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {

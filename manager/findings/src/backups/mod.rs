@@ -152,7 +152,11 @@ impl Results<'_> {
         } else if self.is_overdue(status) {
             Finding::new(id, Severity::Problem, overdue, last, OVERDUE_ADVICE)
         } else {
-            return (status.kind() != Kind::Cleanup).then(|| Finding::fine(id, last));
+            let what = match status.succeeded_at {
+                0 => format!("the first {subject} is due in {}", age(self.now, status.next_at)),
+                _ => last,
+            };
+            return (status.kind() != Kind::Cleanup).then(|| Finding::fine(id, what));
         };
         let start = Action::skep(ActionKind::RunBackup, command.iter().copied());
         Some(finding.actions([show_backups(), start]))

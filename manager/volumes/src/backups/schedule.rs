@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_cron::Schedule;
+use skep_objects::{containers::service, quote::bare};
 use skep_proto::skep::{
     BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
     backup_run::{Kind, Mode},
@@ -65,7 +66,7 @@ impl Backups {
             let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
             let mut others = statuses(&view);
             others.retain(|status| {
-                let stays = status.schedule.is_empty() && is_pinned(&view, &status.volume);
+                let stays = status.schedule.is_empty() && is_needed(&view, status);
                 !stays && !planned.contains(&status.key())
             });
             plans.retain(|plan| {
@@ -95,7 +96,7 @@ impl Backups {
         if let Some(name) = volumes.iter().find(|name| !is_planned(name)) {
             return refuse(format!(
                 "no service backs up volume {}; see 'skep volume ls', and give its service the label skep.volume-backup",
-                skep_objects::quote::bare(name)
+                bare(name)
             ));
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
@@ -221,10 +222,15 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     }
 }
 
-/// The status of a volume that has lost its label stays as long as its pin.
+/// The last backup of a volume without a schedule still says that the volume had data.
+fn is_needed(tables: &Tables, status: &BackupStatus) -> bool {
+    is_pinned(tables, &status.volume)
+        || status.last.is_some() && service(tables, &status.service_name).is_some()
+}
+
 fn end_schedule(tx: &mut Tx, status: &BackupStatus) -> Result<()> {
     match get::<BackupStatus>(tx, &status.key())? {
-        Some(status) if is_pinned(tx, &status.volume) => Ok(save(tx, &unscheduled(status))?),
+        Some(status) if is_needed(tx, &status) => Ok(save(tx, &unscheduled(status))?),
         _ => Ok(delete::<BackupStatus>(tx, &status.key())?),
     }
 }

@@ -8,7 +8,10 @@ use skep_proto::{
     skep::{AcceptVolumeRequest, FoundData, VolumeChange, VolumePin, pinned_data::State},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
-use skep_resources::volumes::{self, hostname};
+use skep_resources::{
+    backups::status_of,
+    volumes::{self, hostname},
+};
 use skep_store::{Tables, Tx};
 
 use super::set_data;
@@ -45,6 +48,12 @@ impl Volumes {
                  restore an earlier one, run 'skep service update --cron-suspend {job}'"
             )
         }));
+        let status = status_of(&self.store.view(), &pin);
+        if status.is_some_and(|status| status.last.is_some() && !status.schedule.is_empty()) {
+            change.warnings.push(format!(
+                "the next backup saves this data as the newest; 'skep backup ls {name}' lists the earlier ones"
+            ));
+        }
         if !dry_run {
             let state = if *empty { State::AcceptedEmpty } else { State::Accepted };
             let accept = |tx: &mut Tx| {

@@ -3,6 +3,7 @@
 use skep_objects::pinned_data::RESTORED_LABEL;
 use skep_proto::skep::backup_run::{Kind, Phase as RunPhase};
 use skep_resources::backups::{runs, statuses};
+use skep_restic::catalog;
 
 use super::*;
 use crate::backups::cancel;
@@ -236,6 +237,62 @@ async fn a_failed_restore_leaves_a_missing_volume_waiting() {
     swarm.nodes.repository.content().is_down = false;
     swarm.until_run(swarm.start_restore("", false).await.unwrap(), RunPhase::Done).await;
     assert_eq!(swarm.starts("db"), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_with_a_backup_awaits_its_data_also_if_it_was_unpinned() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").replicas(0)).await;
+    swarm.unpin().await.unwrap();
+    pass(60).await;
+    swarm.pin("node2", true).await.unwrap();
+    swarm.create(labelled("files")).await;
+    swarm.assert_waits("db", "awaits its data on node2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_refused_for_a_dump_another_volume_or_a_small_disk() {
+    let swarm = Swarm::with_backup().await;
+    let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
+    let other =
+        RestoreBackupsRequest { volumes: vec!["logs".into()], backup_id, ..Default::default() };
+    assert_refused(swarm.backups.restore(&other).await, "is not one of volume logs");
+    swarm.nodes.disk("node1").inspection = Some(|facts| facts.free_bytes = 0);
+    assert_refused(swarm.start_restore("", true).await, "has room for 0 MiB");
+    swarm.create(service("db").label("skep.volume-backup.command=dump")).await;
+    swarm.finish(Kind::Volumes).await;
+    assert_refused(swarm.start_restore("", true).await, "is a dump");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_replica_gets_its_own_backup_back() {
+    let swarm = Swarm::with_repository(labelled("files")).await;
+    swarm.create(labelled("files").replicas(2)).await;
+    let second = swarm.tasks("db")[1].node_id.clone();
+    swarm.nodes.disk(&second).writes = Some(5);
+    swarm.start_run(Kind::Volumes).await;
+    pass(30).await;
+    assert_refused(swarm.start_restore("", true).await, "choose one with --slot");
+    swarm.nodes.disk(&second).writes = Some(9);
+    let volumes = vec!["data".into()];
+    let request = RestoreBackupsRequest { volumes, slot: 2, stop: true, ..Default::default() };
+    let run = swarm.backups.restore(&request).await.unwrap().runs.remove(0);
+    assert_eq!(swarm.until_run(run.number, RunPhase::Done).await.node_id, second);
+    assert_eq!(swarm.starts("db"), [0, 0, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_without_a_receipt_is_not_restored_and_goes_after_the_next_backup() {
+    let swarm = Swarm::with_backup().await;
+    let last = swarm.status(Kind::Volumes).last.unwrap();
+    let tags = catalog::tags(&Backup { number: last.number + 1, ..last.clone() }, 1);
+    let id = swarm.nodes.repository.content().add(&catalog::host(&last.swarm), &tags, 3);
+    assert_eq!(swarm.saved().await, [1]);
+    for expected in [Some(3), None] {
+        swarm.finish(Kind::Cleanup).await;
+        assert_eq!(swarm.nodes.repository.content().writes(&id), expected);
+        swarm.finish(Kind::Volumes).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

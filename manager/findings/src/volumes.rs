@@ -144,6 +144,9 @@ fn lost_data(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding>
     if let Some(restore) = restores::in_progress(tables, &volume.name) {
         return Some(restore);
     }
+    if volume.state() == State::NodeRemoved {
+        return Some(restores::of_removed_node(tables, volume));
+    }
     if let Some(hint) = volume.pin.as_ref().and_then(|pin| restores::hint(tables, pin, now)) {
         finding.remedy.text = format!("{}. {}", capitalized(&hint), finding.remedy.text);
     }

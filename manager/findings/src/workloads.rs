@@ -9,28 +9,24 @@ use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
     names,
-    node::is_lost,
     service::is_job,
     task::{created_at, has_failed, is_alive},
-    volumes::of_task,
     warnings::MAY_LOSE_DATA,
 };
 use skep_proto::{
     canary::step_message,
     skep::JobRunState,
-    sticky::pinned_node,
-    swarmkit::{Node, Service, Task},
+    swarmkit::{Service, Task},
 };
 use skep_resources::{
     data_warnings::{DataWarnings, NO_REPOSITORY},
     job_schedule,
-    volumes::pin,
 };
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX, actions, backups::restores, objects};
+use super::{Facts, LISTED_MAX, actions, objects};
 
 fn of_services<F: IntoIterator<Item = Finding>>(
     facts: &Facts<'_>,
@@ -49,8 +45,7 @@ fn of_services<F: IntoIterator<Item = Finding>>(
 pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let finding = |task: &Arc<Task>| {
-        let others = notes::data_hints(tables, task)?;
-        let hints = [restore_hints(tables, task, skep_https::seconds(facts.now)), others].concat();
+        let hints = notes::data_hints(tables, task)?;
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
         let advice = format!("Bring the node back; or {}.", hints.join("; or "));
         let what = format!("task {}: {why}", names::task(task));
@@ -66,18 +61,6 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
         )
     };
     tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
-}
-
-/// The backups of the volumes of a task whose node is down or removed.
-fn restore_hints(tables: &Tables, task: &Task, now: i64) -> Vec<String> {
-    let Some(node_id) = pinned_node(task) else { return Vec::new() };
-    if tables.get::<Node>(&node_id).is_some_and(|node| !is_lost(node)) {
-        return Vec::new();
-    }
-    let volumes = of_task(task);
-    let pins =
-        volumes.iter().filter_map(|volume| pin(tables, &volume.name, node_id.as_str()).ok()?);
-    pins.filter_map(|pin| restores::hint(tables, &pin, now)).collect()
 }
 
 /// Reports canary updates that wait for an operator.

@@ -43,9 +43,13 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     let lacks =
         volume.state() == State::Missing || volume.state() == State::NotReporting && !is_known;
     if !request.force && (volume.is_old || lacks) {
-        let has = if volume.is_old { "only an old copy" } else { "no known copy" };
+        let (has, then) = if volume.is_old {
+            ("only an old copy", ", after which 'skep volume accept' starts tasks on that copy")
+        } else {
+            ("no known copy", "")
+        };
         return refuse(format!(
-            "{host} has {has} of volume {name}; 'skep volume move' brings the data there, and --force pins it anyway"
+            "{host} has {has} of volume {name}; 'skep volume move' brings the data there, and --force pins it anyway{then}"
         ));
     }
     let replaced = if request.add || volume.pin.is_some() { None } else { replaced_pin(tx, name)? };

@@ -14,7 +14,7 @@ pub const RESTORED_LABEL: &str = "skep.restored-pins";
 
 /// The beginning of the advice for a volume that lacks its data.
 const FILL_ADVICE: &str =
-    "bring the data back with a restore job, 'skep volume import' or 'skep volume restore'";
+    "bring the data back with 'skep volume restore', 'skep volume import' or a restore job";
 
 /// Whether the cluster has [`RESTORED_LABEL`].
 pub fn is_just_restored(tables: &Tables) -> bool {
@@ -106,7 +106,11 @@ pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
             format!("{fill}. To start without data"),
         ),
         State::Awaited => {
-            (format!("awaits its data on {hostname}"), format!("{fill}. To start without data"))
+            let accept = format!("'skep volume accept {name}' uses files that are there already");
+            (
+                format!("awaits its data on {hostname}"),
+                format!("{fill}. {accept}. To start without data"),
+            )
         }
         State::Old => {
             (format!("is an old copy on {hostname}"), format!("{fill}. To go back to the old copy"))

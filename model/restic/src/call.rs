@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     Progress, Restic, ResticError,
@@ -95,16 +95,27 @@ impl Restic {
     }
 
     async fn run_once(&self, call: &Call) -> Done<Vec<u8>> {
-        let mut process = Process::start(self, call)?;
-        let output = timeout(call.timeout, collect(&mut process, &call.stdout)).await;
-        output.map_err(|_| process.timed_out(call.timeout))?
+        collect(&mut Process::start(self, call)?, call).await
     }
 }
 
-async fn collect(process: &mut Process, stdout: &Stdout) -> Done<Vec<u8>> {
-    let (mut output, mut lines) = (Vec::new(), Lines::default());
-    while let Some(data) = process.read().await? {
-        match stdout {
+/// The next output, within the call's time. A removed lock gives the call more time.
+async fn read(process: &mut Process, began: Instant, limit: Duration) -> Done<Option<Bytes>> {
+    let left = |limit: Duration| limit.saturating_sub(began.elapsed());
+    match timeout(left(limit), process.read()).await {
+        Ok(data) => data,
+        Err(_) if process.awaits_removed_lock() => {
+            let limit = limit.saturating_add(LONG_TIMEOUT);
+            timeout(left(limit), process.read()).await.map_err(|_| process.timed_out(limit))?
+        }
+        Err(_) => Err(process.timed_out(limit)),
+    }
+}
+
+async fn collect(process: &mut Process, call: &Call) -> Done<Vec<u8>> {
+    let (mut output, mut lines, began) = (Vec::new(), Lines::default(), Instant::now());
+    while let Some(data) = read(process, began, call.timeout).await? {
+        match &call.stdout {
             Stdout::Ignore => {}
             Stdout::Keep if output.len() > OUTPUT_BYTES_MAX => {
                 return Err(unexpected(format!("more than {} MiB", OUTPUT_BYTES_MAX >> 20)));

@@ -83,6 +83,7 @@ pub struct Messages {
     fatal: Option<String>,
     last_retry: Option<String>,
     open_attempts: u32,
+    awaits_removed_lock: bool,
     others: Vec<String>,
 }
 
@@ -96,6 +97,7 @@ impl Messages {
             fatal: None,
             last_retry: None,
             open_attempts: 0,
+            awaits_removed_lock: false,
             others: Vec::new(),
         }
     }
@@ -142,7 +144,17 @@ impl Messages {
         }
     }
 
+    /// Whether restic has listed a lock that another process has removed since. Version 0.14 then
+    /// retries for about a minute, and continues.
+    pub fn awaits_removed_lock(&self) -> bool {
+        self.awaits_removed_lock
+    }
+
     fn add_retry(&mut self, line: &str) -> Done {
+        self.awaits_removed_lock = line.starts_with("Load(<lock/") && has(line, MISSING);
+        if self.awaits_removed_lock {
+            return Ok(());
+        }
         self.last_retry = Some(line.to_owned());
         self.open_attempts += u32::from(has(line, OPENING));
         match self.classify(line) {

@@ -72,6 +72,7 @@ impl Process {
     }
 
     /// The next part of the standard output. `None` means that restic has ended with success.
+    /// Safe to cancel.
     pub async fn read(&mut self) -> Done<Option<Bytes>> {
         let Some(running) = &mut self.running else { return Ok(None) };
         while let Some(output) = running.output.try_next().await.map_err(broken)? {
@@ -87,6 +88,11 @@ impl Process {
         let status = running.child.wait().await.map_err(broken)?;
         self.running = None;
         self.messages.result(status).map(|()| None)
+    }
+
+    /// See [`Messages::awaits_removed_lock`].
+    pub fn awaits_removed_lock(&self) -> bool {
+        self.messages.awaits_removed_lock()
     }
 
     /// The error for a restic that has taken longer than this.

@@ -123,7 +123,7 @@ pub fn progress(run: &BackupRun) -> String {
         _ if !run.message.is_empty() => format!("{phase}: {}", run.message),
         (done, _) if done == 0 || !is_transfer => phase.to_owned(),
         (done, 0) => format!("{phase}, {}", bytes(done)),
-        (done, total) => format!("{phase}, {} of {}", bytes(done), bytes(total)),
+        (done, total) => format!("{phase}, {} of {}", bytes(done), bytes(total.max(done))),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What backups add to the findings about lost data.
 
-use skep_diagnosis::{Finding, Id, Severity, title};
-use skep_proto::skep::{BackupRun, VolumePin, backup, backup_run::Kind};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
+use skep_proto::skep::{BackupRun, LocalVolume, VolumePin, backup, backup_run::Kind};
 use skep_resources::backups::{repository, runs, status_of};
 use skep_store::Tables;
 
@@ -20,6 +20,25 @@ pub fn in_progress(tables: &Tables, name: &str) -> Option<Finding> {
         "Its tasks start by themselves afterwards. See the progress:",
     );
     Some(finding.actions([show_backups()]))
+}
+
+/// A volume whose node has gone before it could confirm the data, as in a rebuild.
+pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
+    let LocalVolume { name, hostname, .. } = volume;
+    let what = format!("volume {name} is pinned on {hostname}, which was removed");
+    let (advice, words): (_, &[&str]) = match repository(tables) {
+        Ok(None) => (
+            "Pin it on another node, and then fill it:",
+            &["volume", "pin", "--force", "--node", "NODE", name],
+        ),
+        _ => (
+            "Its tasks wait. Restore all such volumes onto the present nodes:",
+            &["volume", "restore", "--all"],
+        ),
+    };
+    let title = title!("a volume awaits its data");
+    let finding = Finding::new(Id::VolumeData, Severity::Problem, title, what, advice);
+    finding.actions([Action::skep(ActionKind::Run, words.iter().copied())])
 }
 
 /// How to restore the last backup of a pinned volume, if it has one.

@@ -18,11 +18,11 @@ use skep_objects::{
 use skep_orchestrator::{canary::CanaryUpdate, sticky::is_waiting};
 use skep_proto::{
     canary::step_message,
-    skep::{JobRun, StickySlot},
+    skep::{JobRun, StickySlot, VolumePin},
     sticky::pinned_node,
     swarmkit::{Node, Service, ServiceSpec, Task},
 };
-use skep_resources::{data_warnings::DataWarnings, job_schedule, volumes};
+use skep_resources::{backups::status_of, data_warnings::DataWarnings, job_schedule, volumes};
 use skep_store::{By, Tables};
 
 /// Warnings about settings that are probably unintended.
@@ -197,6 +197,12 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     if is_up && pin.is_some() {
         let names = Vec::from_iter(pins.iter().map(|pin| pin.name.as_str())).join(" ");
         hints.push(format!("to move it with its data, run `skep volume move {names} --to NODE`"));
+    }
+    let has_backup =
+        |pin: &&VolumePin| status_of(tables, pin).is_some_and(|status| status.last.is_some());
+    let saved = Vec::from_iter(pins.iter().filter(has_backup).map(|pin| pin.name.as_str()));
+    if !is_up && !saved.is_empty() {
+        hints.push(format!("to restore its backup, run `skep volume restore {}`", saved.join(" ")));
     }
     match (slot, pin) {
         (Some(slot), pin) if pin.is_none_or(|pin| pin.service_name == name) => {

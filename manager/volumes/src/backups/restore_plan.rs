@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
     names,
-    pinned_data::{is_wrong, may_be_new},
+    pinned_data::is_wrong,
     quote::bare,
     volumes::{is_valid_name, other_data},
 };
@@ -321,7 +321,9 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
             Some(_) => format!(
                 "the backup of volume {name} is a dump; start it empty with {start_empty}, and load the output of 'skep volume restore {name}'"
             ),
-            None if may_be_new(&pin) && pin.service_name.is_empty() => continue,
+            None if users::of_volumes(tables, std::slice::from_ref(name), node_id).is_empty() => {
+                continue;
+            }
             None => format!(
                 "volume {name} of {hostname} has no backup, so its tasks wait; to start it empty, run {start_empty}"
             ),

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use skep_cron::Schedule;
 use skep_proto::skep::{
-    BackupLineage, BackupRun, BackupRuns, BackupStatus,
+    BackupLineage, BackupRun, BackupRuns, BackupStatus, RunVolume,
     backup_run::{Kind, Phase},
 };
 use skep_resources::{
     Typed as _,
-    backups::{lineage, runs, statuses},
+    backups::{lineage, runs, status_key, statuses},
     delete, get, numbers, save,
 };
 use skep_restic::catalog::restored_name;
@@ -126,6 +126,9 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
         record(&mut status, run, now);
         save(tx, &status)?;
     }
+    if (run.kind(), run.phase()) == (Kind::Restore, Phase::Done) {
+        run.volumes.iter().try_for_each(|volume| record_restore(tx, volume))?;
+    }
     let ended = runs(tx).into_iter().rev().filter(BackupRun::has_ended).skip(KEPT_MAX);
     for old in ended.filter(|old| now - old.ended_at >= FOLLOWED_SECONDS).take(KEPT_MAX) {
         delete::<BackupRun>(tx, &old.key())?;
@@ -148,6 +151,21 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
         _ if status.failures > 0 => status.failed_at = now,
         _ => {}
     }
+}
+
+/// A restore ends the failures for lack of data. After a rebuild, its backup can be newer than the
+/// status.
+fn record_restore(tx: &mut Tx, volume: &RunVolume) -> Result<()> {
+    let key = status_key(Kind::Volumes, &volume.name, volume.slot);
+    let Ok(Some(mut status)) = get::<BackupStatus>(tx, &key) else { return Ok(()) };
+    (status.failures, status.error) = (0, String::new());
+    if let Some(backup) = volume.backup.clone().filter(|backup| backup.volume == volume.name)
+        && lineage(tx)?.contains(&backup.swarm)
+        && backup.created_at > status.succeeded_at
+    {
+        (status.succeeded_at, status.last) = (backup.created_at, Some(backup));
+    }
+    Ok(save(tx, &status)?)
 }
 
 /// Asks the leader to end the runs of a volume, or all runs, and returns them. A restore that

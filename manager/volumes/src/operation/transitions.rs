@@ -12,12 +12,13 @@ use skep_proto::{
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
-    swarmkit::Task,
+    swarmkit::{Node, Task},
 };
 use skep_resources::{
     save,
     volumes::{pin, record_copy},
 };
+use skep_scheduler::placement::is_active;
 use skep_store::Tx;
 
 use super::{marks, tasks_on};
@@ -30,7 +31,12 @@ use crate::{
 /// Locks the volumes, and has their tasks stopped.
 pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     let users = checks::restart(tx, operation)?;
-    operation.service_names = service_names(users.iter().filter(|user| user.should_run()));
+    // A task that is pending on a drained node stays so, and is not waited for.
+    let takes_tasks =
+        tx.get_text::<Node>(&operation.to_node_id).is_some_and(|node| is_active(node));
+    let restarted =
+        users.iter().filter(|user| user.should_run() && (takes_tasks || user.is_active()));
+    operation.service_names = service_names(restarted);
     let tasks = tasks_on(tx, &operation.volumes, &operation.node_id);
     let tasks: Vec<&Task> = tasks.filter(|task| is_alive(task) && is_on_worker(task)).collect();
     if let Some(job) = tasks.iter().find(|task| is_of_job(task)) {

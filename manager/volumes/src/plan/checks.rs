@@ -10,7 +10,7 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::needs_local_data,
-    skep::VolumeOperation,
+    skep::{VolumeOperation, volume_operation::Kind},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
 use skep_resources::{
@@ -79,9 +79,10 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
     let mut users = users::of_volumes(tables, &operation.volumes, &operation.node_id);
     users.retain(|user| user.service.id != operation.job_id);
     for user in users.iter().filter(|user| user.is_active()) {
-        if is_being_updated(&user.service) {
+        // An update that fails on broken data can end only after an import.
+        if is_being_updated(&user.service) && operation.kind() != Kind::Import {
             return Err(VolumeError::Interrupted(format!(
-                "an update of {} has not ended; finish it or roll it back",
+                "an update of {} has not ended; let it finish, promote its canaries, or roll it back",
                 user.name()
             )));
         }

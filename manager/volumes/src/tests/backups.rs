@@ -296,6 +296,25 @@ async fn a_snapshot_without_a_receipt_is_not_restored_and_goes_after_the_next_ba
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_paused_update_does_not_prevent_a_restore() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").image(CRASHES)).await;
+    pass(60).await;
+    let number = swarm.start_restore("", true).await.unwrap();
+    swarm.until_run(number, RunPhase::Done).await;
+    assert!(swarm.until(Phase::Done).await.is_committed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_volume_of_a_drained_node_is_saved() {
+    let swarm = Swarm::with_repository(labelled("stop")).await;
+    swarm.set_availability("node1", Availability::Drain).await;
+    pass(30).await;
+    let run = swarm.finish(Kind::Volumes).await;
+    assert_eq!((run.phase(), swarm.saved().await), (RunPhase::Done, vec![1]), "{run:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cleanup_keeps_the_last_good_backup_and_those_of_the_original_swarm() {
     let spec = labelled("files").label("skep.volume-backup.keep=last=1");
     let mut swarm = Swarm::with_repository(spec).await;

@@ -86,3 +86,13 @@ fn a_list_fails_if_a_snapshot_could_not_be_downloaded() {
     assert_eq!(list("load <snapshot/58>: invalid data returned"), Ok(()));
     assert_eq!(list("open /r/snapshots/58: no such file or directory"), Ok(()));
 }
+
+#[test]
+fn a_lock_that_another_machine_has_removed_is_no_cause() {
+    let retry = "Load(<lock/7a>, 0, 0) returned error, retrying after 1s: The specified key does not exist.";
+    let mut messages = Messages::new(Arc::default(), None);
+    messages.add(retry).unwrap();
+    assert!(messages.awaits_removed_lock());
+    let check = result(1, &format!("{retry}\nFatal: repository contains errors"), false);
+    assert!(matches!(check, Err(ResticError::Damaged(_))), "{check:?}");
+}

@@ -88,6 +88,11 @@ impl Add {
         for line in self.advice(&access, &added.url, is_locked) {
             session.output.line(line)?;
         }
+        if self.replace
+            && added.statuses.iter().all(|status| status.volume.is_empty() || status.last.is_none())
+        {
+            eprintln!("Note: 'skep backup run' saves the volumes there before their next due time");
+        }
         let first = async {
             let started = start::swarm_backup(&session.connection).await?;
             runs::finish(session, started, &self.wait).await

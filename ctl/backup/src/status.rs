@@ -47,7 +47,10 @@ impl Status {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let now = i64::try_from(now).unwrap_or(i64::MAX);
         let statuses = &repository.statuses;
-        let mut rows = Vec::from_iter(statuses.iter().map(|status| row(status, &running, now)));
+        let has_damage = statuses.iter().any(|status| status.is_damaged);
+        let mut rows = Vec::from_iter(
+            statuses.iter().map(|status| row(status, &running, state(status, has_damage, now))),
+        );
         let others = running.iter().filter(|run| !statuses.iter().any(|status| run.is_for(status)));
         rows.extend(others.map(run_row));
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
@@ -83,7 +86,7 @@ async fn read(connection: &Connection) -> Result<(RepositorySummary, Vec<BackupR
     Ok((repository, running))
 }
 
-fn row(status: &BackupStatus, running: &[BackupRun], now: i64) -> Value {
+fn row(status: &BackupStatus, running: &[BackupRun], state: &str) -> Value {
     let name = match status.kind() {
         Kind::Volumes => name_with_slot(&status.volume, status.slot),
         Kind::Swarm => SWARM_STATE.to_owned(),
@@ -98,12 +101,12 @@ fn row(status: &BackupStatus, running: &[BackupRun], now: i64) -> Value {
         "LastGood": last_good,
         "Size": status.last.as_ref().map(|last| bytes(last.size_bytes)).unwrap_or_default(),
         "Next": time(status.next_at).unwrap_or_default(),
-        "Status": run.map_or_else(|| state(status, now).to_owned(), progress),
+        "Status": run.map_or_else(|| state.to_owned(), progress),
         "Error": status.error,
     })
 }
 
-fn state(status: &BackupStatus, now: i64) -> &'static str {
+fn state(status: &BackupStatus, has_damage: bool, now: i64) -> &'static str {
     if status.is_damaged {
         "damaged"
     } else if status.kind() == Kind::Volumes && status.schedule.is_empty() {
@@ -114,6 +117,8 @@ fn state(status: &BackupStatus, now: i64) -> &'static str {
         "overdue"
     } else if status.succeeded_at == 0 {
         "scheduled"
+    } else if has_damage && status.last.is_some() {
+        "may be damaged"
     } else if status.last.as_ref().is_some_and(|last| last.shrunk_from_bytes > 0) {
         "much smaller"
     } else {

@@ -71,7 +71,8 @@ pub fn redact(access: &ResticAccess, text: &str) -> String {
     }
     for (name, value) in &access.environment {
         let name = name.to_ascii_uppercase();
-        if value.len() >= SECRET_BYTES_MIN && SECRET_WORDS.iter().any(|word| name.contains(word)) {
+        let is_secret = name != "NO_PROXY" && SECRET_WORDS.iter().any(|word| name.contains(word));
+        if is_secret && value.len() >= SECRET_BYTES_MIN {
             text = text.replace(value.as_str(), HIDDEN);
         }
     }

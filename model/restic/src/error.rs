@@ -30,7 +30,7 @@ pub enum ResticError {
     #[error("cannot reach the repository ({0}); check its URL, its server and the network")]
     Unreachable(String),
     /// The storage has no space or quota left.
-    #[error("the repository is full ({0}); give it more space, or keep fewer backups")]
+    #[error("the repository is full ({0}); give it more space, which even a cleanup needs")]
     Full(String),
     /// Data is missing from the repository, or has changed.
     #[error("the repository is damaged ({0}); run 'restic check --read-data' for repair advice")]

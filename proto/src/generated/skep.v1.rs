@@ -6404,7 +6404,8 @@ pub struct BackupRun {
     pub done_bytes: u64,
     #[prost(uint64, tag = "19")]
     pub total_bytes: u64,
-    /// What it waits for, why it has failed, or the result of a check or a cleanup.
+    /// What it waits for, why it has failed, the result of a check or a cleanup,
+    /// or why a backup that is done cannot be trusted.
     #[prost(string, tag = "20")]
     pub message: ::prost::alloc::string::String,
     /// Unix seconds.

@@ -133,7 +133,12 @@ pub fn report(output: &mut Output, runs: &[BackupRun]) -> Result<(), Failure> {
     for run in runs {
         let failure = |how: &str| Failure::Invalid(one_line(&format!("{} {how}", run.title())));
         match run.phase() {
-            Phase::Done => print_result(output, run)?,
+            Phase::Done => {
+                print_result(output, run)?;
+                if matches!(run.kind(), Kind::Volumes | Kind::Swarm) && !run.message.is_empty() {
+                    failures.push(failure(&format!("is saved, but {}", run.message)));
+                }
+            }
             Phase::Failed => failures.push(failure(&format!("has failed: {}", run.message))),
             Phase::Cancelled => failures.push(failure("was cancelled")),
             _ => output.line(one_line(&format!("Started {}", run.title())))?,

@@ -43,7 +43,9 @@ pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(results.failed_volumes().into_iter().take(LISTED_MAX));
     found.extend(results.overdue_volumes());
     found.extend(results.volumes().filter_map(|status| results.shrunk(status)).take(LISTED_MAX));
-    found.extend(results.good_volumes());
+    if !results.statuses.iter().any(|status| status.is_damaged) {
+        found.extend(results.good_volumes());
+    }
     found
 }
 
@@ -268,7 +270,7 @@ fn damage(check: &BackupStatus) -> Finding {
         Id::BackupDamage,
         Severity::Problem,
         title!("the repository has damaged data"),
-        "the last check has found damage in the repository, so a restore may fail",
+        "the last check has found damage in the repository, so a restore may fail, also of newer backups",
         format!(
             "Repair it with restic, or add another repository. Until a check succeeds, no backups \
              are deleted. The result: {}. Check again:",

@@ -13,7 +13,7 @@ use skep_restic::{
     ResticError,
     catalog::{Catalog, SWARM_FILE, Series, series},
 };
-use skep_store::Tables;
+use skep_store::{Tables, Tx};
 
 use super::{
     retention, sources, stored_repository, swarm_name,
@@ -35,6 +35,9 @@ impl Runner {
         if matches!(checked, Ok(()) | Err(ResticError::Damaged(_))) {
             self.write(|tx, _| {
                 let mut status = check_status(tx);
+                if status.is_damaged && checked.is_ok() {
+                    forget_failed_cleanups(tx)?;
+                }
                 status.is_damaged = checked.is_err();
                 status.checks = status.checks.wrapping_add(checked.is_ok().into());
                 Ok(save(tx, &status)?)
@@ -66,8 +69,7 @@ impl Runner {
 
     pub(super) async fn clean_up(&mut self) -> Result<()> {
         if check_status(&self.store().view()).is_damaged {
-            let message = "removed nothing, because the last check has found damage";
-            return self.set(|run| message.clone_into(&mut run.message)).await;
+            return refuse("removed nothing, because the last check has found damage");
         }
         self.set(|run| enter(run, Phase::Running)).await?;
         let catalog = self.backups.catalog().await?;
@@ -83,9 +85,15 @@ impl Runner {
     }
 }
 
-fn check_status(tables: &Tables) -> BackupStatus {
+pub fn check_status(tables: &Tables) -> BackupStatus {
     let stored = get(tables, &status_key(Kind::Check, "", 0)).ok().flatten();
     stored.unwrap_or_else(|| BackupStatus { kind: Kind::Check.into(), ..Default::default() })
+}
+
+/// The cleanups that damage has prevented say nothing about the next one.
+fn forget_failed_cleanups(tx: &mut Tx) -> Result<()> {
+    let Ok(Some(status)) = get(tx, &status_key(Kind::Cleanup, "", 0)) else { return Ok(()) };
+    Ok(save(tx, &BackupStatus { failures: 0, error: String::new(), ..status })?)
 }
 
 /// A backup that `doctor` counts on may have been deleted in the repository.

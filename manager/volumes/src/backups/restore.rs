@@ -154,6 +154,7 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
             return refuse(format!("volume {name} is already pinned on {}", run.hostname));
         }
         relocate(tx, &old, node_id.parse().ok())?;
+        record_copy(tx, &VolumeCopy { name: name.clone(), node_id: old.node_id, is_old: true })?;
         if let Some(new) = pin(tx, name, node_id)? {
             set_data(tx, &new, in_state(&new.data.clone().unwrap_or_default(), State::Awaited))?;
         }

@@ -6,6 +6,7 @@ use skep_objects::{
     names,
     pinned_data::is_wrong,
     quote::bare,
+    update_phase::UpdatePhase,
     volumes::{is_valid_name, other_data},
 };
 use skep_proto::{
@@ -351,6 +352,15 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
         }
     }
     let BackupRun { from_node_id, from_hostname, hostname, .. } = run;
+    let node_id = if from_node_id.is_empty() { &run.node_id } else { from_node_id };
+    for user in users::of_volumes(tables, &run.names(), node_id) {
+        if UpdatePhase::of(&user.service).has_failed() {
+            warnings.insert(format!(
+                "the update of {} stays paused; afterwards, deploy it again or roll it back",
+                user.name()
+            ));
+        }
+    }
     if from_node_id.is_empty() {
         return warnings.into_iter().collect();
     }

@@ -15,7 +15,10 @@ use skep_resources::{
 use skep_restic::catalog::restored_name;
 use skep_store::{Tables, Tx};
 
-use super::schedule::{overdue_after, status_keys};
+use super::{
+    maintenance::check_status,
+    schedule::{overdue_after, status_keys},
+};
 use crate::error::{Result, VolumeError, refuse};
 
 /// Ended runs that are kept beside those that a command may still be following.
@@ -28,6 +31,10 @@ const MAINTENANCE_WAIT_SECONDS: i64 = 6 * 3600;
 /// Enough for a terabyte at 50 Mbit/s.
 const TIMEOUT_SECONDS: i64 = 48 * 3600;
 const SWARM_TIMEOUT_SECONDS: i64 = 3600;
+
+/// restic does not upload again what the repository seems to have.
+const MAY_BE_DAMAGED: &str = "it may share the damage that the last check has found; repair the \
+    repository, and run 'skep backup check'";
 
 /// A run without volumes.
 pub fn of_kind(kind: Kind) -> BackupRun {
@@ -120,6 +127,9 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     });
     if let Err(error) = result {
         run.message = error.to_string();
+    } else if matches!(run.kind(), Kind::Volumes | Kind::Swarm) {
+        run.message =
+            if check_status(tx).is_damaged { MAY_BE_DAMAGED.into() } else { String::new() };
     }
     for key in status_keys(run) {
         let Ok(Some(mut status)) = get::<BackupStatus>(tx, &key) else { continue };

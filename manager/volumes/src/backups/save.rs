@@ -151,7 +151,7 @@ impl Runner {
             })
             .await?;
         }
-        self.set(|run| run.message.clear()).await
+        Ok(())
     }
 
     pub(super) async fn save_state(&mut self) -> Result<()> {

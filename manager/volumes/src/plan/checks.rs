@@ -6,6 +6,7 @@ use skep_objects::{
     quote::bare,
     service::{is_being_updated, is_global, is_job},
     task::id,
+    update_phase::UpdatePhase,
     volumes::other_data,
 };
 use skep_proto::{
@@ -81,10 +82,7 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
     for user in users.iter().filter(|user| user.is_active()) {
         // An update that fails on broken data can end only after an import.
         if is_being_updated(&user.service) && operation.kind() != Kind::Import {
-            return Err(VolumeError::Interrupted(format!(
-                "an update of {} has not ended; let it finish, promote its canaries, or roll it back",
-                user.name()
-            )));
+            return Err(unfinished_update(user, operation));
         }
         if let Some(why) = blocked::reason(tables, &user.task) {
             return refuse(format!("{} could not start again: {why}", user.name()));
@@ -108,6 +106,21 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
         }
     }
     Ok(users)
+}
+
+/// A backup does not wait for the operator, because the other backups of its node wait for it.
+fn unfinished_update(user: &User, operation: &VolumeOperation) -> VolumeError {
+    let (advice, needs_operator) = match UpdatePhase::of(&user.service) {
+        UpdatePhase::AwaitsPromotion => ("promote or abort its canaries", true),
+        phase if phase.has_failed() => ("deploy it again, or roll it back", true),
+        _ => ("wait for it, or roll it back", false),
+    };
+    let text = format!("an update of {} has not ended; {advice}", user.name());
+    if needs_operator && operation.is_for_backup {
+        VolumeError::Refused(text)
+    } else {
+        VolumeError::Interrupted(text)
+    }
 }
 
 fn can_follow(user: &User, operation: &VolumeOperation) -> Result<()> {

@@ -357,8 +357,10 @@ async fn damage_is_reported_until_all_data_is_good_and_so_is_a_deleted_backup() 
     }
     assert_eq!(phases, [RunPhase::Done, RunPhase::Failed, RunPhase::Failed]);
     assert!(swarm.finish(Kind::Cleanup).await.message.contains("removed nothing"));
+    assert!(swarm.finish(Kind::Volumes).await.message.contains("may share the damage"));
     swarm.nodes.repository.content().damaged_part = None;
     assert!(swarm.finish(Kind::Check).await.message.contains("read all data"));
+    assert_eq!(swarm.status(Kind::Cleanup).error, "");
     swarm.nodes.repository.content().snapshots.pop();
     assert!(swarm.finish(Kind::Check).await.message.contains("is the last one of data"));
 }

@@ -3,7 +3,7 @@
 //! An engine tries the managers that it knows in random order, with pauses of up to 8 s. If most of
 //! them are gone, that can take longer than the grace period, and its tasks would be replaced.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::HashSet, net::IpAddr, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use skep_objects::node::is_ours;
@@ -29,18 +29,17 @@ pub(super) async fn run(leadership: &Leadership) {
     let grace = leadership.first_period * UNKNOWN_GRACE_PERIODS;
     sleep(grace / 2).await;
     while leadership.listened() < SEARCH_TIMEOUT {
-        let nodes = leadership.liveness.lock().still_unknown();
-        if nodes.is_empty() {
+        let engines = missing_engines(leadership);
+        if engines.is_empty() {
             return;
         }
-        let extend = |node| extend_if_alive(leadership, node, grace);
-        stream::iter(nodes).for_each_concurrent(PROBES_MAX, extend).await;
+        let extend = |(node, addr)| extend_if_alive(leadership, node, addr, grace);
+        stream::iter(engines).for_each_concurrent(PROBES_MAX, extend).await;
         sleep(INTERVAL).await;
     }
 }
 
-async fn extend_if_alive(leadership: &Leadership, node: NodeId, grace: Duration) {
-    let Some(addr) = engine_addr(leadership, node) else { return };
+async fn extend_if_alive(leadership: &Leadership, node: NodeId, addr: IpAddr, grace: Duration) {
     if probe_port(addr).await == Answer::Open {
         let mut liveness = leadership.liveness.lock();
         if liveness.is_unknown(&node) {
@@ -49,8 +48,23 @@ async fn extend_if_alive(leadership: &Leadership, node: NodeId, grace: Duration)
     }
 }
 
-fn engine_addr(leadership: &Leadership, node: NodeId) -> Option<IpAddr> {
-    let view = leadership.store.view();
-    let engine = view.get::<Node>(&node).filter(|node| !is_ours(node.description.as_ref()))?;
-    engine.status.as_ref()?.addr.parse().ok()
+/// The engines that have not registered. If another engine has registered from the same address,
+/// the port is its own: the machine has joined again as a new node.
+fn missing_engines(leadership: &Leadership) -> Vec<(NodeId, IpAddr)> {
+    let (view, unknown) = (leadership.store.view(), leadership.liveness.lock().still_unknown());
+    let engines = view.all::<Node>().filter(|node| !is_ours(node.description.as_ref()));
+    let (mut missing, mut taken) = (Vec::new(), HashSet::new());
+    for (node, addr) in engines.filter_map(|node| id_and_addr(node)) {
+        if unknown.binary_search(&node).is_ok() {
+            missing.push((node, addr));
+        } else if leadership.sessions.of(&node).is_some() {
+            taken.insert(addr);
+        }
+    }
+    missing.retain(|(_, addr)| !taken.contains(addr));
+    missing
+}
+
+fn id_and_addr(node: &Node) -> Option<(NodeId, IpAddr)> {
+    Some((node.id.parse().ok()?, node.status.as_ref()?.addr.parse().ok()?))
 }

@@ -65,6 +65,24 @@ async fn an_engine_that_is_alive_has_time_to_find_the_only_manager() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_port_of_a_machine_that_has_joined_again_does_not_keep_its_former_node() {
+    const ADDR: &str = "127.79.46.4";
+    let nodes = [("former", State::Ready), ("w", State::Ready)];
+    let running = Running::with_managers(&["manager1"], &nodes).await;
+    running.change("former", |node| node.status.get_or_insert_default().addr = ADDR.into()).await;
+    let _port = TcpListener::bind((ADDR, GOSSIP_PORT)).await.unwrap();
+    let request = from_addr("w", &format!("{ADDR}:4711"), SessionRequest::default());
+    let stream = running.dispatcher.session(request).await.unwrap().into_inner();
+    let mut messages = Messages { stream };
+    let session = messages.next().await.unwrap().session_id;
+    for _ in 0..8 {
+        running.heartbeat("w", &session).await.unwrap();
+        sleep(seconds(5)).await;
+    }
+    assert_eq!(running.stored("former").0, State::Down);
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_fall_silent_together_keep_their_tasks_until_the_operator_decides() {
     let names: Vec<String> = (0..30).map(|i| format!("w{i}")).collect();
     let nodes: Vec<_> = names.iter().map(|name| (name.as_str(), State::Ready)).collect();

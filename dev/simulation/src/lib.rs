@@ -15,6 +15,7 @@ mod faults;
 mod invariants;
 mod operator;
 mod plan;
+mod power_cuts;
 mod rollouts;
 pub mod timeline;
 mod users;
@@ -23,9 +24,15 @@ mod world;
 use std::time::Duration;
 
 pub use plan::Plan;
+use skep_proto::swarmkit::{Service, Task, TaskState};
 
 use self::{
-    faults::Faults, invariants::Invariants, operator::Operator, plan::Scenario, world::World,
+    faults::Faults,
+    invariants::{Invariants, change::state},
+    operator::{Operator, is_left_paused},
+    plan::Scenario,
+    power_cuts::LONG_OUTAGE,
+    world::World,
 };
 pub use crate::violation::Violation;
 
@@ -98,7 +105,18 @@ impl Simulation {
             simulation.operator.has_finished(&simulation.world)?;
             invariants::convergence::check(&simulation.world)
         })?;
-        invariants::check_converged(&self.world, &self.operator.ledger())
+        invariants::check_converged(&self.world, &self.operator.ledger())?;
+        let tables = self.world.committed().ok_or_else(|| violation!("there is no swarm"))?;
+        // A task that waits for room may take that of another one in a power cut.
+        let has_room = tables.all::<Task>().all(|task| state(task) != TaskState::Pending);
+        if has_room && tables.all::<Service>().any(|service| is_left_paused(service, plan.scenario))
+        {
+            self.check_healing(plan::pick(
+                &mut plan.rng("healing"),
+                &[Duration::ZERO, LONG_OUTAGE],
+            ))?;
+        }
+        Ok(())
     }
 
     fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {

@@ -4,11 +4,10 @@
 //! policy can leave a task with more than its stack has. Its transaction stores which specs are
 //! blocked, and the scheduler gives their tasks no node, whatever has created them.
 
-use skep_objects::task::state;
 use skep_proto::{
     roles::Permission,
     skep::{BlockedSpec, BlockedSpecs, StackPolicy},
-    swarmkit::{Network, NetworkAttachment, Service, ServiceSpec, Task, TaskState},
+    swarmkit::{Network, NetworkAttachment, Service, ServiceSpec, Task},
 };
 use skep_resources::{blocked, revision, users};
 use skep_store::{By, Tables};
@@ -75,12 +74,12 @@ fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
 /// A task for each spec that can get a node without another write of the service.
 fn future_tasks(tables: &Tables, service: &Service) -> Vec<Task> {
     let stored = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
-    let mut waiting: Vec<_> =
-        stored.filter(|task| state(task) <= TaskState::Pending as i32).collect();
-    waiting.sort_by_key(|task| task.spec_version.map(|version| version.index));
-    waiting.dedup_by_key(|task| task.spec_version);
+    // A slot may restart with the spec of any of its tasks.
+    let mut stored: Vec<_> = stored.collect();
+    stored.sort_by_key(|task| task.spec_version.map(|version| version.index));
+    stored.dedup_by(|a, b| a.spec_version == b.spec_version && a.spec == b.spec);
     let specs = service.spec.iter().chain(&service.previous_spec);
-    specs.map(task_of).chain(waiting.into_iter().map(|task| Task::clone(task))).collect()
+    specs.map(task_of).chain(stored.into_iter().map(|task| Task::clone(task))).collect()
 }
 
 fn task_of(spec: &ServiceSpec) -> Task {

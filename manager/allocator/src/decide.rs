@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state};
+use skep_objects::{
+    service::is_ingress_port,
+    task::{STOPPED_UNASSIGNED, is_wanted, state},
+};
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{NetworkAttachment, Service, Task, TaskState, TaskStatus},
@@ -20,17 +23,36 @@ pub(super) fn pending(
     networks: Vec<NetworkAttachment>,
     now: Timestamp,
 ) -> Task {
-    let endpoint = match service {
-        Some(service) => service.endpoint.clone(),
-        None => task.endpoint.clone(),
-    };
+    let mut task = task.clone();
+    if let Some(service) = service {
+        set_endpoint(&mut task, service);
+    }
     let status = TaskStatus {
         state: TaskState::Pending.into(),
         message: PENDING_MESSAGE.to_owned(),
         timestamp: Some(now),
         ..Default::default()
     };
-    Task { networks, endpoint, status: Some(status), ..task.clone() }
+    Task { networks, status: Some(status), ..task }
+}
+
+/// A task of an earlier spec keeps its host ports. All tasks of a service share its ingress ports
+/// and its endpoint mode, so with other ones the task no longer matches the version of its spec.
+fn set_endpoint(task: &mut Task, service: &Service) {
+    let asked = std::mem::replace(&mut task.endpoint, service.endpoint.clone());
+    if task.spec_version == service.spec_version {
+        return;
+    }
+    let (Some(asked), Some(given)) = (asked, &mut task.endpoint) else { return };
+    let [old, new] = [&asked, &*given].map(|endpoint| endpoint.spec.clone().unwrap_or_default());
+    if old == new {
+        return;
+    }
+    if old.mode == new.mode && !old.ports.iter().chain(&new.ports).any(is_ingress_port) {
+        (given.spec, given.ports) = (asked.spec.clone(), old.ports);
+    } else {
+        task.spec_version = None;
+    }
 }
 
 /// The task with the reason in its status; `None` if the status says so already.

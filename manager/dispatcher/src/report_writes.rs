@@ -8,6 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use skep_objects::{task::has_ended, task_end};
 use skep_proto::{
     ids::TaskId,
     prost_types::Timestamp,
@@ -20,8 +21,8 @@ use super::{
     leadership::Leadership,
     status_reports::{Batch, with_status},
     timing::{
-        REPORT_RETRY_DELAY, REPORT_WRITE_MAX, REPORT_WRITES_IN_FLIGHT_MAX, STATUS_WRITE_INTERVAL,
-        TRANSIENT_STATUS_DELAY,
+        FIRST_REPORTS_TIMEOUT, REPORT_RETRY_DELAY, REPORT_WRITE_MAX, REPORT_WRITES_IN_FLIGHT_MAX,
+        STATUS_WRITE_INTERVAL, TRANSIENT_STATUS_DELAY,
     },
     volumes,
 };
@@ -98,10 +99,9 @@ async fn next_batch(leadership: &Leadership, schedule: &mut WriteSchedule) -> Ba
 
 async fn write(leadership: &Leadership, batch: Batch) {
     let Batch { tasks, released } = batch;
-    let by = &leadership.own_node;
     let written = leadership
         .store
-        .batch_of_any_size(&tasks, |tx, (task, status)| write_task(tx, *task, status, by))
+        .batch_of_any_size(&tasks, |tx, (task, status)| write_task(leadership, tx, *task, status))
         .await;
     let let_go = leadership
         .store
@@ -167,14 +167,19 @@ struct Written {
 }
 
 fn write_task(
+    leadership: &Leadership,
     tx: &mut Tx,
     id: TaskId,
     status: &TaskStatus,
-    by: &str,
 ) -> Result<Option<Written>, StoreError> {
     let now = tx.now();
     let Some(task) = tx.get::<Task>(&id).map(Arc::clone) else { return Ok(None) };
-    let Some(changed) = with_status(&task, status, by, now) else { return Ok(None) };
+    let Some(mut changed) = with_status(&task, status, &leadership.own_node, now) else {
+        return Ok(None);
+    };
+    if has_ended(&changed) {
+        task_end::record(&task, &mut changed, was_node_away(leadership, &task, &now));
+    }
     let ran =
         |task: &Task| task.status.as_ref().is_some_and(|s| s.state >= TaskState::Running as i32);
     let begins = status.state() == TaskState::Running && !ran(&task);
@@ -182,6 +187,14 @@ fn write_task(
     let delay = created.filter(|_| begins).map(|created| between(&created, &now));
     tx.update(changed)?;
     Ok(Some(Written { delay }))
+}
+
+/// Whether the task's node has just registered, and the task's last status is from before that.
+fn was_node_away(leadership: &Leadership, task: &Task, now: &Timestamp) -> bool {
+    let session = task.node_id.parse().ok().and_then(|node| leadership.sessions.of(&node));
+    let age = session.and_then(|session| Some(session.registered_at.get()?.elapsed()));
+    let silent_for = between(&task_end::status_time(task).into(), now);
+    age.is_some_and(|age| age <= FIRST_REPORTS_TIMEOUT && age < silent_for)
 }
 
 /// The time between two timestamps; zero if the clock went back.

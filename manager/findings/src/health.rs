@@ -6,7 +6,9 @@ use skep_control::control::service_status;
 use skep_objects::{
     cron::is_scheduled,
     service::is_job,
-    task::{is_alive, is_on_lost_node, state},
+    slot_failures::{failure_times, starting_since},
+    task::{has_ended, is_alive, is_on_lost_node, restart_delay, state},
+    task_end::{creation_time, run_time, status_time},
     update_phase::UpdatePhase,
 };
 use skep_proto::{
@@ -18,12 +20,15 @@ use skep_proto::{
 use skep_scheduler::data::{self, DataWait};
 use skep_store::{By, Tables};
 
-use crate::{rollouts, services::shortfall, workloads};
+use crate::{restarts, rollouts, services::shortfall, workloads};
 
 /// The leader creates and places tasks within this time.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A pull and a health check may take this long together.
 pub const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// A service without a running task is down after this time, whatever the reason. With the delay of
+/// notifications, somebody knows within two minutes.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// How a service is doing. It reads all tasks of the service.
 pub fn service_health(tables: &Tables, service: &Service, now: SystemTime) -> ServiceHealth {
@@ -63,11 +68,12 @@ struct Subject<'t> {
 impl Subject<'_> {
     fn failure(&self) -> Option<&'static str> {
         let Subject { tables, service, now, .. } = *self;
-        let failures = rollouts::recent_failures(tables, service, now).len();
         match UpdatePhase::of(service) {
             UpdatePhase::Failed => Some("update paused"),
             UpdatePhase::RollbackFailed => Some("rollback paused"),
-            _ if failures >= rollouts::FAILURES_MIN => Some("keeps failing"),
+            _ if restarts::repeated_failures(tables, service, now).is_some() => {
+                Some("keeps failing")
+            }
             _ if rollouts::update_obstacle(tables, service).is_some() => Some("update blocked"),
             _ if workloads::failed_job(tables, service).is_some() => Some("job failed"),
             _ => workloads::last_run(tables, service)?.is_problem().then_some("last run failed"),
@@ -81,8 +87,7 @@ impl Subject<'_> {
             return None;
         }
         let is_stuck_before = |next: TaskState, timeout| {
-            let is_old =
-                |task: &Task| self.age(task.meta.and_then(|meta| meta.created_at)) > timeout;
+            let is_old = |task: &Task| self.since(creation_time(task)) > timeout;
             self.alive.iter().any(|task| state(task) < next as i32 && is_old(task))
         };
         let is_settled =
@@ -91,8 +96,10 @@ impl Subject<'_> {
             Some("tasks wait for a node")
         } else if self.alive.iter().any(|task| is_on_lost_node(self.tables, task)) {
             Some("tasks on lost nodes")
-        } else if is_stuck_before(TaskState::Running, START_TIMEOUT) {
+        } else if self.alive.iter().any(|task| self.starting_for(task) > START_TIMEOUT) {
             Some("tasks do not start")
+        } else if is_short && self.outage().is_some_and(|time| time > OUTAGE_TIMEOUT) {
+            Some("no task runs")
         } else if is_short && self.counts.desired_tasks == 0 {
             Some("no suitable node")
         } else if is_short && is_settled && (self.alive.len() as u64) < self.counts.desired_tasks {
@@ -100,6 +107,36 @@ impl Subject<'_> {
         } else {
             None
         }
+    }
+
+    /// For how long the task's slot has tried to start a task. The pause between two regular runs
+    /// does not count.
+    fn starting_for(&self, task: &Task) -> Duration {
+        if state(task) >= TaskState::Running as i32 {
+            return Duration::ZERO;
+        }
+        let is_planned = failure_times(task).is_empty();
+        let pause = if is_planned { restart_delay(task) } else { Duration::ZERO };
+        self.since(starting_since(task)).saturating_sub(pause)
+    }
+
+    /// For how long no task has run; `None` if one does, and during the first start of a service,
+    /// for which no visitor waits yet.
+    fn outage(&self) -> Option<Duration> {
+        let Subject { tables, service, now, .. } = *self;
+        let service_age = self.age(service.meta.and_then(|meta| meta.created_at));
+        let is_first = |task: &&Task| {
+            failure_times(task).is_empty()
+                && service_age < self.since(creation_time(task)) + PLACEMENT_TIMEOUT
+        };
+        if self.counts.running_tasks > 0 || self.alive.iter().all(is_first) || self.waits_for_lock()
+        {
+            return None;
+        }
+        let starting = self.alive.iter().map(|task| self.starting_for(task)).max()?;
+        let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+        let ended = tasks.filter(|task| has_ended(task) && !run_time(task, now).is_zero());
+        Some(ended.map(|task| self.since(status_time(task))).fold(starting, Duration::min))
     }
 
     fn activity(&self) -> (Level, &'static str) {
@@ -130,7 +167,11 @@ impl Subject<'_> {
 
     fn age(&self, time: Option<Timestamp>) -> Duration {
         let time = time.and_then(|time| SystemTime::try_from(time).ok());
-        time.and_then(|time| self.now.duration_since(time).ok()).unwrap_or_default()
+        time.map(|time| self.since(time)).unwrap_or_default()
+    }
+
+    fn since(&self, time: SystemTime) -> Duration {
+        self.now.duration_since(time).unwrap_or_default()
     }
 }
 
@@ -157,6 +198,8 @@ mod tests {
             (one, &[Pending], 60, "tasks wait for a node"),
             (one, &[Failed, Running], 60, "running"),
             (one, &[Failed, Failed, Failed, Running], 60, "keeps failing"),
+            (one, &[Failed, Starting], 20, "starting"),
+            (one, &[Failed, Starting], 60, "no task runs"),
             (one, &[Failed], 60, "tasks have stopped"),
             (job, &[Failed, Running], 60, "job runs"),
             (job, &[Failed, Complete], 60, "complete"),
@@ -176,8 +219,10 @@ mod tests {
                 Service { id: id("web"), spec: Some(spec), job_status, ..Default::default() };
             let service = &store.update(|tx| tx.create(service)).await.unwrap();
             let timestamp = service.meta.unwrap().created_at;
+            let created = SystemTime::try_from(timestamp.unwrap()).unwrap();
+            let mut earlier = None;
             for (number, state) in states.iter().enumerate() {
-                let task = Task {
+                let mut task = Task {
                     id: format!("task{number}"),
                     service_id: id("web"),
                     desired_state: Running.into(),
@@ -189,9 +234,12 @@ mod tests {
                     }),
                     ..Default::default()
                 };
-                store.update(|tx| tx.create(task)).await.unwrap();
+                if let Some(earlier) = earlier.as_deref() {
+                    skep_objects::slot_failures::inherit(&mut task, earlier, created);
+                }
+                earlier = Some(store.update(|tx| tx.create(task)).await.unwrap());
             }
-            let now = SystemTime::try_from(timestamp.unwrap()).unwrap() + Duration::from_secs(age);
+            let now = created + Duration::from_secs(age);
             assert_eq!(service_health(&store.view(), service, now).summary, expected, "{states:?}");
         }
     }

@@ -1,26 +1,18 @@
-//! Services that may have all their tasks at this moment, and still do not work.
+//! Updates that are paused or blocked, though their service may have all its tasks.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::sync::Arc;
 
 use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
 use skep_objects::{
     names,
     successor::REPLACES_LABEL,
-    task::{created_at, ended_by_itself, has_failed, is_alive, state},
+    task::is_alive,
     update_phase::{UpdatePhase, last_error},
 };
-use skep_proto::swarmkit::{Service, Task, TaskState};
+use skep_proto::swarmkit::{Service, Task};
 use skep_store::{By, Tables};
 
 use super::{Facts, LISTED_MAX, actions, objects};
-
-/// A service keeps failing if so many of its tasks have failed …
-pub const FAILURES_MIN: usize = 3;
-/// … within this time.
-const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 
 /// Updates and rollbacks that wait for the operator.
 pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
@@ -91,73 +83,4 @@ pub fn update_obstacle<'t>(tables: &'t Tables, service: &Service) -> Option<&'t 
         (is_alive(old) && task.spec_version == service.spec_version && !error.is_empty())
             .then_some(error)
     })
-}
-
-/// Services and jobs whose tasks fail again and again.
-pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
-    let Some(tables) = facts.tables else { return Vec::new() };
-    let finding = |service: &Arc<Service>| {
-        let failed = recent_failures(tables, service, facts.now);
-        let last = failed
-            .iter()
-            .max_by_key(|task| created_at(task))
-            .filter(|_| failed.len() >= FAILURES_MIN)?;
-        let (name, error) =
-            (names::service(service), last.status.as_ref().map_or("", |status| &status.err));
-        let what = format!(
-            "service {name}: at least {} tasks failed within five minutes: {error}",
-            failed.len()
-        );
-        let (advice, action) = if state(last) == TaskState::Rejected as i32 {
-            (
-                "The last one never ran; see whether its successor does:",
-                actions::on_service(ActionKind::ShowService, &["explain"], service),
-            )
-        } else {
-            ("Read its logs:", actions::on_service(ActionKind::ShowLogs, &["logs"], service))
-        };
-        let finding = Finding::new(
-            Id::ServiceFailures,
-            Severity::Problem,
-            title!("tasks keep failing"),
-            what,
-            advice,
-        );
-        Some(finding.actions([action]).objects([objects::service(service)]))
-    };
-    tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
-}
-
-/// The recently failed tasks of the current spec; empty if the service has stopped retrying.
-pub fn recent_failures<'t>(
-    tables: &'t Tables,
-    service: &Service,
-    now: SystemTime,
-) -> Vec<&'t Arc<Task>> {
-    let Ok(id) = service.id.parse() else { return Vec::new() };
-    let current = || {
-        tables
-            .find::<Task>(By::Service(id))
-            .filter(|task| task.spec_version == service.spec_version)
-    };
-    let is_recent = |task: &Task| {
-        let at = task
-            .status
-            .as_ref()
-            .and_then(|status| SystemTime::try_from(status.applied_at.or(status.timestamp)?).ok());
-        at.is_some_and(|at| now.duration_since(at).unwrap_or_default() <= FAILURE_WINDOW)
-    };
-    // A container that exits with code 0 and is restarted is a common way to run something
-    // regularly.
-    let failed = |task: &&Arc<Task>| {
-        has_failed(task)
-            && ended_by_itself(task)
-            && state(task) != TaskState::Complete as i32
-            && is_recent(task)
-    };
-    if current().any(|task| is_alive(task)) {
-        current().filter(failed).collect()
-    } else {
-        Vec::new()
-    }
 }

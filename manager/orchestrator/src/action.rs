@@ -156,7 +156,9 @@ pub(super) fn apply(
             Ok(ActionOutcome::default())
         }
         Action::Prune(at) => {
-            let Some(service) = service_at(tx, *at) else { return Ok(ActionOutcome::default()) };
+            let Some(service) = service_at(tx, *at, tx.now()) else {
+                return Ok(ActionOutcome::default());
+            };
             let pruning = prune(&SlotState::read(tx, service.source(), *at, tx.now()));
             let (changes, more) = first_batch(tx, pruning.changes);
             make(tx, cache, changes)?;
@@ -172,7 +174,7 @@ fn reconcile(
     started: UnixMicros,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, RecordError> {
-    let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
+    let Some(service) = service_at(tx, at, tx.now()) else { return Ok(ActionOutcome::default()) };
     sticky::record(tx, service.source(), at)?;
     let slot = SlotState::read(tx, service.source(), at, tx.now());
     let decision = slot.reconcile(started, rng);
@@ -236,7 +238,7 @@ fn fill(
     at: SlotId,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, RecordError> {
-    let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
+    let Some(service) = service_at(tx, at, tx.now()) else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
     if !slot.is_vacant() || is_idle(tx, slot.service) {
         return Ok(ActionOutcome::default());

@@ -195,6 +195,8 @@ impl ReconcileState {
         if outcome == UpdateOutcome::Started {
             return;
         }
+        // Their last good tasks may not be needed any more.
+        self.prunable.extend(self.overfull.iter().filter(|at| at.service == service));
         let Some(known) = self.services.get_mut(&service) else { return };
         known.update = None;
         known.begin.clear();

@@ -30,6 +30,15 @@ pub(super) fn has_other_socket(source: TaskSource<'_>, task: &Task) -> bool {
 /// A difference in the constraints does not count if the node meets the new ones. Pull options do
 /// not count once the image is there.
 pub(super) fn differs_from(source: TaskSource<'_>, task: &Task, node: Option<&Node>) -> bool {
+    differs(source, task, node, has_its_image(task))
+}
+
+/// Whether the task would differ from `source` if it were running.
+pub(super) fn is_of_other_spec(source: TaskSource<'_>, task: &Task, node: Option<&Node>) -> bool {
+    differs(source, task, node, true)
+}
+
+fn differs(source: TaskSource<'_>, task: &Task, node: Option<&Node>, has_image: bool) -> bool {
     // The version does not settle this: during a canary update, older managers gave tasks of the
     // stable version the labels of the new spec.
     if has_other_socket(source, task) {
@@ -54,7 +63,7 @@ pub(super) fn differs_from(source: TaskSource<'_>, task: &Task, node: Option<&No
     } else {
         &**actual
     };
-    **wanted != *actual && (!has_its_image(task) || *wanted != with_pull_options_of(actual, wanted))
+    **wanted != *actual && (!has_image || *wanted != with_pull_options_of(actual, wanted))
 }
 
 /// Whether two specs differ at most in their constraints and registry credentials.

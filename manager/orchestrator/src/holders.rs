@@ -116,7 +116,7 @@ fn has_completed(task: &Task) -> bool {
     state(task) == TaskState::Complete as i32
 }
 
-fn has_containers_of(service: &Service, task: &Task) -> bool {
+pub(super) fn has_containers_of(service: &Service, task: &Task) -> bool {
     service.spec.as_ref().is_some_and(|spec| has_same_containers(&spec.task, &task.spec))
 }
 

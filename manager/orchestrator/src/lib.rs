@@ -17,6 +17,7 @@ mod dirty;
 mod holders;
 mod job_progress;
 mod job_run;
+mod last_good;
 mod leaving;
 mod moves;
 mod nodes;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, is_on},
+    service::is_global,
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
+    task_end::was_interrupted,
+    update_phase::UpdatePhase,
     volumes::must_stop,
 };
 use skep_proto::{
@@ -84,7 +87,8 @@ impl ReconcileState {
                     || old.job_status != new.job_status
                     || old.spec != new.spec
                     || (is_paused(old) && !is_paused(new))
-                    || step_message(old) != step_message(new);
+                    || step_message(old) != step_message(new)
+                    || has_finished_update(old, new);
                 if asked {
                     self.dirty.insert(id);
                 }
@@ -160,6 +164,15 @@ impl ReconcileState {
     }
 }
 
+/// Whether slots may have to change because an update has failed or ended: they return to their
+/// last good spec, or a global service leaves the nodes that its constraints exclude.
+fn has_finished_update(old: &Service, new: &Service) -> bool {
+    let (before, phase) = (UpdatePhase::of(old), UpdatePhase::of(new));
+    let placement = new.spec.as_ref().and_then(|spec| spec.task.as_ref()?.placement.as_ref());
+    let excludes_nodes = is_global(new) && placement.is_some_and(|all| !all.constraints.is_empty());
+    before != phase && (phase.has_failed() || phase.has_ended() && excludes_nodes)
+}
+
 fn has_come_up(task: &Task) -> bool {
     state(task) >= TaskState::Running as i32
 }
@@ -176,6 +189,7 @@ fn task_event(task: Option<&Task>) -> Option<TaskEvent> {
         return Some(TaskEvent::Stopped);
     }
     match state(task) {
+        _ if was_interrupted(task) => Some(TaskEvent::Interrupted),
         state if state > TaskState::Running as i32 => {
             ended_by_itself(task).then_some(TaskEvent::Ended)
         }

@@ -9,7 +9,8 @@ use skep_objects::{
     names,
     service::{is_global, is_job},
     sticky::is_sticky,
-    task::{has_failed, id, is_wanted},
+    task::{has_failed, id, is_wanted, state},
+    update_phase::UpdatePhase,
     volumes::{must_stop, of_slot},
 };
 use skep_proto::{
@@ -23,9 +24,11 @@ use skep_work::Activity;
 
 use super::{
     canary::{self, CanaryUpdate},
+    dirty::is_dirty,
     holders::holders,
     job_progress::JobProgress,
-    nodes::{Eligibility, eligibility, is_unavailable, job_eligibility},
+    last_good::on_excluded_node,
+    nodes::{Eligibility, eligibility, is_eligible, is_unavailable, job_eligibility},
     reconcile_state::{ReconcileState, TrackedService, Wake},
     replicated::{Occupied, scale},
     restart::node_of,
@@ -162,9 +165,18 @@ impl ReconcileState {
                 }
             }
         }
+        let has_failed_update = UpdatePhase::of(service).has_failed();
+        let is_down = |tasks: &[&Arc<Task>]| {
+            let holders = holders(service, tasks);
+            !holders.is_empty()
+                && holders.iter().all(|task| state(task) != TaskState::Running as i32)
+        };
         for (slot, tasks) in &by_slot {
             let at = SlotId { service: id, slot: *slot };
-            if tasks.iter().any(|task| needs_reconcile(tables, task)) || wanted(tasks) > 1 {
+            if tasks.iter().any(|task| needs_reconcile(tables, task))
+                || wanted(tasks) > 1
+                || has_failed_update && is_down(tasks)
+            {
                 self.touched.insert(at);
             }
             if tasks.len() > 1 {
@@ -222,9 +234,14 @@ impl ReconcileState {
                 && step.as_ref().is_none_or(|step| step.canaries.binary_search(slot).is_ok())
         };
         let mut setup = UpdateSetup::new(tables, service, now);
-        for (slot, tasks) in by_slot.iter().filter(|(slot, _)| is_updated(slot)) {
-            setup.add_slot(*slot, tasks);
+        let new =
+            if step.is_none() { new_nodes(tables, service, by_slot, now) } else { Vec::new() };
+        for (slot, tasks) in by_slot {
+            if is_updated(slot) && new.binary_search(slot).is_err() {
+                setup.add_slot(*slot, tasks);
+            }
         }
+        new.into_iter().for_each(|slot| setup.add_new_slot(slot));
         known.update = setup.update();
         if known.update.is_some() {
             self.due_updates.insert(id);
@@ -307,6 +324,33 @@ fn nodes_to_reconcile(
         Slot::Number(_) => None,
     });
     lacking.chain(unwanted).collect()
+}
+
+/// The nodes without an outdated task, in order, if old tasks on excluded nodes wait for the result
+/// of the update. Without them, it might have no slot that could fail.
+fn new_nodes(
+    tables: &Tables,
+    service: &Service,
+    by_slot: &[(Slot, Vec<&Arc<Task>>)],
+    now: UnixMicros,
+) -> Vec<Slot> {
+    let waits = |(slot, tasks): &(Slot, Vec<&Arc<Task>>)| {
+        wanted(tasks) > 0 && on_excluded_node(tables, service, *slot, tasks, now.into()).is_some()
+    };
+    if !is_global(service) || UpdatePhase::of(service).has_ended() || !by_slot.iter().any(waits) {
+        return Vec::new();
+    }
+    let is_outdated =
+        |task: &&Arc<Task>| is_wanted(task) && is_dirty(service, task, node_of(task, tables));
+    let is_new = |slot: &Slot| {
+        let at = by_slot.binary_search_by_key(slot, |(slot, _)| *slot);
+        !at.is_ok_and(|at| by_slot[at].1.iter().any(is_outdated))
+    };
+    let eligible = tables.all::<Node>().filter(|node| is_eligible(service, node));
+    let slots = eligible.filter_map(|node| node.id.parse().ok()).map(Slot::Node);
+    let mut slots: Vec<Slot> = slots.filter(is_new).collect();
+    slots.sort_unstable();
+    slots
 }
 
 fn eligibility_of(tables: &Tables, service: &Service, node: NodeId) -> Eligibility {

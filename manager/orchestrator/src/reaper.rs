@@ -28,7 +28,7 @@ pub(super) struct Pruning {
 
 /// Chooses the tasks to delete. The newest task stays, because it may hold the slot. So does its
 /// predecessor while the newest one waits for it to stop. A completed task of a job is still
-/// wanted, and stays too.
+/// wanted, and stays too, like the one whose spec the slot may return to.
 pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     let Some(limit) = history_max(slot) else {
         return Pruning::default();
@@ -40,6 +40,9 @@ pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     let kept = if waits { 2 } else { 1 };
     let removable = slot.tasks.len().saturating_sub(kept);
     let mut candidates = slot.tasks[..removable].to_vec();
+    if let Some(needed) = (excess > 0).then(|| slot.needed_task()).flatten() {
+        candidates.retain(|task| task.id != needed.id);
+    }
     // A task can outlive the new ones of a failed update. Its end is then the latest news.
     candidates.sort_by_key(|task| task.status.as_ref().map(UnixMicros::of_status));
     for task in candidates {

@@ -7,7 +7,8 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_objects::{
-    task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, state},
+    slot_failures::failure_times,
+    task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
     volumes::must_stop,
 };
 use skep_proto::{
@@ -30,8 +31,9 @@ use super::{
     update::UpdatePlan,
 };
 
-/// Restart delay if the policy has none (SwarmKit's default).
-const DELAY_DEFAULT: Duration = Duration::from_secs(5);
+/// The longest delay of a new attempt beside a task of another spec. The operator may have asked
+/// for it.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long a replacement waits for its predecessor to stop, before the worker is considered hung
 /// (SwarmKit's limit).
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -97,7 +99,7 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
     let restarts = restarts(task, tasks);
     let counted = match window(task) {
         None => restarts.count(),
-        Some(window) if window > delay(task) => {
+        Some(window) if window > restart_delay(task) => {
             let ended = ended_at(task);
             restarts.count_if(|created| ended.since(created) < window)
         }
@@ -129,7 +131,9 @@ fn restarts(task: &Task, tasks: &[&Arc<Task>]) -> Restarts {
 /// Counts a task that took the place of `before`, if that was a restart.
 fn follow(restarts: &mut Restarts, before: &Task, created: UnixMicros) {
     let Some(max) = attempts_max(before) else { return };
-    if window(before).is_some_and(|window| window <= delay(before) && lived(before) >= window) {
+    if window(before)
+        .is_some_and(|window| window <= restart_delay(before) && lived(before) >= window)
+    {
         restarts.clear();
     }
     if ended_by_itself(before) {
@@ -168,16 +172,11 @@ fn window(task: &Task) -> Option<Duration> {
 
 /// How long the task lived after its delay.
 fn lived(task: &Task) -> Duration {
-    ended_at(task).since(UnixMicros::created(task).after(delay(task)))
+    ended_at(task).since(UnixMicros::created(task).after(restart_delay(task)))
 }
 
 fn ended_at(task: &Task) -> UnixMicros {
     task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default()
-}
-
-/// How long the replacement of this task waits.
-fn delay(task: &Task) -> Duration {
-    policy(task).and_then(|policy| policy.delay).map_or(DELAY_DEFAULT, span)
 }
 
 /// When a task with desired state READY may start. `others` are the other tasks of its slot, oldest
@@ -197,9 +196,18 @@ pub(super) fn start(
     started: UnixMicros,
 ) -> Start {
     let created = UnixMicros::created(new);
-    let delay = others.last().map_or_else(|| delay(new), |old| delay_after(old, new, tables));
+    let delay =
+        others.last().map_or_else(|| restart_delay(new), |old| delay_after(old, new, tables));
     if created.is_recent(delay, now) {
         return Start::At(created.after(delay));
+    }
+    // The failed task may be deleted, or be older than one of the last good spec.
+    if others.last().is_some_and(|last| last.spec != new.spec)
+        && let Some(failed_at) = failure_times(new).pop().map(UnixMicros::from)
+        && let delay = restart_delay(new).min(RETRY_DELAY_MAX)
+        && failed_at.is_recent(delay, now)
+    {
+        return Start::At(failed_at.after(delay));
     }
     let stopping = |task: &&Arc<Task>| is_stopping(task, node_of(task, tables));
     // No timeout allows two writers. The store does not show yet that a task is stopped in this
@@ -249,7 +257,7 @@ pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let drained = node.is_some_and(is_drained);
     let ended_before = has_ended(old) && ended_at(old) <= UnixMicros::created(new);
     if of_same_spec && !drained && !is_wanted(old) && (ended_before || is_lost(node)) {
-        delay(old)
+        restart_delay(old)
     } else {
         Duration::ZERO
     }

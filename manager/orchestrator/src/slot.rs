@@ -8,6 +8,7 @@ use rand::RngCore;
 use skep_objects::{
     cluster,
     service::is_job,
+    slot_failures,
     sticky::is_sticky_slot,
     successor::predecessor,
     task::{
@@ -161,7 +162,7 @@ impl<'a> SlotState<'a> {
         }
         let (failed, healthy): (Vec<_>, Vec<_>) =
             wanted.iter().copied().partition(|task| self.is_failed(task));
-        if self.restart_predecessor(&failed, &healthy, eligibility, started, rng, &mut decision) {
+        if self.restart_last_good(&failed, &healthy, eligibility, started, rng, &mut decision) {
             return decision;
         }
         let kept = self.drop_replaced(&healthy, &mut decision);
@@ -306,10 +307,10 @@ impl<'a> SlotState<'a> {
         if covered || paused || !may_restart(newest, &self.tasks) {
             return false;
         }
+        if !healthy.is_empty() && self.has_failed_update(newest) {
+            return false;
+        }
         if let Some(old) = healthy.last().filter(|_| !UpdatePlan::of(self.service).start_first) {
-            if self.has_failed_update(newest) {
-                return false;
-            }
             let task = self.create_successor(old, rng, decision);
             decision.moved = id(&task).filter(|_| !ended_by_itself(newest));
             return true;
@@ -379,7 +380,7 @@ impl<'a> SlotState<'a> {
         }
     }
 
-    fn create(
+    pub(super) fn create(
         &self,
         desired: TaskState,
         rng: &mut dyn RngCore,
@@ -398,6 +399,9 @@ impl<'a> SlotState<'a> {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
         let mut task = new_task(cluster, self.source, self.at.slot, self.now, rng);
         count_restarts(&mut task, &self.tasks, self.now.into());
+        if let Some(earlier) = self.tasks.iter().rfind(|earlier| earlier.spec == task.spec) {
+            slot_failures::inherit(&mut task, earlier, UnixMicros::from(self.now).into());
+        }
         sticky::pin(self.tables, self.source, &mut task);
         task
     }

@@ -8,16 +8,13 @@ use skep_objects::{
     settings::ServiceSettings,
     successor::{REPLACES_LABEL, mark, predecessor},
     task::{id, state},
-    task_source::TaskSource,
     update_phase::UpdatePhase,
 };
 use skep_proto::swarmkit::{Task, TaskState};
 
 use super::{
-    canary::can_run_previous_spec,
     change::Change,
     dirty::is_dirty,
-    nodes::Eligibility,
     restart::{Start, start},
     slot::{Decision, SlotState},
     unix_micros::UnixMicros,
@@ -32,7 +29,11 @@ impl<'a> SlotState<'a> {
         let serves = |task: &&Arc<Task>| {
             state(task) == TaskState::Running as i32 && !self.is_failed(task) && !self.is_lost(task)
         };
-        let serving = wanted.iter().copied().rfind(serves);
+        let restarting = || {
+            let good = self.last_good()?;
+            wanted.iter().copied().rfind(|task| !self.is_failed(task) && good.includes(task))
+        };
+        let serving = wanted.iter().copied().rfind(serves).or_else(restarting);
         serving.filter(|_| ServiceSettings::of_service(self.service).prepares_first())
     }
 
@@ -51,48 +52,6 @@ impl<'a> SlotState<'a> {
         decision.in_progress = true;
         decision.changes.push(Change::Create(Box::new(task.clone())));
         Arc::new(task)
-    }
-
-    /// Restarts a failed task with the previous spec, if its successor finds no node. Returns
-    /// whether that is all there is to do in the slot.
-    pub(super) fn restart_predecessor(
-        &self,
-        failed: &[&'a Arc<Task>],
-        healthy: &[&'a Arc<Task>],
-        eligibility: Eligibility,
-        started: UnixMicros,
-        rng: &mut dyn RngCore,
-        decision: &mut Decision,
-    ) -> bool {
-        let ([old], [new]) = (failed, healthy) else { return false };
-        let is_blocked = new
-            .status
-            .as_ref()
-            .is_some_and(|status| status.state() == TaskState::Pending && !status.err.is_empty());
-        if !is_blocked
-            || predecessor(new).is_none()
-            || !can_run_previous_spec(self.service)
-            || UpdatePhase::of(self.service).is_rollback()
-        {
-            return false;
-        }
-        let mut previous =
-            SlotState::read(self.tables, TaskSource::previous(self.service), self.at, self.now);
-        previous.tasks.retain(|task| task.id != new.id);
-        let mut restart = Decision::default();
-        if previous.is_dirty(old)
-            || !previous.replace_failed(failed, &[], eligibility, started, rng, &mut restart)
-        {
-            return false;
-        }
-        if let Some(Change::Create(task)) = restart.changes.last() {
-            let label = id(new).map(|id| Change::Label(id, REPLACES_LABEL, Some(task.id.clone())));
-            restart.changes.extend(label);
-        }
-        decision.changes.extend(restart.changes);
-        restart.recheck_at.into_iter().for_each(|at| decision.again(at));
-        decision.in_progress = true;
-        true
     }
 
     /// Stops the old task when the new one of an update or a move is prepared. The new one then

@@ -1,5 +1,7 @@
 //! Tasks: observed state, desired state, and what the two mean together.
 
+use std::time::Duration;
+
 use skep_proto::{
     ids::TaskId,
     swarmkit::{Node, Task, TaskState, TaskStatus, task_spec::Runtime},
@@ -14,6 +16,9 @@ pub const STOPPED_UNASSIGNED: &str = "task was stopped before it was assigned to
 pub const REJECTED_BY_CONSTRAINT_ENFORCER: &str = "task rejected by constraint enforcer";
 /// Status message of a task that the volume enforcer of a stock leader rejected.
 const REJECTED_BY_VOLUME_ENFORCER: &str = "task rejected by volume enforcer";
+
+/// Restart delay if the policy has none (SwarmKit's default).
+const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The observed state, as a number that can be compared. A task without a status is new.
 #[inline]
@@ -109,4 +114,15 @@ pub fn id(task: &Task) -> Option<TaskId> {
 pub fn created_at(task: &Task) -> (i64, i32) {
     let created = task.meta.as_ref().and_then(|meta| meta.created_at);
     created.map_or((0, 0), |at| (at.seconds, at.nanos))
+}
+
+/// The value of one of the task's own labels.
+pub fn label<'t>(task: &'t Task, name: &str) -> Option<&'t str> {
+    task.annotations.as_ref()?.labels.get(name).map(String::as_str)
+}
+
+/// How long the replacement of this task waits.
+pub fn restart_delay(task: &Task) -> Duration {
+    let delay = task.spec.as_ref().and_then(|spec| spec.restart.as_ref()?.delay);
+    delay.map_or(RESTART_DELAY_DEFAULT, |delay| delay.try_into().unwrap_or_default())
 }

@@ -201,6 +201,7 @@ impl Scale {
             let mut spec = service.spec.clone().unwrap_or_default();
             set_replicas(name, &mut spec, *replicas)?;
             check_scaling(name, &service, &spec)?;
+            warnings::print_resumed_update(&service);
             warnings::print_second_writers(&session.connection, Some(&service), &spec).await;
             session.output.line(format!("{name} would be scaled to {replicas}"))?;
             dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await?;
@@ -216,10 +217,11 @@ impl Scale {
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
         for ScaleTarget { name, replicas } in &self.targets {
-            let (connection, mut has_checked_writers) = (&session.connection, false);
+            let (connection, mut has_warned) = (&session.connection, false);
             let edit = async |service: &Service, spec: &mut ServiceSpec| {
                 set_replicas(name, spec, *replicas)?;
-                if !std::mem::replace(&mut has_checked_writers, true) {
+                if !std::mem::replace(&mut has_warned, true) {
+                    warnings::print_resumed_update(service);
                     warnings::print_second_writers(connection, Some(service), spec).await;
                 }
                 Ok(())
@@ -266,6 +268,7 @@ impl RollBack {
             session.output.line(&self.service)?;
             return self.wait.wait(&session.connection, &service, Operation::Update).await;
         }
+        warnings::print_second_rollback(&service);
         if self.dry_run.is_asked() {
             let Some(previous) = &service.previous_spec else {
                 let text = format!("service {} does not have a previous spec", self.service);

@@ -6,6 +6,7 @@ use skep_objects::{
     labels,
     settings::{SETTINGS, Since},
     sticky,
+    update_phase::UpdatePhase,
     volumes::of_slot,
     warnings::of_spec,
     writers::may_add_writer,
@@ -103,6 +104,28 @@ async fn print_missing_repository(connection: &Connection, service: &Service) {
         connection.repository().get_repository(connection.request(Default::default())).await;
     if reply.is_err_and(|status| status.code() == Code::NotFound) {
         eprintln!("Warning: {NO_REPOSITORY}");
+    }
+}
+
+/// Warns that scaling tries a release again that has failed. Call it before the change.
+pub fn print_resumed_update(service: &Service) {
+    if UpdatePhase::of(service) == UpdatePhase::Failed {
+        let name = service.name();
+        eprintln!(
+            "Warning: scaling resumes the paused update of {name}, and tries its failed release \
+             again; to give that up, run 'skep service rollback {name}'"
+        );
+    }
+}
+
+/// Warns that a rollback undoes the last one. Call it before the change.
+pub fn print_second_rollback(service: &Service) {
+    if UpdatePhase::of(service).is_rollback() && service.previous_spec.is_some() {
+        let name = service.name();
+        eprintln!(
+            "Warning: this returns {name} to the release that the last rollback has left, which \
+             may have failed; choose another with 'skep service history {name}' and 'rollback --to'"
+        );
     }
 }
 

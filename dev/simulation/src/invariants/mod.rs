@@ -11,6 +11,7 @@ pub mod cleanup;
 mod cluster_volumes;
 pub mod convergence;
 mod durability;
+pub mod healing;
 mod jobs;
 mod leaving;
 mod liveness;

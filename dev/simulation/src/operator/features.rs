@@ -60,12 +60,8 @@ pub fn repair(tables: &Tables, service: &Service) -> Option<Call> {
             specs::set_label(spec, labels::CRON_SUSPEND, "true")
         }));
     }
-    let has_lost_node = |task: &&Task| {
-        pinned_node(task).is_some_and(|node| tables.get::<Node>(&node).is_none())
-            && skep_objects::volumes::of_task(task).is_empty()
-    };
-    if let Some(task) = unassigned(tables, service).find(has_lost_node) {
-        return Some(release(service, task));
+    if let Some(call) = release_from_lost_node(tables, service) {
+        return Some(call);
     }
     canary::get(tables, service).ok()??;
     let mut tasks = tables
@@ -77,6 +73,15 @@ pub fn repair(tables: &Tables, service: &Service) -> Option<Call> {
         && tasks.peek().is_some()
         && tasks.all(|task| task.status.as_ref().is_some_and(|status| status.err.is_empty()));
     (!is_automatic).then(|| promote(service, true))
+}
+
+/// Releases a sticky slot whose node was removed.
+pub fn release_from_lost_node(tables: &Tables, service: &Service) -> Option<Call> {
+    let has_lost_node = |task: &&Task| {
+        pinned_node(task).is_some_and(|node| tables.get::<Node>(&node).is_none())
+            && skep_objects::volumes::of_task(task).is_empty()
+    };
+    unassigned(tables, service).find(has_lost_node).map(|task| release(service, task))
 }
 
 fn unassigned<'t>(tables: &'t Tables, service: &'t Service) -> impl Iterator<Item = &'t Task> {

@@ -17,6 +17,7 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom as _, IteratorRandom as _},
 };
+use skep_objects::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{Network, Node, NodeRole, Secret, Service, node_spec::Availability};
 use skep_store::{By, Object, Tables};
 use tokio::task::JoinHandle;
@@ -156,7 +157,7 @@ impl Operator {
     }
 
     /// Ends the random operations. Activates all workers, removes lost ones, replaces images that
-    /// fail, and ends what waits for the operator.
+    /// fail, and ends what waits for the operator. Paused updates stay as they are.
     pub fn repair(&mut self) {
         self.phase = Phase::Repair;
     }
@@ -236,7 +237,7 @@ impl Operator {
             Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
             Phase::Random { .. } if self.is_pruning => calls.extend(volumes::stop_services(tables)),
             Phase::Random { .. } => calls.extend(cluster_volumes::detach_from_lost(world, tables)),
-            Phase::Repair => calls.extend(repairs(world, tables, self.number)),
+            Phase::Repair => calls.extend(repairs(world, tables, self.scenario, self.number)),
             Phase::Cleanup => {
                 calls.extend(cluster_volumes::remove_unused(tables));
                 calls.extend(tables.all::<Service>().map(|service| Call::remove_service(service)))
@@ -275,7 +276,12 @@ fn setup(tables: &Tables, scenario: Scenario, rng: &mut StdRng) -> Vec<Call> {
     calls
 }
 
-fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
+/// Whether the service's update has failed, and the operator does nothing about it.
+pub fn is_left_paused(service: &Service, scenario: Scenario) -> bool {
+    scenario == Scenario::Faults && UpdatePhase::of(service).has_failed()
+}
+
+fn repairs(world: &World, tables: &Tables, scenario: Scenario, revision: u32) -> Vec<Call> {
     let workers = world.workers().filter_map(|(_, worker)| tables.get_text::<Node>(worker.id()));
     let is_active = |node: &Node| {
         node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Active)
@@ -288,7 +294,9 @@ fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
     calls.extend(volumes::repair(tables).or_else(|| volumes::accept(world, tables)));
     calls.extend(cluster_volumes::repairs(tables));
     for service in tables.all::<Service>() {
-        if specs::is_failing(service.spec.as_ref().and_then(|spec| spec.task.as_deref())) {
+        if is_left_paused(service, scenario) {
+            calls.extend(features::release_from_lost_node(tables, service));
+        } else if specs::is_failing(service.spec.as_ref().and_then(|spec| spec.task.as_deref())) {
             calls.push(Call::update_service("repair", service, |spec| {
                 specs::repair(spec, revision)
             }));

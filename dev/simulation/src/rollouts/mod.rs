@@ -20,6 +20,7 @@ use crate::{
     Simulation, Violation,
     operator::calls::{Call, Request},
     plan::{interval, pick},
+    power_cuts::LONG_OUTAGE,
     timeline,
 };
 
@@ -39,10 +40,12 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     let created = simulation.send(Call::new("create", Request::CreateService(spec)))?;
     created.map_err(|status| violation!("setup: {status}"))?;
     let mut episode = Episode::new(features, simulation.settle()?);
+    let mut power_cuts = 0;
     for number in 1..=COMMANDS {
         let now = Observed::of(&simulation.world);
         let command = Command::random(&features, &now, episode.commands.last().copied(), &mut rng);
         simulation.execute(command, number, &now, &mut episode)?;
+        power_cuts += if command == Command::Outage { 2 } else { 0 };
         if !matches!(command, Command::Deploy | Command::Outage) && rng.random_bool(0.35) {
             simulation.run_for(interval(&mut rng, INTERRUPTION_DELAY))?;
             if number < COMMANDS && rng.random_bool(0.6) {
@@ -50,8 +53,15 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
             }
             simulation.restart_leader()?;
         }
-        let now = simulation.settle()?;
+        let mut now = simulation.settle()?;
         episode.check(&now)?;
+        if !now.is_healthy() && features.restarts_after(power_cuts) && rng.random_bool(0.5) {
+            power_cuts += 1;
+            episode.commands.push(Command::Outage);
+            simulation
+                .check_healing(pick(&mut rng, &[Duration::ZERO, Duration::ZERO, LONG_OUTAGE]))?;
+            now = simulation.settle()?;
+        }
         if now.is_healthy() {
             episode = Episode::new(features, now);
         }
@@ -76,7 +86,9 @@ impl Simulation {
         let worker = worker.expect("the workers have joined");
         let Some(call) = command.call(&episode.features, now, worker, number) else {
             episode.commands.push(command);
-            return self.cut_power().and_then(|()| self.settle()).and_then(|_| self.cut_power());
+            self.cut_power(Duration::ZERO)?;
+            self.settle()?;
+            return self.cut_power(Duration::ZERO);
         };
         let preview = self.preview(&call)?;
         let result = self.send(call)?;
@@ -139,23 +151,6 @@ impl Simulation {
             return Err(violation!("liveness: a stall of the leader has replaced tasks: {now}"));
         }
         Ok(())
-    }
-
-    fn cut_power(&mut self) -> Result<(), Violation> {
-        timeline::record("fault", "all workers lose power");
-        for host in self.world.daemons().count()..self.world.machines.len() {
-            self.world.power_off(host);
-            self.world.start(host);
-        }
-        self.wait_for_sessions()
-    }
-
-    fn wait_for_sessions(&mut self) -> Result<(), Violation> {
-        self.run_until("convergence", SETTLE_TIMEOUT, |Simulation { world, .. }| {
-            let is_ready = world.leader().is_some()
-                && world.workers().all(|(_, worker)| worker.watch().borrow().session_id.is_some());
-            is_ready.then_some(()).ok_or_else(|| violation!("a worker has no session"))
-        })
     }
 
     /// Runs until the service does not change any more, apart from tasks that keep failing.

@@ -121,6 +121,12 @@ impl Features {
         }
     }
 
+    /// Whether the restart policy replaces a task that is lost after so many power cuts.
+    pub fn restarts_after(&self, power_cuts: u64) -> bool {
+        self.restart.condition() != RestartCondition::None
+            && (self.restart.max_attempts == 0 || power_cuts < self.restart.max_attempts)
+    }
+
     /// The first spec.
     pub fn spec(&self, replicas: u64) -> ServiceSpec {
         let mode = if self.is_global {

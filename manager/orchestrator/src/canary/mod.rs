@@ -14,11 +14,16 @@ pub(crate) mod slots;
 use std::sync::Arc;
 
 use skep_objects::{
-    canary::CanaryPolicy, cron::as_job, settings::ServiceSettings, task_source::TaskSource,
+    canary::CanaryPolicy,
+    cron::as_job,
+    service::{is_being_updated, is_global},
+    settings::ServiceSettings,
+    task_source::TaskSource,
     update_phase::UpdatePhase,
 };
 use skep_proto::{
     canary::STEP_MESSAGE,
+    prost_types::Timestamp,
     skep::Canary,
     swarmkit::{Node, Service, update_status::UpdateState},
 };
@@ -31,9 +36,11 @@ pub use self::{
     commands::{abort, of_stack, promote},
 };
 use crate::{
+    last_good::{last_good_task, on_excluded_node},
     nodes::is_eligible,
     slot::replicas,
     task::{SlotId, tasks_at},
+    unix_micros::UnixMicros,
 };
 
 /// A canary update in progress.
@@ -115,12 +122,25 @@ impl SlotService {
 }
 
 /// The service of a slot, with the spec that applies there.
-pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<SlotService> {
-    let service = tables.get::<Service>(&at.service)?;
-    let is_stable = (skep_resources::canary::is_in_progress(tables, service)
-        || keeps_previous_spec(service))
-        && !slots::is_canary(tables, service, &tasks_at(tables, at));
-    Some(if is_stable { SlotService::stable(service) } else { SlotService::current(service) })
+pub(crate) fn service_at(tables: &Tables, at: SlotId, now: Timestamp) -> Option<SlotService> {
+    let (service, now) = (tables.get::<Service>(&at.service)?, UnixMicros::from(now).into());
+    let has_canary = skep_resources::canary::is_in_progress(tables, service);
+    if !has_canary && is_global(service) && is_being_updated(service) {
+        let tasks = tasks_at(tables, at);
+        if let Some(good) = on_excluded_node(tables, service, at.slot, &tasks, now) {
+            return Some(SlotService::stable(&Arc::new(good.service())));
+        }
+    }
+    if !has_canary && !keeps_previous_spec(service) {
+        return Some(SlotService::current(service));
+    }
+    let tasks = tasks_at(tables, at);
+    let has_worked_here = || {
+        last_good_task(service, &tasks, now)
+            .is_some_and(|task| task.spec_version == service.spec_version)
+    };
+    let is_reached = slots::is_canary(tables, service, &tasks) || !has_canary && has_worked_here();
+    Some(if is_reached { SlotService::current(service) } else { SlotService::stable(service) })
 }
 
 /// Whether an update has failed, and the slots that it has not reached restart with the previous
@@ -130,7 +150,7 @@ fn keeps_previous_spec(service: &Service) -> bool {
 }
 
 /// The previous spec cannot run with other ports, which all tasks of a service share.
-pub(crate) fn can_run_previous_spec(service: &Service) -> bool {
+fn can_run_previous_spec(service: &Service) -> bool {
     let (Some(spec), Some(previous)) = (&service.spec, &service.previous_spec) else {
         return false;
     };

@@ -44,7 +44,7 @@ fn change(
     at: SlotId,
     decide: impl FnOnce(&SlotState<'_>) -> Decision,
 ) -> Result<ActionOutcome, StoreError> {
-    let Some(service) = service_at(tx, at) else {
+    let Some(service) = service_at(tx, at, tx.now()) else {
         return Ok(ActionOutcome::default());
     };
     let slot = SlotState::read(tx, service.source(), at, tx.now());

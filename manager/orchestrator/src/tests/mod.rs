@@ -4,6 +4,7 @@
 mod globals;
 mod history;
 mod jobs;
+mod last_good;
 mod maintenance;
 mod moves;
 mod overlaps;

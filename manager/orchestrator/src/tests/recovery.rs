@@ -1,6 +1,6 @@
 //! A service recovers after a bad release has used up its restart attempts.
 
-use skep_objects::labels::CANARY;
+use skep_objects::labels::{CANARY, RESTORE_LAST_GOOD};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{
@@ -15,7 +15,7 @@ use super::world::{
 };
 
 /// A replicated and a global service with three tasks: first with two restart attempts, then with
-/// none.
+/// none. Their slots do not return to the last good spec by themselves.
 fn specs() -> impl Iterator<Item = ServiceSpec> {
     [RestartCondition::Any, RestartCondition::None].into_iter().flat_map(|condition| {
         [replicated(3), with_mode(Mode::Global(GlobalService {}))].map(|mut spec| {
@@ -26,6 +26,7 @@ fn specs() -> impl Iterator<Item = ServiceSpec> {
                 window: None,
             });
             spec.update = Some(UpdateConfig { parallelism: 0, ..Default::default() });
+            set_label(&mut spec, RESTORE_LAST_GOOD, "false");
             spec
         })
     })

@@ -132,16 +132,16 @@ async fn a_paused_update_goes_on_when_the_operator_says_so() {
     world.update(web, |spec| set_image(spec, "bad")).await;
     world.pass(seconds(60)).await;
     assert_eq!(world.update_state(web), UpdateState::Paused);
-    assert_eq!(world.running(web).len(), 2);
+    assert_eq!((world.slots(web), world.running_images(web)), ("1 2 3".into(), "v1".into()));
     world.change_leader();
     world.pass(seconds(60)).await;
     assert_eq!(world.update_state(web), UpdateState::Paused, "also under a new leader");
-    assert_eq!(world.running(web).len(), 2);
+    assert_eq!(world.running(web).len(), 3);
     world.update(web, |spec| set_image(spec, "v3")).await;
     world.pass(seconds(60)).await;
     assert_eq!(world.update_message(web), "update completed");
     assert_eq!((world.slots(web), world.running_images(web)), ("1 2 3".into(), "v3".into()));
-    assert!(world.watchdog().fewest_running(web) >= 2, "what was down anyway went first");
+    assert!(world.watchdog().fewest_running(web) >= 2);
 }
 
 #[tokio::test]

@@ -12,7 +12,8 @@ use skep_objects::{
     canary::Gate,
     service::replacement_time,
     settings::ServiceSettings,
-    task::{ended_by_itself, id, is_alive, is_on_lost_node, state},
+    task::{id, is_alive, is_on_lost_node, state},
+    task_end::has_exited,
 };
 use skep_proto::{
     canary::WAITING_MESSAGE,
@@ -313,8 +314,7 @@ fn failure(
     let plan = UpdatePlan::of(service);
     let version = |task: &Task| task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
     let failed = || {
-        new.iter()
-            .filter(|task| ended_by_itself(task) && version(task) > canary.record.since_version)
+        new.iter().filter(|task| has_exited(task) && version(task) > canary.record.since_version)
     };
     let slots: BTreeSet<_> = failed().map(|task| slot_of(service, task)).collect();
     let is_tolerated = plan.action == FailureAction::Continue

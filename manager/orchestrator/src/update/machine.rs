@@ -222,6 +222,12 @@ impl Update {
                 }
                 self.finish(slot, task, now);
             }
+            // The slot has its turn again, so that its next task is monitored.
+            (TaskEvent::Interrupted, _) => {
+                self.watched.remove(&task);
+                self.in_change.remove(&slot);
+                self.queue.push_front(slot);
+            }
             (TaskEvent::Stopped, _) => {
                 self.watched.remove(&task);
                 self.finish(slot, task, now);
@@ -340,6 +346,8 @@ pub(crate) enum TaskEvent {
     Running,
     /// It ended by itself.
     Ended,
+    /// It ended while its node was away, which says nothing about the new spec.
+    Interrupted,
     /// It was stopped or removed.
     Stopped,
 }

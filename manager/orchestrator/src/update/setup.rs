@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{ended_by_itself, is_wanted};
+use skep_objects::{
+    task::{ended_by_itself, is_wanted},
+    task_end::{has_exited, run_time},
+};
 use skep_proto::{
     moves::TaskMove,
     swarmkit::{Service, Task, TaskState, update_status::UpdateState},
@@ -18,7 +21,9 @@ use super::{
 };
 use crate::{
     dirty::is_dirty,
-    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing, is_starting},
+    holders::{
+        awaits_rollback, has_containers_of, has_no_attempt_left, holders, is_failing, is_starting,
+    },
     restart::node_of,
     task::Slot,
     unix_micros::UnixMicros,
@@ -97,6 +102,10 @@ impl<'a> UpdateSetup<'a> {
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             ([_], None) if has_no_attempt_left(self.service, tasks) => {}
+            (_, None) if self.has_failed_before(tasks) => {
+                self.update.retry(slot);
+                self.dirty.push((Cost::InProgress, slot));
+            }
             (_, clean) => {
                 let runs = |t: &&&Arc<Task>| {
                     is_wanted(t) && skep_objects::task::state(t) == TaskState::Running as i32
@@ -109,6 +118,11 @@ impl<'a> UpdateSetup<'a> {
                 self.dirty.push((cost, slot));
             }
         }
+    }
+
+    /// Adds a slot that gets its task without the update, which is to monitor it.
+    pub(in super::super) fn add_new_slot(&mut self, slot: Slot) {
+        self.dirty.push((Cost::Idle, slot));
     }
 
     /// The update; `None` if there is nothing to do, or it is paused.
@@ -131,6 +145,16 @@ impl<'a> UpdateSetup<'a> {
             return !tasks.iter().any(|task| self.has_made(task) && ended_by_itself(task));
         }
         matches!(tasks, [.., old, new] if is_starting(new) && !self.has_made(new) && self.is_dirty(old))
+    }
+
+    /// Whether the slot has returned to its last good spec, because the new containers failed.
+    fn has_failed_before(&self, tasks: &[&Arc<Task>]) -> bool {
+        tasks.iter().any(|task| {
+            has_exited(task)
+                && run_time(task, self.now.into()) <= self.update.plan.monitor
+                && has_containers_of(self.service, task)
+                && !self.has_made(task)
+        })
     }
 
     /// The tasks, but not the last one if it has only just started: a crash loop runs at times.
@@ -181,7 +205,7 @@ impl<'a> UpdateSetup<'a> {
     fn failed_early(&self, task: &Task) -> bool {
         let ended = task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
         let lived = ended.since(UnixMicros::created(task));
-        ended_by_itself(task) && lived <= self.update.plan.monitor
+        has_exited(task) && lived <= self.update.plan.monitor
     }
 
     fn is_dirty(&self, task: &Task) -> bool {

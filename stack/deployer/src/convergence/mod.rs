@@ -11,6 +11,7 @@ use std::{
 use skep_objects::{
     cron::is_scheduled,
     service::is_global,
+    slot_failures::failure_times,
     task::ended_by_itself,
     update_phase::{UpdatePhase, last_error},
 };
@@ -68,7 +69,7 @@ pub struct Progress {
     /// All containers were started, though their health checks may not have passed yet.
     pub has_started: bool,
     /// How many tasks of the present spec failed in a slot where none runs now; the highest count
-    /// of all slots. The managers keep only the last few tasks of a slot.
+    /// of all slots. The managers count only the last few.
     pub failures: usize,
     /// How many tasks there should be.
     pub wanted: u64,
@@ -190,7 +191,8 @@ fn by_slot<K: Ord>(
         started += u64::from(current.is_some_and(|task| state_of(task) >= TaskState::Starting));
         if !runs {
             let of_spec = tasks.iter().filter(|task| is_current(task, service, spec));
-            failures = failures.max(of_spec.filter(|task| has_failed(task)).count());
+            let inherited = current.map_or(0, |task| failure_times(task).len());
+            failures = failures.max(inherited).max(of_spec.filter(|task| has_failed(task)).count());
         }
         let newest = tasks.iter().max_by_key(|task| created(task)).filter(|_| !there);
         completed += u64::from(newest.is_some_and(|task| {
@@ -222,7 +224,17 @@ fn by_slot<K: Ord>(
         Desired::AtLeast(count) => alive.max(count),
     };
     let ended = observed.tasks.iter().any(|task| state_of(task) > TaskState::Running);
-    let convergence = if running == want && alive == want {
+    let is_stopping = |task: &&&Task| {
+        !is_wanted(task)
+            && (TaskState::Starting..=TaskState::Running).contains(&state_of(task))
+            && !is_down((observed.node)(&task.node_id))
+    };
+    let stopping = observed.tasks.iter().filter(is_stopping).count();
+    let mut headline = format!("{running} out of {want} tasks");
+    let convergence = if running == want && alive == want && stopping > 0 {
+        headline.push_str(&format!(", {stopping} still stopping"));
+        Convergence::Pending
+    } else if running == want && alive == want {
         Convergence::Converged { verify: Duration::ZERO }
     } else if kept_old > 0 && UpdatePhase::of(service).has_ended() {
         // With the failure action `continue`, an update also ends if its new tasks have failed.
@@ -239,7 +251,6 @@ fn by_slot<K: Ord>(
     } else {
         Convergence::Pending
     };
-    let headline = format!("{running} out of {want} tasks");
     Progress {
         headline,
         slots: shown,

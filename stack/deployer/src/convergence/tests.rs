@@ -127,9 +127,9 @@ fn a_replicated_service_has_converged_when_every_slot_runs_the_present_spec() {
     let mut same = running(2, OLD);
     same.spec = Some(TaskSpec { placement: None, ..spec("new") }.into());
     check(replicated(2), vec![running(1, NEW), same], &two(2), good);
-    // What is to go does not count; what is not told to go yet keeps the service from having
-    // converged.
-    check(replicated(2), vec![running(1, NEW), running(2, NEW), stopping], &two(2), good);
+    // No old task may be left, whether or not it was told to stop.
+    let headline = format!("{}, 1 still stopping", two(2));
+    check(replicated(2), vec![running(1, NEW), running(2, NEW), stopping], &headline, "going");
     let third = running(3, NEW);
     check(replicated(2), vec![running(1, NEW), running(2, NEW), third], &two(3), "going");
     check(replicated(0), vec![], "overall progress: 0 out of 0 tasks", good);

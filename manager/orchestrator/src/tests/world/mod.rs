@@ -32,7 +32,7 @@ use skep_store::{
 };
 
 pub use others::Image;
-use others::set_state;
+use others::{report, set_state};
 pub use specs::{image, job, replicated, seconds, set_image, set_label, wire_seconds, with_mode};
 
 use super::watchdog::Watchdog;
@@ -264,6 +264,16 @@ impl World {
         self.write(|tx| set_state(tx, &task.parse().unwrap(), state)).await;
     }
 
+    /// All machines restart before the leader misses them, and report their containers as gone.
+    pub async fn reboot(&self) {
+        self.write(|tx| {
+            let runs = |task: &&Arc<Task>| state(task) == TaskState::Running as i32;
+            let ids = Vec::from_iter(tx.all::<Task>().filter(runs).map(|task| task.id.clone()));
+            ids.iter().try_for_each(|id| report(tx, &id.parse().unwrap(), TaskState::Failed, true))
+        })
+        .await;
+    }
+
     pub fn service(&self, id: ServiceId) -> Arc<Service> {
         self.store.view().get::<Service>(&id).unwrap().clone()
     }
@@ -353,7 +363,14 @@ impl World {
                 return;
             }
         }
-        panic!("the cluster does not come to rest");
+        let view = self.store.view();
+        let describe = |task: &Arc<Task>| {
+            let state = task.status.as_ref().map(|status| status.state());
+            let place = format!("{}.{} {}", task.service_id, task.slot, task.node_id);
+            format!("{place} {} {state:?}, desired {:?}", image(task), task.desired_state())
+        };
+        let tasks = Vec::from_iter(view.all::<Task>().map(describe));
+        panic!("the cluster does not come to rest: {tasks:#?}");
     }
 
     /// Lets that much time pass, and everything happen in it when it is due.

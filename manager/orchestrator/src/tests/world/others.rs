@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use skep_objects::{successor::predecessor, task::is_wanted};
+use skep_objects::{successor::predecessor, task::is_wanted, task_end};
 use skep_proto::{
     ids::{NodeId, TaskId},
     moves::TaskMove,
@@ -175,14 +175,25 @@ fn takes_tasks(node: &Node) -> bool {
 
 /// As the dispatcher writes what a worker says.
 pub(super) fn set_state(tx: &mut Tx, id: &TaskId, state: TaskState) -> Result<(), StoreError> {
+    report(tx, id, state, false)
+}
+
+pub(super) fn report(
+    tx: &mut Tx,
+    id: &TaskId,
+    state: TaskState,
+    was_node_away: bool,
+) -> Result<(), StoreError> {
     let now: Timestamp = tx.now();
     tx.modify::<Task>(id, |task| {
+        let old = task.clone();
         task.status = Some(TaskStatus {
             timestamp: Some(now),
             applied_at: Some(now),
             state: state.into(),
             ..Default::default()
         });
+        task_end::record(&old, task, was_node_away);
     })
     .map(drop)
 }

@@ -1,0 +1,255 @@
+//! A slot restarts with the last spec that ran well in it, until a task of a newer one has passed
+//! its monitor time there. So a bad release that was left alone does not take over at a reboot.
+//!
+//! The evidence is the task that ran well, which the history keeps while it is needed.
+
+use std::{sync::Arc, time::SystemTime};
+
+use rand::RngCore;
+use skep_objects::{
+    service::{is_global, is_job},
+    settings::ServiceSettings,
+    slot_failures::failure_times,
+    successor::{REPLACES_LABEL, predecessor},
+    task::{has_ended, id, is_alive, is_wanted, state},
+    task_end::{has_exited, run_time, status_time},
+    task_source::TaskSource,
+    update_phase::UpdatePhase,
+};
+use skep_proto::swarmkit::{
+    Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState, task_spec::Runtime,
+};
+use skep_store::{By, Tables};
+
+use super::{
+    change::Change,
+    dirty::{has_same_containers, is_of_other_spec},
+    nodes::{Eligibility, meets_constraints},
+    restart::{may_restart, node_of},
+    slot::{Decision, SlotState},
+    task::Slot,
+    unix_micros::UnixMicros,
+    update::UpdatePlan,
+};
+
+/// Tasks of other slots that are read for one slot. Thousands of nodes may come back at once.
+const SAMPLE_MAX: usize = 200;
+
+/// The last task that ran well in a slot, where the service has another spec by now.
+pub(super) struct LastGood<'a> {
+    tables: &'a Tables,
+    service: &'a Service,
+    pub task: &'a Task,
+}
+
+/// The last task that ran well in a slot. `tasks` are all of its tasks.
+pub(super) fn last_good_task<'a>(
+    service: &Service,
+    tasks: &[&'a Arc<Task>],
+    now: SystemTime,
+) -> Option<&'a Task> {
+    let monitor = UpdatePlan::of(service).monitor;
+    let rank = |task: &'a Task| {
+        let ran = run_time(task, now);
+        // An earlier task that was cut short is better than none.
+        let has_not_failed = task.spec_version != service.spec_version
+            && !has_exited(task)
+            && failure_times(task).is_empty();
+        let counts = task.desired_state < TaskState::Remove as i32
+            && !ran.is_zero()
+            && (ran >= monitor || has_not_failed);
+        counts.then(|| ((ran >= monitor, is_alive(task), status_time(task)), task))
+    };
+    let ranked = tasks.iter().filter_map(|task| rank(task));
+    ranked.max_by_key(|(rank, _)| *rank).map(|(_, task)| task)
+}
+
+impl<'a> LastGood<'a> {
+    /// `None` if no task ran well, if the last one has the current spec, or if its spec cannot run
+    /// any more.
+    pub(super) fn of(
+        tables: &'a Tables,
+        service: &'a Service,
+        tasks: &[&'a Arc<Task>],
+        now: SystemTime,
+    ) -> Option<LastGood<'a>> {
+        if is_job(service) || tasks.iter().all(|task| task.spec_version == service.spec_version) {
+            return None;
+        }
+        let good = LastGood { tables, service, task: last_good_task(service, tasks, now)? };
+        (good.is_outdated(good.task) && can_run_again(tables, good.task)).then_some(good)
+    }
+
+    /// Whether `other` has the spec that ran well.
+    pub(super) fn includes(&self, other: &Task) -> bool {
+        has_same_containers(&other.spec, &self.task.spec) && self.is_outdated(other)
+    }
+
+    /// The service with that spec as its previous one.
+    pub(super) fn service(&self) -> Service {
+        let (task, service) = (self.task, self.service);
+        if self.is_previous() {
+            return service.clone();
+        }
+        // A task has the labels of the spec that it was made from.
+        let spec = ServiceSpec {
+            annotations: task.service_annotations.clone(),
+            task: task.spec.clone(),
+            endpoint: task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.clone()),
+            ..service.spec.clone().unwrap_or_default()
+        };
+        Service {
+            previous_spec: Some(spec),
+            previous_spec_version: task.spec_version,
+            ..service.clone()
+        }
+    }
+
+    fn is_previous(&self) -> bool {
+        let previous = TaskSource::previous(self.service);
+        previous.spec().is_some()
+            && !is_of_other_spec(previous, self.task, node_of(self.task, self.tables))
+    }
+
+    fn is_outdated(&self, task: &Task) -> bool {
+        is_of_other_spec(TaskSource::current(self.service), task, node_of(task, self.tables))
+    }
+}
+
+/// The last good task of a node that an update of a global service gives up, together with a change
+/// of the containers. It stays until the update has completed, because the new ones may fail.
+pub(super) fn on_excluded_node<'a>(
+    tables: &'a Tables,
+    service: &'a Service,
+    slot: Slot,
+    tasks: &[&'a Arc<Task>],
+    now: SystemTime,
+) -> Option<LastGood<'a>> {
+    let Slot::Node(node) = slot else { return None };
+    if meets_constraints(TaskSource::current(service), tables.get::<Node>(&node)?)
+        || !ServiceSettings::of_service(service).prepares_first()
+    {
+        return None;
+    }
+    let good = LastGood::of(tables, service, tasks, now)?;
+    let is_in_use = tasks.iter().any(|task| is_wanted(task) && good.includes(task))
+        || good.task.spec_version == service.previous_spec_version;
+    (is_in_use && !has_same_containers(&good.task.spec, &service.spec.as_ref()?.task))
+        .then_some(good)
+}
+
+/// Whether everything that the task's spec refers to still exists, and is still allowed.
+fn can_run_again(tables: &Tables, task: &Task) -> bool {
+    let Some(spec) = &task.spec else { return false };
+    let has_files = match &spec.runtime {
+        Some(Runtime::Container(container)) => {
+            container.secrets.iter().all(|one| tables.get_text::<Secret>(&one.secret_id).is_some())
+                && (container.configs.iter())
+                    .all(|one| tables.get_text::<Config>(&one.config_id).is_some())
+        }
+        _ => true,
+    };
+    has_files
+        && spec.networks.iter().all(|one| tables.get_text::<Network>(&one.target).is_some())
+        && matches!(skep_resources::blocked::find(tables, task), Ok(None))
+}
+
+impl<'a> SlotState<'a> {
+    pub(super) fn last_good(&self) -> Option<LastGood<'a>> {
+        LastGood::of(self.tables, self.service, &self.tasks, self.now.try_into().ok()?)
+    }
+
+    /// The task that the history must keep, because the slot may need its spec.
+    pub(super) fn needed_task(&self) -> Option<&'a Task> {
+        let good = self.last_good()?;
+        let wanted = self.wanted();
+        let is_needed = !UpdatePhase::of(self.service).has_ended()
+            || wanted.is_empty()
+            || wanted.iter().any(|task| good.includes(task));
+        is_needed.then_some(good.task)
+    }
+
+    /// Gives a slot in which nothing runs a task of its last good spec, if that is due. Returns
+    /// whether that is all there is to do in this pass.
+    pub(super) fn restart_last_good(
+        &self,
+        failed: &[&'a Arc<Task>],
+        healthy: &[&'a Arc<Task>],
+        eligibility: Eligibility,
+        started: UnixMicros,
+        rng: &mut dyn RngCore,
+        decision: &mut Decision,
+    ) -> bool {
+        if eligibility != Eligibility::Eligible
+            || healthy.iter().any(|task| state(task) == TaskState::Running as i32)
+        {
+            return false;
+        }
+        let Some(good) = self.last_good() else { return false };
+        if healthy.iter().any(|task| good.includes(task)) {
+            return false;
+        }
+        let service = good.service();
+        let mut slot =
+            SlotState::read(self.tables, TaskSource::previous(&service), self.at, self.now);
+        slot.tasks.retain(|task| good.includes(task));
+        let mut restart = Decision::default();
+        if let Some(old) = failed.iter().rfind(|task| good.includes(task)) {
+            if !slot.replace_failed(&[old], &[], eligibility, started, rng, &mut restart) {
+                return false;
+            }
+        } else if self.must_return(failed, healthy)
+            && slot.tasks.last().is_some_and(|last| may_restart(last, &slot.tasks))
+        {
+            self.wanted().iter().for_each(|task| restart.desire(task, TaskState::Shutdown));
+            slot.create(TaskState::Ready, rng, &mut restart);
+        } else {
+            return false;
+        }
+        if let Some(Change::Create(task)) = restart.changes.last() {
+            let successors = healthy.iter().filter(|new| predecessor(new).is_some());
+            let label = |new| Some(Change::Label(id(new)?, REPLACES_LABEL, Some(task.id.clone())));
+            decision.changes.extend(successors.filter_map(|new| label(new)));
+            // The next pass handles the other tasks of the slot.
+            decision.again(self.now.into());
+        }
+        decision.changes.extend(restart.changes);
+        restart.recheck_at.into_iter().for_each(|at| decision.again(at));
+        decision.in_progress = true;
+        true
+    }
+
+    /// Whether a slot without a wanted task of its last good spec gets one. Until the update has
+    /// failed, the new spec is tried again instead.
+    fn must_return(&self, failed: &[&'a Arc<Task>], healthy: &[&'a Arc<Task>]) -> bool {
+        // The node of a global service has come back.
+        if is_global(self.service) && failed.is_empty() && self.is_vacant() {
+            let has_failed_here = |task: &&Arc<Task>| {
+                task.spec_version == self.service.spec_version
+                    && (has_exited(task) || !failure_times(task).is_empty())
+            };
+            return !skep_resources::canary::is_in_progress(self.tables, self.service)
+                && (UpdatePhase::of(self.service).has_failed()
+                    || self.tasks.iter().any(has_failed_here)
+                    || !self.has_worked_elsewhere());
+        }
+        let finds_no_node = |task: &&Arc<Task>| {
+            let has_error = task.status.as_ref().is_some_and(|status| !status.err.is_empty());
+            has_error && !has_ended(task) && state(task) <= TaskState::Pending as i32
+        };
+        UpdatePhase::of(self.service).has_failed()
+            && ServiceSettings::of_service(self.service).restores_last_good()
+            && healthy.iter().all(finds_no_node)
+    }
+
+    /// Whether a task with the current containers has passed its monitor time. An update skips the
+    /// nodes that are down, so it can complete without one.
+    fn has_worked_elsewhere(&self) -> bool {
+        let (monitor, now) = (UpdatePlan::of(self.service).monitor, UnixMicros::from(self.now));
+        let spec = self.service.spec.as_ref().and_then(|spec| spec.task.clone());
+        let mut tasks = self.tables.find::<Task>(By::Service(self.at.service)).take(SAMPLE_MAX);
+        tasks.any(|task| {
+            run_time(task, now.into()) > monitor && has_same_containers(&task.spec, &spec)
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! How a task has ended. Its last status shows neither how long it ran nor that its node was away,
+//! so the leader adds labels when it stores that status.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use skep_proto::{
+    prost_types::Timestamp,
+    swarmkit::{Task, TaskState},
+};
+
+use crate::task::{STOPPED_UNASSIGNED, ended_by_itself, has_ended, label, restart_delay, state};
+
+/// Label of an ended task: the milliseconds for which it was running, 0 if it never was.
+const RAN_LABEL: &str = "skep.ran";
+/// Label of a task that was found to have ended when its node registered again.
+const INTERRUPTED_LABEL: &str = "skep.interrupted";
+
+/// A container that exits with code 0 and is restarted is a common way to run something regularly.
+/// That is not the intention if both the run and the restart delay are shorter than this.
+const REGULAR_RUN_MIN: Duration = Duration::from_secs(30);
+
+/// Labels `new`, which is `old` with its next status, if the task has ended with that.
+pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
+    if has_ended(old) || !has_ended(new) || new.desired_state() == TaskState::Remove {
+        return;
+    }
+    let was_running = state(old) == TaskState::Running as i32;
+    let is_interrupted = was_node_away && ended_by_itself(new);
+    let has_labels = new.annotations.as_ref().is_some_and(|all| !all.labels.is_empty());
+    // Each task of each update ends like this, and its first label would double its memory.
+    if was_running && state(new) == TaskState::Shutdown as i32 && !has_labels {
+        return;
+    }
+    let millis = if was_running { run_time(old, status_time(new)).as_millis() } else { 0 };
+    let labels = &mut new.annotations.get_or_insert_default().labels;
+    labels.insert(RAN_LABEL.to_owned(), millis.to_string());
+    if is_interrupted {
+        labels.insert(INTERRUPTED_LABEL.to_owned(), "true".to_owned());
+    }
+}
+
+/// For how long the task has been running, or was; zero only if it never ran, or that is unknown.
+pub fn run_time(task: &Task, now: SystemTime) -> Duration {
+    let between = |from: SystemTime, to: SystemTime| {
+        to.duration_since(from).unwrap_or_default().max(Duration::from_millis(1))
+    };
+    let Some(status) = &task.status else { return Duration::ZERO };
+    match (status.state(), label(task, RAN_LABEL)) {
+        (TaskState::Running, _) => between(status_time(task), now),
+        (_, Some(millis)) => Duration::from_millis(millis.parse().unwrap_or(0)),
+        (TaskState::Shutdown, None)
+            if !task.node_id.is_empty() && status.message != STOPPED_UNASSIGNED =>
+        {
+            between(creation_time(task), status_time(task))
+        }
+        _ => Duration::ZERO,
+    }
+}
+
+/// Whether the task has ended while its node was away, as in a reboot.
+pub fn was_interrupted(task: &Task) -> bool {
+    label(task, INTERRUPTED_LABEL).is_some()
+}
+
+/// Whether the task has ended by itself, and its node is not the cause.
+pub fn has_exited(task: &Task) -> bool {
+    ended_by_itself(task) && !was_interrupted(task)
+}
+
+/// Whether the end of the task counts as a failure of its slot.
+pub fn has_crashed(task: &Task) -> bool {
+    let is_regular_run = || {
+        task.job_iteration.is_some()
+            || run_time(task, status_time(task)).max(restart_delay(task)) >= REGULAR_RUN_MIN
+    };
+    has_exited(task) && !(state(task) == TaskState::Complete as i32 && is_regular_run())
+}
+
+/// When the task reached its state, by the manager's clock, or else by the worker's.
+pub fn status_time(task: &Task) -> SystemTime {
+    system_time(task.status.as_ref().and_then(|status| status.applied_at.or(status.timestamp)))
+}
+
+/// When the task was created.
+pub fn creation_time(task: &Task) -> SystemTime {
+    system_time(task.meta.and_then(|meta| meta.created_at))
+}
+
+fn system_time(time: Option<Timestamp>) -> SystemTime {
+    time.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Meta, TaskStatus};
+
+    use super::*;
+
+    fn task(state: TaskState, seconds: i64) -> Task {
+        let applied_at = Some(Timestamp { seconds, nanos: 0 });
+        Task {
+            node_id: "n1".into(),
+            meta: Some(Meta { created_at: Some(Timestamp::default()), ..Default::default() }),
+            status: Some(TaskStatus { state: state.into(), applied_at, ..Default::default() }),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn an_ended_task_shows_how_long_it_ran_and_whether_it_crashed() {
+        use TaskState::*;
+        for (before, after, ended_at, was_node_away, seconds, is_crash) in [
+            (Running, Failed, 70, false, 60, true),
+            (Running, Failed, 70, true, 60, false),
+            (Starting, Failed, 70, false, 0, true),
+            (Running, Complete, 11, false, 1, true),
+            (Running, Complete, 70, false, 60, false),
+            (Running, Shutdown, 70, false, 70, false),
+            (Ready, Shutdown, 70, false, 0, false),
+        ] {
+            let mut ended = task(after, ended_at);
+            record(&task(before, 10), &mut ended, was_node_away);
+            let found = (run_time(&ended, UNIX_EPOCH).as_secs(), has_crashed(&ended));
+            assert_eq!(found, (seconds, is_crash), "{before:?} to {after:?} at {ended_at}");
+        }
+    }
+}

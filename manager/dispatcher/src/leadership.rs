@@ -206,6 +206,7 @@ impl Leadership {
             HeartbeatDeadline::until(now + overdue_after(period), now + GRACE_PERIODS * period);
         let id = SessionId::random(&mut *self.rng.lock());
         let session = Session::new(node, id, heartbeat.clone(), has_engine);
+        session.registered_at.get_or_init(tokio::time::Instant::now);
         let mut liveness = self.liveness.lock();
         liveness.live(node, id, heartbeat);
         self.sessions.open(session.clone());
@@ -288,6 +289,7 @@ impl Leadership {
         let now = self.listened();
         session.heartbeat.extend(now + overdue_after(period), now + GRACE_PERIODS * period);
         session.port.heartbeat();
+        session.heartbeat_received.notify_waiters();
         if session.is_unconfirmed.swap(false, Ordering::Relaxed) {
             // Its deadline is earlier now.
             let mut liveness = self.liveness.lock();

@@ -29,6 +29,7 @@ mod engine_probe;
 mod fan_out;
 mod forwarders;
 mod gossip_contacts;
+mod key_steps;
 mod leadership;
 mod listening_time;
 mod liveness;

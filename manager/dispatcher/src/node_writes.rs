@@ -12,6 +12,7 @@ use tokio::{
 use tonic::Status;
 
 use super::{
+    key_steps,
     leadership::Leadership,
     node_state::{NodeChange, changed},
     timing::NODE_WRITES_BATCH_MAX,
@@ -137,8 +138,9 @@ pub(super) fn apply(
     let Some(stored) = tx.get::<Node>(&node).map(Arc::clone) else {
         return Err(StoreError::NotFound { kind: Kind::Node, id: node.to_string() });
     };
+    let wrote_keys = key_steps::note_return(tx, &stored, change)?;
     match changed(&stored, change) {
-        None => Ok(false),
+        None => Ok(wrote_keys),
         Some(node) => tx.update(node).map(|_| true),
     }
 }

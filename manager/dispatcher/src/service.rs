@@ -17,7 +17,7 @@ use skep_store::{Store, StoreError};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{
-    DispatcherService, assignment_stream,
+    DispatcherService, assignment_stream, key_steps,
     node_state::NodeChange,
     session_stream::{self, Messages},
     status_reports::bounded,
@@ -45,6 +45,10 @@ impl Dispatcher for DispatcherService {
             }
             Err(_) => leadership.register(node, description, addr).await?,
         };
+        // An engine names its last session for as long as it runs.
+        if session_id.is_empty() {
+            key_steps::restarted(&leadership.store, node).await?;
+        }
         if let Some(forwarder) = forwarder {
             session.forwarder.get_or_init(|| forwarder);
         }

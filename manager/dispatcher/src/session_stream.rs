@@ -2,14 +2,20 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream, stream::BoxStream};
+use futures::{StreamExt, future::OptionFuture, stream, stream::BoxStream};
 use skep_api::{Disconnect, OnDisconnect};
-use skep_proto::swarmkit::{Meta, Node, SessionMessage};
+use skep_proto::{
+    skep::NetworkKeyId,
+    swarmkit::{Meta, Node, SessionMessage},
+};
+use skep_resources::engine_keys;
+use skep_store::Tables;
 use tokio::{sync::watch, time::timeout};
 use tonic::Status;
 
 use super::{
     gossip_contacts::Contacts,
+    key_steps,
     leadership::Leadership,
     session_message::ClusterInfo,
     sessions::{End, Session, Signal},
@@ -29,6 +35,8 @@ struct SessionStream {
     over: Option<End>,
     /// What the last message had besides the managers.
     contacts: Option<Box<Contacts>>,
+    /// The keys of the last message, while the engine catches up with missed rotations.
+    key_step: Option<Vec<NetworkKeyId>>,
 }
 
 /// A session's messages: one at once, and one whenever the node object, the managers, the keys or
@@ -58,6 +66,7 @@ pub(super) fn session(
         sent: None,
         over: None,
         contacts: None,
+        key_step: None,
     };
     stream::unfold(Some(state), |state| async { state?.next().await }).boxed()
 }
@@ -83,11 +92,14 @@ impl SessionStream {
             let cluster_info = self.cluster_info.borrow_and_update().clone();
             let view = self.leadership.store.view();
             let node = view.get::<Node>(&self.session.node);
+            let key_step =
+                engine_keys::get(&view, self.session.node.as_str()).map(|record| record.keys);
             match (end, node) {
                 (None, Some(node)) => {
                     let looked_at = (version(node.meta.as_ref()), cluster_info.clone());
-                    if self.sent.as_ref() != Some(&looked_at) {
-                        let mut message = cluster_info.message(&self.session.id, node);
+                    if self.sent.as_ref() != Some(&looked_at) || self.key_step != key_step {
+                        self.key_step = key_step;
+                        let mut message = self.message(&cluster_info, &view, node);
                         message.managers.extend(
                             self.contacts.iter().flat_map(|contacts| contacts.peers.clone()),
                         );
@@ -98,7 +110,8 @@ impl SessionStream {
                 }
                 // The agent gets the list of managers once more, to find another one.
                 (Some(End::Stopped), Some(node)) => {
-                    let message = cluster_info.message(&self.session.id, node);
+                    self.key_step = key_step;
+                    let message = self.message(&cluster_info, &view, node);
                     self.over = Some(End::Stopped);
                     return Some((Ok(message), Some(self)));
                 }
@@ -106,12 +119,24 @@ impl SessionStream {
                 (None, None) => return Some((Err(End::NotRegistered.into()), None)),
             }
             drop(view);
+            let (store, session) = (&self.leadership.store, &*self.session);
+            let advance = self.key_step.as_deref();
+            let advance = advance.map(|sent| Box::pin(key_steps::advance(store, session, sent)));
             // `self` holds the senders, so they are alive.
             tokio::select! {
                 _ = self.signal.changed() => {}
                 _ = self.cluster_info.changed() => {}
+                Some(()) = OptionFuture::from(advance) => {}
             }
         }
+    }
+
+    fn message(&self, cluster_info: &ClusterInfo, tables: &Tables, node: &Node) -> SessionMessage {
+        let mut message = cluster_info.message(&self.session.id, node);
+        if let Some(step) = &self.key_step {
+            message.network_bootstrap_keys = key_steps::keys(tables, step);
+        }
+        message
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 use dashmap::DashMap;
 use parking_lot::Mutex;
 use skep_proto::ids::{NodeId, SessionId, TaskId, VolumeId};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use super::{
@@ -56,10 +56,14 @@ pub struct Session {
     pub id: SessionId,
     /// When the session expires.
     pub heartbeat: Arc<HeartbeatDeadline>,
+    /// Wakes those who wait for the node's next heartbeat.
+    pub heartbeat_received: Notify,
     /// The engine's gossip port.
     pub port: EnginePort,
     /// The manager that forwards the calls of the node, unless it is connected to the leader.
     pub forwarder: std::sync::OnceLock<Arc<str>>,
+    /// When the node registered; not set for a session that was resumed from an earlier leader.
+    pub registered_at: std::sync::OnceLock<tokio::time::Instant>,
     /// It was resumed, and its node has sent no heartbeat since.
     pub is_unconfirmed: AtomicBool,
     signal: watch::Sender<Signal>,
@@ -82,8 +86,10 @@ impl Session {
             node,
             id,
             heartbeat,
+            heartbeat_received: Notify::new(),
             port: EnginePort::new(has_engine),
             forwarder: Default::default(),
+            registered_at: Default::default(),
             is_unconfirmed: AtomicBool::new(false),
             signal,
             load_balancers: Mutex::default(),

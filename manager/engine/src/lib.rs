@@ -2,6 +2,7 @@
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
 //! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
 //! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
+//! `overlays` probes other nodes through its overlay networks.
 
 #![forbid(unsafe_code)]
 
@@ -10,6 +11,7 @@ mod disks;
 mod images;
 pub mod local_engine;
 mod net_namespace;
+mod overlays;
 mod plugins;
 mod proxy;
 pub mod socket_mounts;

@@ -1,6 +1,6 @@
-//! Opens sockets within a container's network namespace.
+//! Opens sockets within the network namespace of a container or a load balancer.
 
-use std::{fs::File, os::fd::AsFd as _};
+use std::{fs::File, io, os::fd::AsFd as _};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
@@ -20,16 +20,33 @@ pub async fn run<T: Send + 'static>(
         .filter(|pid| *pid != 0);
     let pid = pid.ok_or_else(|| Status::not_found("the task's container has stopped"))?;
     let id = container["Id"].as_str().unwrap_or_default().to_owned();
-    let (sender, result) = oneshot::channel();
-    // The thread stays in the namespace, so it must not be one of a pool.
-    std::thread::Builder::new().name("net-namespace".into()).spawn(move || {
-        let _ = sender.send(enter(&id, pid).map(|()| work()));
-    })?;
-    let result =
-        result.await.map_err(|_| Status::internal("the thread that connects has ended"))?;
+    let result = on_new_thread(move || enter(&id, pid).map(|()| work())).await?;
     result.map_err(|obstacle| {
         Status::failed_precondition(format!("cannot connect within the container: {obstacle}"))
     })
+}
+
+/// Runs `work` on a thread in a namespace that is open already.
+pub async fn run_in<T: Send + 'static>(
+    namespace: File,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    on_new_thread(move || -> io::Result<T> {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        Ok(work())
+    })
+    .await?
+}
+
+/// The thread stays in the namespace, so it must not be one of a pool.
+async fn on_new_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (sender, result) = oneshot::channel();
+    std::thread::Builder::new().name("net-namespace".into()).spawn(move || {
+        let _ = sender.send(work());
+    })?;
+    result.await.map_err(|_| io::Error::other("the thread in the network namespace has ended"))
 }
 
 fn enter(container_id: &str, pid: u32) -> Result<(), Obstacle> {

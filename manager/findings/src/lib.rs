@@ -12,6 +12,7 @@ mod backups;
 mod certificates;
 mod clocks;
 mod connections;
+mod engine_versions;
 mod failures;
 mod health;
 mod https;
@@ -22,13 +23,17 @@ mod node_disks;
 mod nodes;
 mod notifications;
 mod objects;
+mod overlays;
 mod pairs;
 mod planned_stops;
 mod plugins;
+mod restarts;
 mod rollouts;
+mod safe_advice;
 #[cfg(test)]
 mod samples;
 mod services;
+mod sites;
 mod socket_mounts;
 mod volumes;
 mod workloads;
@@ -83,11 +88,13 @@ const CHECKS: &[Check] = &[
     pairs::daemons,
     pairs::placed_as_workers,
     pairs::mixed_managers,
+    engine_versions::known_faults,
+    overlays::overlays,
     networks::addresses,
     services::replicas,
     rollouts::paused_updates,
     rollouts::blocked_updates,
-    rollouts::failing_tasks,
+    restarts::failing_tasks,
     workloads::sticky_slots,
     workloads::canaries,
     workloads::scheduled_jobs,
@@ -100,6 +107,7 @@ const CHECKS: &[Check] = &[
     plugins::missing,
     plugins::cluster_volumes,
     https::host_names,
+    sites::sites,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

@@ -13,17 +13,22 @@ use skep_proto::{
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 
-use super::{Facts, actions, objects, pairs::has_stopped_engine};
+use super::{
+    Facts, actions, objects,
+    pairs::{has_frozen_engine, has_stopped_engine},
+};
 
 /// All nodes that are not ready. Managers that do not answer are findings of their own.
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let managers: BTreeSet<&str> = facts.managers.iter().map(|m| m.node_id.as_str()).collect();
     let is_ready = |node: &Node| node.status.as_ref().is_some_and(|s| s.state() == State::Ready);
-    let lost = machines(tables);
-    let lost = lost.filter(|node| !is_ready(node) && !managers.contains(node.id.as_str()));
+    let (frozen, others): (Vec<&Node>, Vec<&Node>) =
+        machines(tables).partition(|node| has_frozen_engine(facts, node));
+    let lost =
+        others.into_iter().filter(|node| !is_ready(node) && !managers.contains(node.id.as_str()));
     let (held, down): (Vec<&Node>, Vec<&Node>) = lost.partition(|node| held_reason(node).is_some());
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(frozen_engines(&frozen));
     if let Some(reason) = held.first().and_then(|node| held_reason(node)) {
         let what = format!(
             "{} silent but not marked as down, so their tasks are not replaced ({reason}): {}",
@@ -88,6 +93,22 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
+fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
+    if frozen.is_empty() {
+        return None;
+    }
+    let what =
+        format!("the machine runs, but the Docker Engine does not answer on {}", shown(frozen));
+    let advice = "It is frozen, overloaded or still starting: see 'journalctl -u docker' there. If \
+                  that lasts, restart it. Its containers restart too:";
+    let title = title!("the Docker Engine is frozen");
+    Some(
+        Finding::new(Id::EngineFrozen, severity(frozen), title, what, advice)
+            .actions([Action::run(["systemctl", "restart", "docker"])])
+            .objects(objects::nodes(frozen)),
+    )
+}
+
 /// A drained node is down for maintenance, and one that is unknown is probably about to register.
 fn severity(down: &[&Node]) -> Severity {
     let is_expected = |node: &&Node| {
@@ -111,7 +132,8 @@ pub(super) fn shown(nodes: &[&Node]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::{lost_nodes::held_message, swarmkit::NodeStatus};
+    use skep_proto::{lost_nodes::held_message, skep::NodeReport, swarmkit::NodeStatus};
+    use skep_usage::Reports;
 
     use super::{super::samples::*, *};
 
@@ -135,5 +157,24 @@ mod tests {
             with_objects(found),
             ["nodes-held Problem: id-held", "node-down Problem: id-down"]
         );
+    }
+
+    #[tokio::test]
+    async fn a_frozen_engine_is_told_from_a_stopped_or_slow_one() {
+        for (state, engine_silent_seconds, expected) in [
+            (State::Down, 10, "engine-frozen Problem"),
+            (State::Down, 0, "engine-stopped Problem"),
+            (State::Ready, 25, "nodes Fine"),
+            (State::Ready, 60, "engine-frozen Problem"),
+        ] {
+            let status = Some(NodeStatus { state: state.into(), ..Default::default() });
+            let (_store, view) = stored([Node { status, ..engine("n1") }]).await;
+            let (reports, problem) = (Reports::default(), "no answer".to_owned());
+            let report = NodeReport { problem, engine_silent_seconds, ..Default::default() };
+            reports.put(id("n1").into(), report);
+            let samples = reports.samples();
+            let all = Facts { tables: Some(&view), samples: Some(&samples), ..facts(&[]) };
+            assert_eq!(brief(nodes(&all)), [expected]);
+        }
     }
 }

@@ -12,6 +12,9 @@ use skep_services::pairing::{constraint_form, managers_without_pairs, worker_onl
 
 use super::{Facts, actions, name, nodes::shown, objects};
 
+/// A busy engine answers within this time.
+const BUSY_SECONDS_MAX: u64 = 60;
+
 /// Daemons that cannot pair with their engine.
 pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
     let failed = facts.reports().filter(|(_, report)| !report.engine_problem.is_empty());
@@ -33,6 +36,14 @@ pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn has_stopped_engine(facts: &Facts<'_>, node: &Node) -> bool {
     let report = facts.samples.and_then(|samples| samples.of_node(node));
     !is_ready(node) && report.is_some_and(|report| !report.problem.is_empty())
+}
+
+/// Whether the engine accepts connections and does not answer. One that still sends heartbeats may
+/// only be busy.
+pub(super) fn has_frozen_engine(facts: &Facts<'_>, node: &Node) -> bool {
+    let report = facts.samples.and_then(|samples| samples.of_node(node));
+    let seconds = report.map_or(0, |report| report.engine_silent_seconds);
+    seconds >= BUSY_SECONDS_MAX || (seconds > 0 && !is_ready(node))
 }
 
 /// Engines that were demoted and still run their manager. They get no tasks in that state.

@@ -17,6 +17,7 @@ pub mod logs;
 pub mod moves;
 pub mod networks;
 pub mod oidc;
+pub mod overlay_probes;
 pub mod pairing;
 pub mod roles;
 pub mod scheduling;

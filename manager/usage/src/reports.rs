@@ -18,6 +18,10 @@ const AGE_MAX: Duration = Duration::from_secs(20);
 const TASKS_MAX: usize = 2_000;
 /// The volumes that are kept of a report.
 const VOLUMES_MAX: usize = 2_000;
+/// More failing sites than a node reports.
+const SITES_MAX: usize = 500;
+/// More than a node probes.
+const OVERLAY_FAILURES_MAX: usize = 64;
 /// Longer than any ID.
 const ID_BYTES_MAX: usize = 64;
 /// The longest text that is kept of a report.
@@ -51,6 +55,17 @@ impl Reports {
         report.anonymous_volumes.retain(|volume| volume.task_id.len() <= ID_BYTES_MAX);
         report.anonymous_volumes.truncate(VOLUMES_MAX);
         report.anonymous_volumes.shrink_to_fit();
+        report.site_failures.retain(|failure| {
+            failure.name.len() <= TEXT_CHARS_MAX && failure.service_id.len() <= ID_BYTES_MAX
+        });
+        report.site_failures.truncate(SITES_MAX);
+        report.site_failures.shrink_to_fit();
+        if let Some(overlays) = &mut report.overlays {
+            let failures = &mut overlays.failures;
+            failures.retain(|one| one.node_id.len().max(one.network_id.len()) <= ID_BYTES_MAX);
+            failures.truncate(OVERLAY_FAILURES_MAX);
+            failures.shrink_to_fit();
+        }
         let paths = report.anonymous_volumes.iter_mut().map(|volume| &mut volume.path);
         let disks = report.disk.iter_mut().chain(&mut report.image_disk);
         for text in disks.map(|disk| &mut disk.path).chain(paths).chain([&mut report.problem]) {

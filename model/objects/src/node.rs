@@ -25,6 +25,14 @@ pub fn engine_version(node: &Node) -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
+/// The major, minor and patch version of the node's Docker Engine, without a suffix such as
+/// `+dfsg1`.
+pub fn engine_release(node: &Node) -> Option<(u32, u32, u32)> {
+    let (major, minor) = engine_version(node)?;
+    let rest = node.description.as_ref()?.engine.as_ref()?.engine_version.split('.').nth(2)?;
+    Some((major, minor, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))
+}
+
 /// Whether the node is down or silent, so that its last reports say nothing.
 pub fn is_lost(node: &Node) -> bool {
     held_reason(node).is_some()

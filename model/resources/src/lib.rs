@@ -18,6 +18,7 @@ pub mod canary;
 pub mod cluster_volumes;
 pub mod data_warnings;
 pub mod deployment;
+pub mod engine_keys;
 pub mod https;
 pub mod job_schedule;
 mod notifications;

@@ -1390,6 +1390,151 @@ pub struct ProxyCommand {
     /// If it is set, the node only connects to this IP:PORT from the first container. It fails with ABORTED if it cannot.
     #[prost(string, tag = "4")]
     pub probe_address: ::prost::alloc::string::String,
+    /// Identifies the checks. A node that has others fails with NOT_FOUND, and gets them with the file. Empty from older
+    /// leaders.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub checks_digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "6")]
+    pub checks: ::core::option::Option<SiteChecks>,
+    /// The proxy through which the node makes the checks, and its port within the container. Empty if there is none.
+    #[prost(string, tag = "7")]
+    pub checked_container_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "8")]
+    pub checked_port: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SiteChecks {
+    #[prost(message, repeated, tag = "1")]
+    pub sites: ::prost::alloc::vec::Vec<SiteCheck>,
+}
+/// A name that each node requests through its proxy, as a visitor does.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteCheck {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "site_check::Certificate", tag = "4")]
+    pub certificate: i32,
+    /// Changes with the service's spec and running tasks. The node then repeats the check soon.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+}
+/// Nested message and enum types in `SiteCheck`.
+pub mod site_check {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Certificate {
+        /// Skep has to get one, and reports that itself.
+        Unchecked = 0,
+        /// Skep has a valid one.
+        Stored = 1,
+        /// The proxy may have one from a file, or the name is not meant for HTTPS.
+        Other = 2,
+        /// The same, but the proxy may also be ordering one.
+        OfResolver = 3,
+    }
+    impl Certificate {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unchecked => "CERTIFICATE_UNCHECKED",
+                Self::Stored => "CERTIFICATE_STORED",
+                Self::Other => "CERTIFICATE_OTHER",
+                Self::OfResolver => "CERTIFICATE_OF_RESOLVER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CERTIFICATE_UNCHECKED" => Some(Self::Unchecked),
+                "CERTIFICATE_STORED" => Some(Self::Stored),
+                "CERTIFICATE_OTHER" => Some(Self::Other),
+                "CERTIFICATE_OF_RESOLVER" => Some(Self::OfResolver),
+                _ => None,
+            }
+        }
+    }
+}
+/// A check that has failed several times in a row.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteFailure {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "site_failure::Fault", tag = "3")]
+    pub fault: i32,
+    /// Of HTTP; 0 without an answer.
+    #[prost(uint32, tag = "4")]
+    pub status: u32,
+}
+/// Nested message and enum types in `SiteFailure`.
+pub mod site_failure {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Fault {
+        NoAnswer = 0,
+        Status = 1,
+        /// The self-signed one of Traefik.
+        DefaultCertificate = 2,
+        WrongName = 3,
+        Expired = 4,
+        IncompleteChain = 5,
+    }
+    impl Fault {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::NoAnswer => "FAULT_NO_ANSWER",
+                Self::Status => "FAULT_STATUS",
+                Self::DefaultCertificate => "FAULT_DEFAULT_CERTIFICATE",
+                Self::WrongName => "FAULT_WRONG_NAME",
+                Self::Expired => "FAULT_EXPIRED",
+                Self::IncompleteChain => "FAULT_INCOMPLETE_CHAIN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "FAULT_NO_ANSWER" => Some(Self::NoAnswer),
+                "FAULT_STATUS" => Some(Self::Status),
+                "FAULT_DEFAULT_CERTIFICATE" => Some(Self::DefaultCertificate),
+                "FAULT_WRONG_NAME" => Some(Self::WrongName),
+                "FAULT_EXPIRED" => Some(Self::Expired),
+                "FAULT_INCOMPLETE_CHAIN" => Some(Self::IncompleteChain),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1572,6 +1717,133 @@ pub mod certificates_server {
                         )
                 }
                 _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+/// The network keys of an engine that has missed a rotation. It is stored as a resource, and holds no secret.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EngineKeys {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// The engine has these keys, or the set before them.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<NetworkKeyId>,
+    /// Whether a leader that knows this record has given the engine a session since.
+    #[prost(bool, tag = "3")]
+    pub has_returned: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NetworkKeyId {
+    #[prost(string, tag = "1")]
+    pub subsystem: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub lamport_time: u64,
+}
+/// What the leader asks a node to probe.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OverlayPlan {
+    #[prost(message, repeated, tag = "1")]
+    pub networks: ::prost::alloc::vec::Vec<OverlayProbes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OverlayProbes {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_ingress: bool,
+    /// The node's own IPv4 address in the network, which its load balancer has.
+    #[prost(fixed32, tag = "3")]
+    pub address: u32,
+    /// The size of the largest IP packet that the network's containers send.
+    #[prost(uint32, tag = "4")]
+    pub packet_bytes: u32,
+    /// The number of engines that should be peers, including the node's own.
+    #[prost(uint32, tag = "5")]
+    pub members: u32,
+    #[prost(message, repeated, tag = "6")]
+    pub targets: ::prost::alloc::vec::Vec<OverlayTarget>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OverlayTarget {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Its IPv4 address in the network.
+    #[prost(fixed32, tag = "2")]
+    pub address: u32,
+    /// The address of its machine, as the leader sees it.
+    #[prost(string, tag = "3")]
+    pub machine_address: ::prost::alloc::string::String,
+}
+/// The result of a node's last probes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OverlayReport {
+    /// The number of targets that a full-size packet has reached.
+    #[prost(uint32, tag = "1")]
+    pub passed: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<OverlayFailure>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OverlayFailure {
+    #[prost(string, tag = "1")]
+    pub network_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "overlay_failure::Kind", tag = "3")]
+    pub kind: i32,
+    /// The largest IP packet that passes, if only large ones fail.
+    #[prost(uint32, tag = "4")]
+    pub packet_bytes_max: u32,
+}
+/// Nested message and enum types in `OverlayFailure`.
+pub mod overlay_failure {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        /// The engine does not list the target as a peer.
+        NotPeer = 1,
+        /// It does, but not even small packets pass.
+        Blocked = 2,
+        /// Large packets are lost without notice.
+        LargeLost = 3,
+        /// Large packets are refused with an ICMP error.
+        LargeRefused = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::NotPeer => "KIND_NOT_PEER",
+                Self::Blocked => "KIND_BLOCKED",
+                Self::LargeLost => "KIND_LARGE_LOST",
+                Self::LargeRefused => "KIND_LARGE_REFUSED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "KIND_NOT_PEER" => Some(Self::NotPeer),
+                "KIND_BLOCKED" => Some(Self::Blocked),
+                "KIND_LARGE_LOST" => Some(Self::LargeLost),
+                "KIND_LARGE_REFUSED" => Some(Self::LargeRefused),
+                _ => None,
             }
         }
     }
@@ -3141,6 +3413,15 @@ pub struct NodeReport {
     /// Of the running tasks. Older versions do not set it.
     #[prost(message, repeated, tag = "7")]
     pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
+    /// Of the requests through the proxy of this node. Older versions do not set it.
+    #[prost(message, repeated, tag = "12")]
+    pub site_failures: ::prost::alloc::vec::Vec<SiteFailure>,
+    /// Set if the node runs the probes that the leader plans.
+    #[prost(message, optional, tag = "13")]
+    pub overlays: ::core::option::Option<OverlayReport>,
+    /// For how long the engine has accepted connections without answering; 0 while it answers.
+    #[prost(uint64, tag = "14")]
+    pub engine_silent_seconds: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {
@@ -3711,6 +3992,9 @@ pub struct NodeCommand {
     pub volume: ::core::option::Option<VolumeCommand>,
     #[prost(message, optional, tag = "6")]
     pub proxy: ::core::option::Option<ProxyCommand>,
+    /// It gets no answer: the results are in the next reports.
+    #[prost(message, optional, tag = "7")]
+    pub overlays: ::core::option::Option<OverlayPlan>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -5913,6 +6197,9 @@ pub struct Notification {
     pub began_count: u32,
     #[prost(uint32, tag = "5")]
     pub ended_count: u32,
+    /// The subjects of the items that have begun and are not listed.
+    #[prost(string, repeated, tag = "6")]
+    pub unlisted_subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A finding, or a failure that has happened once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5930,6 +6217,20 @@ pub struct NotificationItem {
     /// For a failure that has no end: its time in Unix seconds. 0 for a finding.
     #[prost(int64, tag = "6")]
     pub happened_at: i64,
+    /// The names of its main objects.
+    #[prost(string, tag = "7")]
+    pub subject: ::prost::alloc::string::String,
+    /// The title of the finding.
+    #[prost(string, tag = "8")]
+    pub title: ::prost::alloc::string::String,
+    /// Whether the subject does not work at all.
+    #[prost(bool, tag = "9")]
+    pub is_down: bool,
+    /// Unix seconds.
+    #[prost(int64, tag = "10")]
+    pub began_at: i64,
+    #[prost(int64, tag = "11")]
+    pub ended_at: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiverSummary {
@@ -5986,8 +6287,10 @@ pub enum NotificationFormat {
     Slack = 2,
     Discord = 3,
     Ntfy = 4,
-    /// A GET request every minute, and no messages.
+    /// A GET request every 30 s, and no messages.
     Heartbeat = 5,
+    /// The URL has the scheme smtp or smtps. An older leader refuses that scheme, so the messages wait.
+    Email = 6,
 }
 impl NotificationFormat {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6002,6 +6305,7 @@ impl NotificationFormat {
             Self::Discord => "NOTIFICATION_FORMAT_DISCORD",
             Self::Ntfy => "NOTIFICATION_FORMAT_NTFY",
             Self::Heartbeat => "NOTIFICATION_FORMAT_HEARTBEAT",
+            Self::Email => "NOTIFICATION_FORMAT_EMAIL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6013,6 +6317,7 @@ impl NotificationFormat {
             "NOTIFICATION_FORMAT_DISCORD" => Some(Self::Discord),
             "NOTIFICATION_FORMAT_NTFY" => Some(Self::Ntfy),
             "NOTIFICATION_FORMAT_HEARTBEAT" => Some(Self::Heartbeat),
+            "NOTIFICATION_FORMAT_EMAIL" => Some(Self::Email),
             _ => None,
         }
     }

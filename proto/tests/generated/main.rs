@@ -44,6 +44,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/moves.proto",
     "skep/v1/networks.proto",
     "skep/v1/notifications.proto",
+    "skep/v1/overlays.proto",
     "skep/v1/pairing.proto",
     "skep/v1/raft_stream.proto",
     "skep/v1/repository.proto",

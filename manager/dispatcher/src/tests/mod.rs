@@ -3,6 +3,7 @@
 
 mod assignments;
 mod lost_nodes;
+mod missed_keys;
 mod plugins;
 mod reports;
 mod resumed;

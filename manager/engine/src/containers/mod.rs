@@ -25,13 +25,13 @@ use skep_node::{
     daemon::{Daemon, State},
     node::{Node, NodeFiles},
 };
-use skep_proto::skep::{NodeCommand, NodeReport};
+use skep_proto::skep::{ContainerAccess, NodeCommand, NodeReport, OverlayPlan, OverlayReport};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
 pub use self::request::checked_id;
-use crate::{images::Images, local_engine::EngineConfig, proxy::Proxy, volumes::Volumes};
+use crate::{images::Images, local_engine::EngineConfig, overlays, proxy::Proxy, volumes::Volumes};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
@@ -70,9 +70,19 @@ fn serve(
 ) -> impl Future<Output = ()> + use<> {
     let (engine, access) = (Engine::new(&config.socket), config.access);
     let images = Arc::new(Images::new(engine.clone(), NodeFiles::new(state_dir).task_images()));
-    let (report, reports) =
-        watch::channel(NodeReport { access: access.into(), ..Default::default() });
+    let can_probe = access != ContainerAccess::None;
+    let (report, reports) = watch::channel(NodeReport {
+        access: access.into(),
+        overlays: can_probe.then(OverlayReport::default),
+        ..Default::default()
+    });
+    let (plan, plans) = watch::channel(OverlayPlan::default());
+    let probes = overlays::run(engine.clone(), plans, report.clone());
     let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
+    let site_checks = {
+        let (proxy, report) = (proxy.clone(), report.clone());
+        async move { proxy.check_sites(report).await }
+    };
     let answerer = Answerer {
         proxy,
         volumes: volumes.clone(),
@@ -81,7 +91,13 @@ fn serve(
         access,
     };
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
-    let answer = move |command: NodeCommand, addr: &str, channel: Channel| {
+    let answer = move |mut command: NodeCommand, addr: &str, channel: Channel| {
+        if let Some(next) = command.overlays.take() {
+            if can_probe {
+                plan.send_replace(next);
+            }
+            return async {}.boxed();
+        }
         let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk())
             || command.volume.as_ref().is_some_and(|volume| volume.is_bulk());
         let (answerer, own_connection) = (answerer.clone(), is_bulk.then(|| bulk.dial(addr)));
@@ -100,7 +116,7 @@ fn serve(
         LinkConfig { dial, reports, answer: Arc::new(answer), seed: rand::random() },
     );
     async move {
-        tokio::join!(links, sampler::run(engine, report), images.observe(), volumes.observe());
+        tokio::join!(links, probes, site_checks, sampler::run(engine, report), images.observe(), volumes.observe());
     }
 }
 

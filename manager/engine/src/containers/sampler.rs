@@ -1,8 +1,9 @@
 //! Makes the node's reports from what the engine says about the containers of tasks.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, io::ErrorKind, pin::pin};
 
 use futures::{StreamExt as _, stream};
+use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
 use skep_docker::server::{
     engine::{Engine, get},
@@ -10,8 +11,9 @@ use skep_docker::server::{
 };
 use skep_proto::skep::{ContainerAccess, NodeReport, TaskUsage};
 use tokio::{
+    net::UnixStream,
     sync::watch,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
 use super::sample::Sample;
@@ -27,11 +29,12 @@ pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
 /// Engines before version 25 answer all waiting requests for counters once a second.
 const REQUESTS_MAX: usize = 64;
 
-/// Replaces the report at each interval, and keeps its access and its volumes. Never returns; safe
-/// to drop.
+/// Replaces the report at each interval, and keeps what other loops put into it. Never returns;
+/// safe to drop.
 pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
     let access = report.borrow().access();
-    let mut sampler = Sampler { engine, previous: HashMap::new(), folders: None };
+    let mut sampler =
+        Sampler { engine, previous: HashMap::new(), folders: None, silent_since: None };
     let mut ticks = interval(REPORT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -40,12 +43,21 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
         let next = if access == ContainerAccess::None {
             NodeReport::default()
         } else if unit::is_stopped(sampler.engine.socket()).await {
+            sampler.silent_since = None;
             problem(ENGINE_STOPPED.to_owned())
         } else {
-            sampler.report().await.unwrap_or_else(|error| problem(error.to_string()))
+            sampler.report(&report).await.unwrap_or_else(|error| problem(error.to_string()))
         };
+        let engine_silent_seconds = sampler.silent_since.map_or(0, |at| at.elapsed().as_secs());
         report.send_modify(|old| {
-            *old = NodeReport { access: access.into(), volumes: old.volumes.take(), ..next }
+            *old = NodeReport {
+                access: access.into(),
+                volumes: old.volumes.take(),
+                overlays: old.overlays.take(),
+                engine_silent_seconds,
+                site_failures: std::mem::take(&mut old.site_failures),
+                ..next
+            }
         });
     }
 }
@@ -56,12 +68,32 @@ struct Sampler {
     previous: HashMap<String, Sample>,
     /// Forgotten when the engine is away, because it may return with others.
     folders: Option<Folders>,
+    /// When the first of the requests was sent that the engine has left unanswered.
+    silent_since: Option<Instant>,
 }
 
 impl Sampler {
-    async fn report(&mut self) -> Result<NodeReport, ApiError> {
+    /// Lists the containers. While the engine is silent, the reports continue and say for how long:
+    /// without them, the machine would look as if it were down.
+    async fn list(&mut self, report: &watch::Sender<NodeReport>) -> Result<Value, ApiError> {
+        let started = Instant::now();
+        let since = self.silent_since.unwrap_or(started);
+        let mut asked = pin!(self.engine.ask(get("/containers/json")));
+        let answer = loop {
+            if let Ok(answer) = timeout(REPORT_INTERVAL, asked.as_mut()).await {
+                break answer;
+            }
+            report.send_modify(|report| report.engine_silent_seconds = since.elapsed().as_secs());
+        };
+        let is_silent = answer.is_err()
+            && (started.elapsed() >= REPORT_INTERVAL || has_full_backlog(&self.engine).await);
+        self.silent_since = is_silent.then_some(since);
+        answer
+    }
+
+    async fn report(&mut self, report: &watch::Sender<NodeReport>) -> Result<NodeReport, ApiError> {
         let known = self.folders.take();
-        let listed = self.engine.ask(get("/containers/json")).await?;
+        let listed = self.list(report).await?;
         let containers = listed.as_array().into_iter().flatten();
         let requests: Vec<_> = containers
             .filter_map(|one| {
@@ -87,6 +119,12 @@ impl Sampler {
         self.folders = Some(folders);
         Ok(NodeReport { tasks, disk, image_disk, anonymous_volumes, ..Default::default() })
     }
+}
+
+/// After some hours, the socket of a frozen engine takes no more connections.
+async fn has_full_backlog(engine: &Engine) -> bool {
+    let connected = UnixStream::connect(engine.socket()).await;
+    connected.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
 async fn sample(engine: &Engine, container_id: &str, task_id: &str) -> Option<(String, Sample)> {

@@ -1,7 +1,7 @@
 //! The list of the leader's control loops.
 
 use skep_control::{prometheus, raft_timing};
-use skep_services::{dead_managers, images, keys, logs, roles};
+use skep_services::{dead_managers, images, keys, logs, overlay_probes, roles};
 
 use super::{LeaderServices, ManagerContext, lifecycle::Loop};
 use crate::{backup::former_members, diagnosis::DiagnosisService};
@@ -25,7 +25,8 @@ pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec
         Loop::new("raft-timing", raft_timing::run(store(), group())),
         Loop::new("former-members", former_members::watch(store(), group(), report_duplicate)),
         Loop::new("allocator", skep_allocator::run(store(), allocator.clone())),
-        Loop::new("network-keys", keys::run(store(), rng())),
+        Loop::new("network-keys", keys::run(store(), clock(), rng())),
+        Loop::spawned("overlay-probes", overlay_probes::run(store(), reports.clone(), links.clone())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),

@@ -32,6 +32,9 @@ const CALLS_MAX: usize = 1_024;
 /// How long a node may take to answer a command; that includes a new connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The ID of all commands without an answer. Each replaces the previous one, so none needs an end.
+const ONE_WAY_ID: u64 = u64::MAX;
+
 pub type Frames = BoxStream<'static, Result<ContainerFrame, Status>>;
 
 /// Serves `skep.v1.NodeLinks`. Cheap to clone.
@@ -105,6 +108,14 @@ impl Links {
     pub fn counts(&self) -> (usize, usize) {
         let links = self.0.links.lock();
         (links.len(), links.values().map(|link| CALLS_MAX - link.commands.capacity()).sum())
+    }
+
+    /// Sends a command that has no answer. It is lost if the node has no link, or too many calls.
+    pub(crate) fn send(&self, node_id: &str, command: NodeCommand) {
+        if let Some(link) = self.0.links.lock().get(node_id) {
+            let call = Some(Default::default());
+            let _ = link.commands.try_send(NodeCommand { call_id: ONE_WAY_ID, call, ..command });
+        }
     }
 
     /// Has a node answer a call, and passes `input` on to it.

@@ -13,6 +13,7 @@ mod https;
 mod images;
 mod machine;
 pub mod new_swarm;
+mod overlays;
 pub mod pairs;
 mod plugins;
 mod shell;

@@ -38,6 +38,7 @@ pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
         force_new_cluster: options.force_new_cluster,
         engine: EngineHandle::default(),
         backups: Default::default(),
+        reserves_disk_space: true,
     })
 }
 

@@ -81,6 +81,7 @@ async fn every_served_metric_is_documented() {
         force_new_cluster: false,
         engine: Default::default(),
         backups: Default::default(),
+        reserves_disk_space: false,
     };
     let shutdown = CancellationToken::new();
     let socket = control_socket::bind(&config.control).unwrap();

@@ -274,11 +274,9 @@ pub fn advice(daemon: &GetStatusResponse) -> Option<String> {
 
 /// What helps against an error of a daemon, by the words that the system and skepd have for it.
 fn remedy(error: &str) -> &'static str {
-    let table: [(&[&str], &str); 8] = [
-        (
-            &["No space left", "File too large", "quota exceeded"],
-            "free disk space, then restart skepd",
-        ),
+    let table: [(&[&str], &str); 9] = [
+        (&["No space left", "quota exceeded"], "free disk space; skepd then continues by itself"),
+        (&["File too large"], "raise the limit on the size of files, then restart skepd"),
         (
             &["this machine's clock"],
             "correct the clock; if it is correct, see 'Certificates expired' in docs/operations/recovery.md",
@@ -392,7 +390,7 @@ mod tests {
         };
         let full =
             stopped("the raft log failed: cannot write to /s/raft/log: No space left on device");
-        assert_eq!(advice(&full).as_deref(), Some("free disk space, then restart skepd"));
+        assert_eq!(advice(&full).as_deref(), Some("free disk space; skepd then continues by itself"));
         let hint = state_hint(&full).unwrap();
         assert!(hint.contains("No space left") && hint.contains("free disk space"), "{hint}");
         let other = stopped("the lock is lost");

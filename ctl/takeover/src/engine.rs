@@ -37,7 +37,8 @@ pub async fn remove_node(socket: &Path, id: &str) -> Result<(), Failure> {
     ask(socket, Method::DELETE, &format!("/nodes/{id}?force=true")).await.map(drop)
 }
 
-async fn ask(socket: &Path, method: Method, path: &str) -> Result<Value, Failure> {
+/// Sends a request without a body.
+pub async fn ask(socket: &Path, method: Method, path: &str) -> Result<Value, Failure> {
     let answer = request(socket, method, path).await.map_err(|why| {
         let socket = socket.display();
         Failure::Invalid(format!(

@@ -310,6 +310,11 @@ fn a_takeover_is_not_done_while_the_demoted_engine_runs_its_manager() {
     assert!(shown.contains("to stop its manager") && shown.ends_with("exit 3\n"), "{shown}");
 
     pair_with_engine(&daemon, false);
+    daemon.world().diagnosis.managers[0].report.as_mut().unwrap().is_engine_role_unknown = true;
+    let shown = takeover(&daemon, &run);
+    assert!(shown.contains("to answer") && shown.ends_with("exit 3\n"), "{shown}");
+
+    pair_with_engine(&daemon, false);
     let shown = takeover(&daemon, &run[..3]);
     assert!(shown.contains("Done: all managers are Skep managers."), "{shown}");
 }

@@ -26,7 +26,7 @@ use skep_client::identity::Identity;
 use tokio::{net::UnixStream, time::timeout};
 
 use super::{
-    connection::Hijacked, engine_call::ReachedEngine, error::ApiError, path, version::ApiVersion,
+    attachments::{Attachments, Call}, connection::Hijacked, engine_call::ReachedEngine, error::ApiError, path, version::ApiVersion,
 };
 
 /// The engine is on this machine, so it accepts connections quickly.
@@ -48,12 +48,13 @@ pub struct Engine {
     socket: PathBuf,
     /// Its last answer to `/version`.
     version: Arc<Mutex<Option<Map<String, Value>>>>,
+    attachments: Attachments,
 }
 
 impl Engine {
     /// The engine behind a socket. It may be down for a while.
     pub fn new(socket: &Path) -> Engine {
-        Engine { socket: socket.to_owned(), version: Arc::default() }
+        Engine { socket: socket.to_owned(), version: Arc::default(), attachments: Attachments::default() }
     }
 
     /// The socket of its API.
@@ -84,7 +85,11 @@ impl Engine {
             request.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
         }
         request.extensions().get().into_iter().for_each(ReachedEngine::set);
+        let call = Call::of(&request);
         let mut response = self.send(request).await?;
+        if let Some(call) = call {
+            response = self.attachments.order(call, response);
+        }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let hijacked = Hijacked::Engine(hyper::upgrade::on(&mut response));
             response.extensions_mut().insert(hijacked);

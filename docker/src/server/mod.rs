@@ -5,6 +5,7 @@
 //! an `error::ApiError`. What is not about the swarm goes to `local`, and from there to the
 //! `engine` of this machine if there is one.
 
+mod attachments;
 mod body;
 mod connection;
 mod containers;

@@ -35,6 +35,8 @@ pub struct Config {
     pub unlock_key_file: Option<PathBuf>,
     /// Drop all other members of the group at the next start.
     pub force_new_cluster: bool,
+    /// Whether a manager holds some disk space back for the time when the disk is full.
+    pub reserves_disk_space: bool,
     /// The state of the local Docker Engine. Shared by all copies of these settings.
     pub engine: EngineHandle,
     /// The state of scheduled backups.

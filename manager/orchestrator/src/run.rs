@@ -150,7 +150,9 @@ impl Orchestrator {
             Ok(outcome) => self.state.record(action, outcome, now),
             // The object itself is at fault; other actions continue.
             Err(error @ (UpdateError::Aborted(_) | UpdateError::Refused(Refusal::TooLarge))) => {
-                tracing::error!(failing = Activity::Orchestration.id(), ?action, %error, "task write failed; retrying the service");
+                let service = action.service().map(tracing::field::display);
+                tracing::debug!(?action, "the action that has failed");
+                tracing::error!(failing = Activity::Orchestration.id(), service, %error, "task write failed; retrying the service");
                 if let Some(service) = action.service() {
                     self.state.wake_at(now.after(SERVICE_RETRY_DELAY), Wake::Service(service));
                 }

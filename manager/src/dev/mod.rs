@@ -186,6 +186,7 @@ async fn member(folder: &Path, name: &str, daemons: &mut Daemons) -> anyhow::Res
         force_new_cluster: false,
         engine: Default::default(),
         backups: Default::default(),
+        reserves_disk_space: false,
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();

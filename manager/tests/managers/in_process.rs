@@ -74,6 +74,7 @@ impl Member {
             force_new_cluster: false,
             engine: Default::default(),
             backups: Default::default(),
+            reserves_disk_space: false,
         };
         let shutdown = CancellationToken::new();
         let (daemon, actor) = Daemon::start(config, clock.clone(), shutdown.clone()).unwrap();

@@ -1,4 +1,4 @@
-//! The file system of a state folder. A manager whose disk is full stops.
+//! The file system of a state folder. A manager whose disk is full stops until it has room.
 
 use std::{
     fs::File,

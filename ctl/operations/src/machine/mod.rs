@@ -53,6 +53,11 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The socket of its Docker Engine.
+    pub fn docker_socket(&self) -> &Path {
+        &self.docker_socket
+    }
+
     /// The state folder of skepd.
     pub fn state_dir(&self) -> &Path {
         &self.state_dir

@@ -9,7 +9,7 @@ pub mod constraints;
 mod managers;
 mod nodes;
 mod objects;
-mod plugins;
+pub mod plugins;
 #[cfg(test)]
 pub(super) mod samples;
 mod services;
@@ -92,6 +92,7 @@ impl Check {
         };
         let mut found = findings(&connection).await?;
         found.extend(self.machine.findings(Some(&connection)).await);
+        found.extend(plugins::with_docker_socket(self.machine.docker_socket()).await);
         if let Ok(skepd) = Connection::open(socket, timeout).await {
             found.extend(socket_mounts::obstacles(&skepd).await);
         }

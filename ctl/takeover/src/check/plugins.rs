@@ -1,13 +1,22 @@
-//! The plugins that the leader calls.
+//! Plugins that a takeover affects.
 
-use skep_diagnosis::{Finding, Id, Severity, finding::shortened, title};
+use std::{path::Path, time::Duration};
+
+use hyper::Method;
+use serde_json::Value;
+use skep_diagnosis::{Finding, Id, Severity, finding::shortened, socket_mounts, title};
 use skep_objects::{
     names::hostname,
     plugins::{PluginKind, in_use, managers_without},
 };
+use skep_proto::pairing::is_docker_socket;
+use tokio::time::timeout;
 
 use super::objects;
-use crate::inventory::Inventory;
+use crate::{engine, inventory::Inventory};
+
+/// The engine has its list of plugins in memory.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Managers that lack a CSI plugin or a secret driver. The takeover changes the leader.
 pub fn missing(inventory: &Inventory) -> Vec<Finding> {
@@ -28,12 +37,52 @@ pub fn missing(inventory: &Inventory) -> Vec<Finding> {
     findings.collect()
 }
 
+/// Plugins of this machine's engine that mount its socket. Unlike containers, they cannot be given
+/// Skep's socket.
+pub async fn with_docker_socket(socket: &Path) -> Option<Finding> {
+    // Other checks report an engine that does not answer.
+    let listed = timeout(LIST_TIMEOUT, engine::ask(socket, Method::GET, "/plugins")).await;
+    socket_users(&listed.ok()?.ok()?)
+}
+
+fn socket_users(listed: &Value) -> Option<Finding> {
+    let mounts_socket = |plugin: &&Value| {
+        let mounts = plugin["Settings"]["Mounts"].as_array().into_iter().flatten();
+        let mut sources = mounts.filter_map(|mount| mount["Source"].as_str());
+        plugin["Enabled"] == true && sources.any(|source| is_docker_socket(Path::new(source)))
+    };
+    let plugins = listed.as_array()?.iter().filter(mounts_socket);
+    let names = Vec::from_iter(plugins.filter_map(|plugin| plugin["Name"].as_str()));
+    let what = format!(
+        "plugin {} mounts Docker's socket, which is a worker's after the takeover and answers no \
+         swarm calls",
+        shortened(&names)
+    );
+    let advice = "If it lists or updates services or secrets, for example to rotate them, that \
+        stops. Turn that function off, or give the plugin /run/skep/docker.sock.";
+    let title = title!("a plugin would get no swarm answers");
+    (!names.is_empty()).then(|| Finding::new(socket_mounts::ID, Severity::Warning, title, what, advice))
+}
+
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::{Driver, Node, NodeRole, PluginDescription, Secret, SecretSpec};
 
     use super::*;
     use crate::check::samples::{Sample, brief};
+
+    #[test]
+    fn enabled_plugins_with_the_socket_are_named() {
+        let plugin = |name, is_enabled, source| {
+            let mounts = serde_json::json!({ "Mounts": [{ "Source": source }] });
+            serde_json::json!({ "Name": name, "Enabled": is_enabled, "Settings": mounts })
+        };
+        let socket = "/var/run/docker.sock";
+        let mut listed = vec![plugin("off", false, socket), plugin("csi", true, "/dev")];
+        assert_eq!(socket_users(&listed.clone().into()), None);
+        listed.push(plugin("vault", true, socket));
+        assert!(socket_users(&listed.into()).unwrap().detail.starts_with("plugin vault mounts"));
+    }
 
     #[test]
     fn only_managers_without_a_plugin_in_use_are_named() {

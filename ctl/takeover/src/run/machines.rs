@@ -64,17 +64,22 @@ impl Runner {
         &self,
         view: &SwarmView,
     ) -> Result<Option<String>, Failure> {
-        let is_stopping = |manager: &DiagnosisManager| {
-            view.node(&manager.node_id).is_some_and(|node| node.partner.is_some())
-                && manager.report.as_ref().is_some_and(|report| report.is_engine_manager)
+        let obstacle = |manager: &DiagnosisManager| {
+            view.node(&manager.node_id)?.partner.as_ref()?;
+            let name = &manager.hostname;
+            let wait = match &manager.report {
+                None if manager.unsupported => return None,
+                None => return Some(format!("wait for a report of skepd on {name}")),
+                Some(report) if report.is_engine_role_unknown => "answer",
+                Some(report) if report.is_engine_manager => "stop its manager",
+                Some(_) => return None,
+            };
+            Some(format!(
+                "wait for the Docker Engine on {name} to {wait}; if that takes minutes, restart \
+                 Docker there, which restarts its containers"
+            ))
         };
-        Ok(self.manager_reports().await?.into_iter().find(is_stopping).map(|manager| {
-            format!(
-                "wait for the Docker Engine on {} to stop its manager; if that takes minutes, \
-                 restart Docker there, which restarts its containers",
-                manager.hostname
-            )
-        }))
+        Ok(self.manager_reports().await?.iter().find_map(obstacle))
     }
 }
 

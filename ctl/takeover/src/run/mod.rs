@@ -175,7 +175,7 @@ impl Runner {
         }
         let obstacle = match step {
             Step::Demote(_) => self.demotion_obstacle().await,
-            Step::SetTiming { .. } => self.finish_obstacle(view).await,
+            Step::SetTiming { .. } | Step::Done => self.finish_obstacle(view).await,
             _ => Ok(None),
         };
         match obstacle {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     baseline::SwarmState,
-    check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
+    check::{constraints::lift_workers_only, findings, plugins, severity_word, socket_mounts},
     describe,
     inventory::Inventory,
     lost_features::{lost_access, lost_features, lost_pins},
@@ -92,6 +92,9 @@ impl Runner {
             }
         };
         found.extend(socket_mounts::obstacles(&self.session.connection).await);
+        if let Some(socket) = &self.join_options.docker_socket {
+            found.extend(plugins::with_docker_socket(socket).await);
+        }
         let (matter, rest): (Vec<_>, Vec<_>) =
             found.iter().partition(|finding| finding.severity <= Severity::Warning);
         let mut printed = matter.iter().flat_map(|finding| lines(finding, severity_word));

@@ -45,6 +45,7 @@ impl DaemonProcess {
             force_new_cluster: false,
             engine: Default::default(),
             backups: Default::default(),
+            reserves_disk_space: false,
         };
         let shutdown = CancellationToken::new();
         host.enter(|| {

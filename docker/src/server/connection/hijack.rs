@@ -16,7 +16,7 @@ use tokio::{
 use tracing::debug;
 
 use super::stream::ClientStream;
-use crate::server::execs::OpenExec;
+use crate::server::{attachments::OpenOutput, execs::OpenExec};
 
 /// docker-py loses output that arrives together with the response head.
 const OUTPUT_DELAY: Duration = Duration::from_millis(10);
@@ -44,13 +44,14 @@ impl Hijacked {
     pub(super) async fn tunnel(self, head: Parts, input: Bytes, mut client: ClientStream) {
         client.unread(&input);
         let exec = head.extensions.get::<OpenExec>();
+        let attached = head.extensions.get::<OpenOutput>();
         let head = encode(&head);
         let copied = async {
             client.write_all(&head).await?;
             client.flush().await?;
             sleep(OUTPUT_DELAY).await;
             match self {
-                Hijacked::Engine(upgrade) => copy_bytes(upgrade, client, exec).await,
+                Hijacked::Engine(upgrade) => copy_bytes(upgrade, client, exec, attached).await,
                 Hijacked::Container(call) => {
                     let call = call.lock().take();
                     copy_frames(call.ok_or(io::ErrorKind::NotConnected)?, client, exec).await
@@ -69,6 +70,7 @@ async fn copy_bytes(
     engine: OnUpgrade,
     client: ClientStream,
     exec: Option<&OpenExec>,
+    attached: Option<&OpenOutput>,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = split(TokioIo::new(engine.await.map_err(io::Error::other)?));
     let input = async {
@@ -85,6 +87,7 @@ async fn copy_bytes(
             client.flush().await?;
         }
         exec.into_iter().for_each(OpenExec::end);
+        attached.into_iter().for_each(OpenOutput::end);
         client.shutdown().await
     };
     tokio::try_join!(input, output).map(drop)

@@ -176,9 +176,9 @@ impl LocalEngine for PairedEngine {
         addresses::read(&info).await
     }
 
-    async fn is_manager(&self) -> bool {
+    async fn is_manager(&self) -> Option<bool> {
         let info = follower::engine_info(&Engine::new(&self.config.socket)).await;
-        info.is_ok_and(|info| info.swarm.control_available)
+        info.ok().map(|info| info.swarm.control_available)
     }
 
     fn set_options(&self, options: EngineJoinOptions) {

@@ -6,11 +6,12 @@ use skep_ca::{Clock, UnlockKey};
 use skep_proto::swarmkit::node_spec;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::{
     DaemonError, ListenAddr, State,
     request::{InitOptions, JoinOptions, Request, RestoreRequest},
+    reserve::{Reserve, is_disk_full},
 };
 use crate::{
     config::{Address, Config},
@@ -22,6 +23,16 @@ use crate::{
 
 /// How long a node may take to stop, hand-over of leadership included.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The interval at which a node that a full disk has stopped is started again.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which the reserve of disk space is completed.
+const RESERVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A node that a full disk has stopped.
+struct WaitingForRoom {
+    /// A manager that was unlocked must not need the operator again.
+    unlock_key: Option<UnlockKey>,
+}
 
 struct Running {
     node: Arc<Node>,
@@ -34,6 +45,8 @@ pub(super) struct Actor {
     clock: Clock,
     state: watch::Sender<State>,
     running: Option<Running>,
+    reserve: Reserve,
+    waiting: Option<WaitingForRoom>,
     /// Keeps other daemons off the state folder.
     _lock: FolderLock,
 }
@@ -47,7 +60,8 @@ impl Actor {
     ) -> Result<Actor, NodeError> {
         let files = NodeFiles::new(&config.state_dir);
         let lock = files.claim()?;
-        Ok(Actor { config, files, clock, state, running: None, _lock: lock })
+        let reserve = Reserve::new(&config.state_dir);
+        Ok(Actor { config, files, clock, state, running: None, reserve, waiting: None, _lock: lock })
     }
 
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {
@@ -56,6 +70,8 @@ impl Actor {
             () = shutdown.cancelled() => {}
         }
         loop {
+            self.fill_reserve();
+            let pause = if self.waiting.is_some() { REOPEN_INTERVAL } else { RESERVE_INTERVAL };
             let ended = async {
                 match &mut self.running {
                     Some(running) => running.task.ended().await,
@@ -64,7 +80,14 @@ impl Actor {
             };
             tokio::select! {
                 () = shutdown.cancelled() => break,
-                exit = ended => self.node_ended(exit),
+                exit = ended => tokio::select! {
+                    () = self.node_ended(exit) => {}
+                    () = shutdown.cancelled() => break,
+                },
+                () = tokio::time::sleep(pause) => tokio::select! {
+                    () = self.reopen() => {}
+                    () = shutdown.cancelled() => break,
+                },
                 request = inbox.recv() => match request {
                     // A request that hangs (a join of an address that does not answer) must not
                     // keep the daemon up.
@@ -84,19 +107,60 @@ impl Actor {
         let found = self.files.discard_unfinished_restore().and_then(|()| self.files.found());
         let opened = match found {
             Ok(false) => Ok(State::Inactive { reason: None }),
-            Ok(true) => self.open(None).await,
+            Ok(true) => self.open(None, self.config.force_new_cluster).await,
             Err(error) => Err(error.into()),
         };
         let state = opened.unwrap_or_else(|error| {
             error!(%error, "cannot load the state folder");
-            State::Failed(error.to_string())
+            self.failed(error.to_string(), None)
         });
         info!(state = state.name(), "daemon is up");
         self.state.send_replace(state);
     }
 
+    /// The state after an error. A full disk is waited out.
+    fn failed(&mut self, error: String, unlock_key: Option<UnlockKey>) -> State {
+        self.waiting = is_disk_full(&error).then_some(WaitingForRoom { unlock_key });
+        State::Failed(error)
+    }
+
+    /// Starts a node that a full disk has stopped, as a restart of the daemon would: the log is read
+    /// and written anew, so nothing rests on a write or a sync that has failed.
+    async fn reopen(&mut self) {
+        let Some(WaitingForRoom { unlock_key }) = &self.waiting else { return };
+        let unlock_key = unlock_key.clone();
+        let state = loop {
+            match self.open(unlock_key.clone(), false).await {
+                Ok(state) => {
+                    info!("the disk has room again; the node continues");
+                    self.waiting = None;
+                    break state;
+                }
+                Err(error) if is_disk_full(&error.to_string()) && self.reserve.release_part() => {
+                    warn!("the disk is full; using a part of the reserved space");
+                }
+                Err(error) => break State::Failed(error.to_string()),
+            }
+        };
+        self.state.send_replace(state);
+    }
+
+    fn fill_reserve(&mut self) {
+        let is_manager = |running: &Running| running.node.identity().role == skep_ca::Role::Manager;
+        if self.config.reserves_disk_space
+            && self.running.as_ref().is_some_and(is_manager)
+            && let Err(error) = self.reserve.fill()
+        {
+            debug!(%error, "cannot reserve disk space");
+        }
+    }
+
     /// Starts the node in the state folder; it may be locked.
-    async fn open(&mut self, key: Option<UnlockKey>) -> Result<State, DaemonError> {
+    async fn open(
+        &mut self,
+        key: Option<UnlockKey>,
+        force_new_cluster: bool,
+    ) -> Result<State, DaemonError> {
         let given = key.is_some();
         let key = match key {
             Some(key) => Some(key),
@@ -107,8 +171,7 @@ impl Actor {
                 .inspect_err(|error| warn!(error = %error, "the unlock key file is not used"))
                 .unwrap_or_default(),
         };
-        let mode =
-            StartMode::Resume { unlock_key: key, force_new_cluster: self.config.force_new_cluster };
+        let mode = StartMode::Resume { unlock_key: key, force_new_cluster };
         match Node::start(&self.config, self.files.clone(), self.clock.clone(), mode).await {
             Ok((node, task)) => Ok(self.active(node, task)),
             Err(NodeError::Locked) if given => Err(DaemonError::InvalidUnlockKey),
@@ -121,6 +184,7 @@ impl Actor {
     }
 
     fn active(&mut self, node: Arc<Node>, task: NodeTask) -> State {
+        self.waiting = None;
         self.running = Some(Running { node: Arc::clone(&node), task });
         State::Active(node)
     }
@@ -323,6 +387,7 @@ impl Actor {
             });
         }
         self.stop_node().await;
+        self.waiting = None;
         self.files.delete_all()?;
         if force {
             self.files.delete_archived_logs().await;
@@ -340,7 +405,7 @@ impl Actor {
                 return Err(DaemonError::NotLocked);
             }
         }
-        match self.open(Some(key)).await {
+        match self.open(Some(key.clone()), self.config.force_new_cluster).await {
             Ok(state) => {
                 info!("unlocked");
                 self.state.send_replace(state);
@@ -348,14 +413,15 @@ impl Actor {
             }
             Err(DaemonError::InvalidUnlockKey) => Err(DaemonError::InvalidUnlockKey),
             Err(error) => {
-                self.state.send_replace(State::Failed(error.to_string()));
+                let state = self.failed(error.to_string(), Some(key));
+                self.state.send_replace(state);
                 Err(error)
             }
         }
     }
 
-    fn node_ended(&mut self, exit: NodeExit) {
-        self.running = None;
+    async fn node_ended(&mut self, exit: NodeExit) {
+        let unlock_key = self.running.take().and_then(|running| running.node.unlock_key());
         let state = match exit {
             NodeExit::Stopped => State::Inactive { reason: None },
             NodeExit::Removed { reason } => {
@@ -367,10 +433,16 @@ impl Actor {
             }
             NodeExit::Failed { error } => {
                 error!(%error, "the node stopped");
-                State::Failed(error)
+                self.failed(error, unlock_key)
             }
         };
         self.state.send_replace(state);
+        // A node that could start without new room would otherwise stop again at once.
+        if self.waiting.is_some() && self.reserve.release_part() {
+            warn!("the disk is full; using a part of the reserved space");
+            self.state.send_replace(State::Pending);
+            self.reopen().await;
+        }
     }
 
     async fn stop_node(&mut self) {

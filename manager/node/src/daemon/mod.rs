@@ -10,6 +10,7 @@ mod handle;
 mod listen;
 mod recovery;
 mod request;
+mod reserve;
 mod service;
 mod state;
 mod status;

@@ -92,7 +92,8 @@ impl Reporter {
             machine: Some(machine),
             connections,
             socket_mounts,
-            is_engine_manager,
+            is_engine_manager: is_engine_manager == Some(true),
+            is_engine_role_unknown: is_engine_manager.is_none(),
             engine_problem: self
                 .engine
                 .get()
@@ -130,9 +131,9 @@ impl Reporter {
         report
     }
 
-    async fn is_engine_manager(&self) -> bool {
-        let Some(engine) = self.engine.get() else { return false };
-        timeout(MACHINE_TIMEOUT, engine.is_manager()).await.unwrap_or(false)
+    async fn is_engine_manager(&self) -> Option<bool> {
+        let Some(engine) = self.engine.get() else { return Some(false) };
+        timeout(MACHINE_TIMEOUT, engine.is_manager()).await.ok()?
     }
 
     fn others(&self, raft: Option<&GetRaftStatusResponse>) -> Vec<ManagerPeer> {

@@ -26,8 +26,8 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// The addresses of the engine, if it is in a swarm and they can be read.
     async fn addresses(&self) -> Option<EngineAddresses>;
 
-    /// Whether the engine says now that it runs a manager.
-    async fn is_manager(&self) -> bool;
+    /// Whether the engine says now that it runs a manager; `None` if it does not answer.
+    async fn is_manager(&self) -> Option<bool>;
 
     /// Sets how the engine joins the next swarm.
     fn set_options(&self, options: EngineJoinOptions);

@@ -235,6 +235,10 @@ impl NodeStarter<'_> {
         unlock_key: Option<UnlockKey>,
         force_new_cluster: bool,
     ) -> Result<(Arc<Node>, NodeTask), NodeError> {
+        // A worker binds nothing itself, but its engine would listen on all addresses.
+        if self.config.listen.is_none() {
+            self.files.check_listen_ip()?;
+        }
         let folder = self.files.certificates();
         let now = self.clock.now();
         let opened = blocking(move || {

@@ -79,12 +79,58 @@ async fn a_full_disk_loses_no_acknowledged_write_and_keeps_the_unlock_key() {
     let error = wait_for_state(&manager, DaemonState::Error).await;
     assert!(error.contains("raft/log: No space left on device"), "{error}; {refused}");
 
-    fs::remove_file(ballast).unwrap();
     manager.stop().await.unwrap();
+    fs::remove_file(ballast).unwrap();
     manager.restart().await.unwrap();
     wait_for_state(&manager, DaemonState::Locked).await;
     unlock(&manager, &new).await.unwrap_err();
     unlock(&manager, &old).await.unwrap();
+    create_surely(&manager, "after").await;
+    let held = names(&manager).await;
+    assert!(acknowledged.iter().all(|name| held.contains(name)), "{acknowledged:?} {held:?}");
+}
+
+#[tokio::test]
+async fn a_manager_uses_its_reserve_and_continues_when_there_is_room_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let mount = r#"mount -t tmpfs -o size=96m,mode=700 skep "$2""#;
+    let Some(disk) = Mount::new(mount, folder.path()) else { return };
+    let mut options = SkepdOptions::new(skepd(), "manager");
+    options.arguments = vec!["--state-dir".into(), folder.path().join("state").into()];
+    start_through(&mut options, &disk.enter());
+    let manager = Skepd::start(options).await.unwrap();
+    manager.init_with(InitRequest { autolock: true, ..Default::default() }).await.unwrap();
+    create_surely(&manager, "before").await;
+    let ballast = disk.path(&folder.path().join("ballast"));
+    fill(&ballast);
+
+    let mut acknowledged = vec!["before".to_owned()];
+    let mut write_until_refused = async |round: usize| loop {
+        let name = format!("config-{round}-{}", acknowledged.len());
+        let mut data = vec![0; 10 * CONFIG_BYTES];
+        rand::rng().fill_bytes(&mut data);
+        if create_config(&manager.control_client(), &name, data).await.is_err() {
+            break;
+        }
+        acknowledged.push(name);
+    };
+    write_until_refused(0).await;
+    create_surely(&manager, "with-the-reserve").await;
+    for round in 1.. {
+        write_until_refused(round).await;
+        let settled = manager.wait_for("a start or an error", SETTLE_LIMIT, async |manager| {
+            match manager.status().await.map_err(|status| status.to_string())?.state() {
+                DaemonState::Pending => Err("pending".to_owned()),
+                state => Ok(state),
+            }
+        });
+        if settled.await.unwrap() == DaemonState::Error {
+            break;
+        }
+    }
+
+    fs::remove_file(ballast).unwrap();
+    wait_for_state(&manager, DaemonState::Active).await;
     create_surely(&manager, "after").await;
     let held = names(&manager).await;
     assert!(acknowledged.iter().all(|name| held.contains(name)), "{acknowledged:?} {held:?}");

@@ -1,6 +1,9 @@
 //! The words for the states of services' certificates.
 
-use crate::skep::{CertificateSource as Source, CertificateSummary, certificate_summary::Status};
+use crate::skep::{
+    CertificateSource as Source, CertificateSummary, certificate_summary::Status,
+    site_failure::Fault,
+};
 
 impl Status {
     /// As lists show it.
@@ -48,5 +51,12 @@ impl CertificateSummary {
             }
             text => format!("{state}: {text}"),
         }
+    }
+}
+
+impl Fault {
+    /// Whether the site answers, but with a certificate that browsers refuse.
+    pub fn is_of_certificate(self) -> bool {
+        !matches!(self, Fault::NoAnswer | Fault::Status)
     }
 }

@@ -203,7 +203,7 @@ impl GrpcTransport {
                     reports.snapshot(peer.id, true);
                 }
                 Err(status) => {
-                    tracing::warn!(failing = Activity::RaftSnapshot.id(), peer = %peer.id, addr, "snapshot not delivered: {status}");
+                    tracing::warn!(failing = Activity::RaftSnapshot.id(), peer = %peer.id, addr, "snapshot not delivered: {}", skep_ca::error_text::of_call(&status));
                     if removed::is_signal(&status) {
                         reports.removed();
                     }

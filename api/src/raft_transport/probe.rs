@@ -27,7 +27,7 @@ pub async fn probe(pool: ChannelPool, addr: String) -> Result<(), ProbeError> {
     let outcome = tokio::time::timeout(PROBE_TIMEOUT, client.check(request)).await;
     let answer = match outcome {
         Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) => return Err(failed(status.to_string())),
+        Ok(Err(status)) => return Err(failed(skep_ca::error_text::of_call(&status))),
         Err(_) => return Err(failed(format!("no answer within {PROBE_TIMEOUT:?}"))),
     };
     match answer.status() {

@@ -101,6 +101,20 @@ pub fn key(prompt: &str, prefix: &str) -> Result<Zeroizing<String>, Failure> {
     })
 }
 
+/// A URL with a secret in it, read like a [`key`]. Unlike a key, it may have commas.
+pub fn url(prompt: &str) -> Result<Zeroizing<String>, Failure> {
+    let failed = |source| no_text("the URL", source);
+    let line = if io::stdin().is_terminal() {
+        Some(Zeroizing::new(rpassword::prompt_password(prompt).map_err(|e| failed(e.into()))?))
+    } else {
+        skep_input::read_key(io::stdin().lock()).map_err(failed)?
+    };
+    let url = line.as_ref().and_then(|line| skep_input::find_url(line));
+    url.map(|url| Zeroizing::new(url.to_owned())).ok_or_else(|| {
+        Failure::Invalid("no URL given; enter it at the prompt or pipe it to standard input".into())
+    })
+}
+
 /// Asks on the standard error and reads the answer from the standard input: yes only for `y` or
 /// `yes`, in either case.
 pub fn confirmed(question: &str) -> Result<bool, Failure> {

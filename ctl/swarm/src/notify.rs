@@ -39,9 +39,10 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep notify add phone https://ntfy.example.org/swarm
+  skep notify add mail 'smtp://USER:PASSWORD@mail.example.org?to=you@example.org'
   skep notify add --type heartbeat alive https://status.example.org/api/push/TOKEN")]
 pub struct Add {
-    /// Format of the messages [default: by the host of the URL, or json]
+    /// Format of the messages [default: by the URL, or json]
     #[arg(long = "type", alias = "format", value_name = "TYPE", ignore_case = true)]
     kind: Option<Kind>,
     /// Beginning of each title, to tell swarms apart
@@ -74,6 +75,7 @@ enum Kind {
     Discord,
     Ntfy,
     Heartbeat,
+    Email,
 }
 
 /// Runs a command of this group.
@@ -102,7 +104,7 @@ impl Add {
     async fn run(self, session: &mut Session) -> Result<(), Failure> {
         let Add { kind, title, problems_only, no_test, name, mut url } = self;
         if url == "-" {
-            url = input::key("URL: ", "http")?.to_string();
+            url = input::url("URL: ")?.to_string();
         }
         let format = match kind {
             None => NotificationFormat::Unspecified,
@@ -111,6 +113,7 @@ impl Add {
             Some(Kind::Discord) => NotificationFormat::Discord,
             Some(Kind::Ntfy) => NotificationFormat::Ntfy,
             Some(Kind::Heartbeat) => NotificationFormat::Heartbeat,
+            Some(Kind::Email) => NotificationFormat::Email,
         };
         let request = AddReceiverRequest {
             name: name.clone(),

@@ -41,6 +41,19 @@ pub fn find_key<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     prefixed_word(text, prefix).or_else(|| key_line(text))
 }
 
+/// Like [`key_line`], but skips what is before the URL's scheme, as in `URL="https://…"`.
+pub fn find_url(text: &str) -> Option<&str> {
+    let line = key_line(text)?;
+    let Some((start, _)) = line.split_once("://") else { return Some(line) };
+    let before = start.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let url = &line[before.len()..];
+    match before.chars().next_back() {
+        None => Some(url),
+        Some(quote @ ('"' | '\'' | '`')) => url.split(quote).next(),
+        Some(_) => url.split_whitespace().next(),
+    }
+}
+
 fn prefixed_word<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let mut lines = text.lines().filter_map(key_line);
     let word = lines.find_map(|line| Some(&line[line.find(prefix)?..]))?;
@@ -106,6 +119,15 @@ mod tests {
     use std::io::{BufReader, Cursor};
 
     use super::*;
+
+    #[test]
+    fn a_url_keeps_its_commas() {
+        let url = "https://a.org/b?tags=c,d&next=http://e";
+        for text in [format!("{url}\r\n"), format!("URL=\"{url}\","), format!("hook: {url} (new)")]
+        {
+            assert_eq!(find_url(&text), Some(url), "{text}");
+        }
+    }
 
     #[test]
     fn a_key_is_found_in_what_was_saved() {

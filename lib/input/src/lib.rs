@@ -16,7 +16,7 @@ mod variables;
 pub use assignments::{InvalidLine, assignment, assignments};
 pub use invalid_value::InvalidValue;
 pub use key::{
-    JOIN_TOKEN_PREFIX, UNLOCK_KEY_PREFIX, find_key, key_line, read_key, read_line,
+    JOIN_TOKEN_PREFIX, UNLOCK_KEY_PREFIX, find_key, find_url, key_line, read_key, read_line,
     read_prefixed_key,
 };
 pub use text::{TEXT_BYTES_MAX, TextError, decode, decode_keeping_crlf, read, to_utf8, trimmed};

@@ -1,5 +1,7 @@
 //! One pass of the allocator: many objects in one proposal, each allocated inside its transaction.
 
+use std::fmt;
+
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     swarmkit::{Network, Service, Task},
@@ -23,6 +25,17 @@ pub(super) enum Item {
     Service(ServiceId),
     Node(NodeId),
     Task(TaskId),
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Item::Network(id) => write!(f, "network {id}"),
+            Item::Service(id) => write!(f, "service {id}"),
+            Item::Node(id) => write!(f, "node {id}"),
+            Item::Task(id) => write!(f, "task {id}"),
+        }
+    }
 }
 
 /// The result for one item.
@@ -77,7 +90,7 @@ impl AllocationPass {
                 }
                 Err(UpdateError::Refused(_) | UpdateError::Unknown) => PassOutcome::Retry,
                 Err(UpdateError::Aborted(error)) => {
-                    tracing::error!(failing = Activity::Allocation.id(), ?item, %error, "allocation failed");
+                    tracing::error!(failing = Activity::Allocation.id(), %item, %error, "allocation failed");
                     PassOutcome::Done
                 }
             };

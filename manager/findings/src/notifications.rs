@@ -2,7 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use skep_diagnosis::{Finding, Id, Severity, finding::command};
+use skep_control::control::service_status;
+use skep_diagnosis::{
+    Finding, Id, Severity,
+    finding::{command, shortened},
+};
 use skep_notify::Check;
 use skep_objects::{
     names,
@@ -16,7 +20,7 @@ use skep_proto::{
 };
 use skep_store::{By, Tables};
 
-use crate::{Facts, LISTED_MAX, findings, service_health};
+use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health, sites};
 
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
@@ -67,23 +71,42 @@ fn item(tables: &Tables, finding: Finding) -> Item {
         let daemon = tables.get_text::<Node>(id).filter(|node| is_paired_daemon(node));
         daemon.and_then(|node| partner_id(node)).unwrap_or(id).to_owned()
     };
-    let lines = finding.command_lines();
-    let commands = lines[..lines.len().min(2)].join("; ");
+    let main = finding.objects.first().map(|object| &object.kind);
+    let subjects = finding.objects.iter().filter(|object| Some(&object.kind) == main);
+    let names = Vec::from_iter(subjects.map(|object| {
+        if object.name.is_empty() { object.id.as_str() } else { object.name.as_str() }
+    }));
     Item {
         kind: finding.id.to_string(),
         object_ids: finding.object_ids().iter().map(machine).collect(),
         is_problem: finding.is_problem() || URGENT_WARNINGS.contains(&finding.id),
-        advice: format!("{} {commands}", finding.remedy.text).trim().to_owned(),
+        subject: shortened(&names),
+        title: finding.title.as_str().to_owned(),
+        is_down: is_down(tables, &finding),
+        advice: safe_advice::of(&finding),
         what: finding.detail,
-        happened_at: 0,
+        ..Default::default()
     }
+}
+
+/// Whether the objects of the finding do not work at all.
+fn is_down(tables: &Tables, finding: &Finding) -> bool {
+    let has_no_task = |id: &String| service_status(tables, id).running_tasks == 0;
+    finding.is_problem()
+        && match finding.id {
+            Id::NodeDown | Id::NodesHeld => true,
+            Id::ServiceReplicas => finding.object_ids().iter().all(has_no_task),
+            Id::SiteDown => finding.title.as_str() == sites::ALL_FAIL,
+            _ => false,
+        }
 }
 
 fn failed_deployment(deployment: Deployment) -> Option<Item> {
     let Deployment { stack, number, error, finished_at, .. } = &deployment;
     let at = finished_at.filter(|_| deployment.state() == DeploymentState::Failed)?;
     let what = format!("deployment {number} of stack {stack} has failed: {error}");
-    Some(failure("deployment-failed", at.seconds, what, ["skep", "stack", "status", stack]))
+    let item = failure("deployment-failed", at.seconds, what, ["skep", "stack", "status", stack]);
+    Some(Item { title: "the deployment has failed".into(), ..item })
 }
 
 /// An update that the managers have rolled back. It leaves no finding, since the service runs.
@@ -95,12 +118,9 @@ fn rollback(tables: &Tables, service: &Service) -> Option<Item> {
     let stated = status.message.split_once(" due to ").map(|(_, cause)| cause);
     let (name, cause) = (names::service(service), last_error(service, abandoned).or(stated)?);
     let what = format!("the update of service {name} was rolled back: {cause}");
-    Some(failure(
-        "update-rolled-back",
-        status.started_at?.seconds,
-        what,
-        ["skep", "service", "ps", name],
-    ))
+    let details = ["skep", "service", "ps", name];
+    let item = failure("update-rolled-back", status.started_at?.seconds, what, details);
+    Some(Item { title: "the update was rolled back".into(), ..item })
 }
 
 /// `details` is a command that ends with the name of the object.
@@ -113,5 +133,7 @@ fn failure(kind: &str, happened_at: i64, what: String, details: [&str; 4]) -> It
         what,
         advice: format!("For details: {}", command(details)),
         happened_at,
+        subject: name.to_owned(),
+        ..Default::default()
     }
 }

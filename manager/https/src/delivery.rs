@@ -8,11 +8,15 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use prost::Message as _;
 use skep_objects::{
     containers::{container_id, is_running, reporter},
     names::hostname,
 };
-use skep_proto::{skep::ProxyCommand, swarmkit::Node};
+use skep_proto::{
+    skep::{ProxyCommand, SiteChecks},
+    swarmkit::Node,
+};
 use skep_resources::ReadError;
 use skep_store::{Kind, Selector, Tables};
 use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
@@ -41,6 +45,8 @@ const WAIT_SECONDS_MAX: i64 = 3600;
 struct Plan {
     file: Bytes,
     digest: Bytes,
+    checks: SiteChecks,
+    checks_digest: Bytes,
     /// Why the nodes keep the file that they have.
     obstacle: Option<ReadError>,
     /// By the ID of the daemon.
@@ -55,6 +61,8 @@ struct Plan {
 struct ProxyNode {
     hostname: String,
     container_ids: Vec<String>,
+    /// The container through which the node checks the sites, and its port.
+    checked: Option<(String, u32)>,
 }
 
 pub async fn run(https: &Https) {
@@ -135,7 +143,11 @@ fn plan(tables: &Tables, now: i64) -> Plan {
         entry
             .container_ids
             .extend(container_id(task).filter(|_| is_running(task)).map(str::to_owned));
+        if entry.checked.is_none() {
+            entry.checked = container_id(task).map(str::to_owned).zip(sites.checked_port(task));
+        }
     }
+    let checks = SiteChecks { sites: sites.checks(now) };
     let file = traefik::file(&sites, now);
     let left =
         sites.records.values().filter_map(|record| Some(record.issued.as_ref()?.not_after - now));
@@ -144,6 +156,8 @@ fn plan(tables: &Tables, now: i64) -> Plan {
         valid_for: Duration::from_secs(seconds.unsigned_abs()),
         digest: digest(&SHA256, &file).as_ref().to_vec().into(),
         file: file.into(),
+        checks_digest: digest(&SHA256, &checks.encode_to_vec()).as_ref().to_vec().into(),
+        checks,
         // The file would lack a certificate that the proxies are serving.
         obstacle: sites.unreadable.first().cloned(),
         nodes,
@@ -202,14 +216,20 @@ async fn send(
     if let Some(error) = &plan.obstacle {
         return Err(Status::failed_precondition(error.to_string()));
     }
+    let (checked_container_id, checked_port) = node.checked.clone().unwrap_or_default();
     let command = ProxyCommand {
         file_digest: plan.digest.clone(),
         container_ids: node.container_ids.clone(),
         challenges,
         probe_address: String::new(),
+        checks_digest: plan.checks_digest.clone(),
+        checks: None,
+        checked_container_id,
+        checked_port,
     };
     match proxies.nodes.proxy(id, command.clone(), Bytes::new()).await {
         Err(status) if status.code() == Code::NotFound => {
+            let command = ProxyCommand { checks: Some(plan.checks.clone()), ..command };
             proxies.nodes.proxy(id, command, plan.file.clone()).await
         }
         outcome => outcome,

@@ -2,9 +2,11 @@
 //! serves them from a file that the daemon of its node writes.
 //!
 //! Pure code: `sites` finds the names and proxies, `schedule` decides what is due, `routes` and
-//! `traefik` make the file, [`listing`] explains each name, and [`requests`] has the operator's
-//! transactions. The leader runs two loops: `renewals` with its `job`s and `order`s, and
-//! `delivery`. Only `acme` reaches outside the swarm.
+//! `traefik` make the file, [`listing`] explains each name, [`site_checks`] says what the nodes
+//! request, and [`requests`] has the operator's transactions.
+//!
+//! The leader runs two loops: `renewals` with its `job`s and `order`s, and `delivery`. Only `acme`
+//! reaches outside the swarm.
 
 #![forbid(unsafe_code)]
 
@@ -24,6 +26,7 @@ mod renewals;
 pub mod requests;
 mod routes;
 mod schedule;
+pub mod site_checks;
 mod sites;
 #[cfg(test)]
 mod tests;

@@ -138,6 +138,7 @@ pub fn is_relevant(service: &Service) -> bool {
     service.spec.iter().chain(&service.previous_spec).any(|spec| is_proxy(spec.task.as_deref()))
         || skep_objects::labels::has(service, skep_objects::labels::HTTPS)
         || service.spec.iter().any(|spec| !https::resolver_names(spec).is_empty())
+        || service.spec.iter().any(|spec| !https::plain_router_names(spec).is_empty())
 }
 
 /// During an update that removes the mount, old tasks still have it.

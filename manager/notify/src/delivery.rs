@@ -8,7 +8,9 @@ use tokio::time::Instant;
 
 use crate::{Notifier, format, http::SendError, receivers};
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
+/// From the start of one request to that of the next. Uptime Kuma expects one in 60 s by default,
+/// which leaves room for an election or a lost request.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(60));
 /// The longest delay that a receiver may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
@@ -65,9 +67,10 @@ impl Worker for Delivery {
         if receiver.format() != NotificationFormat::Heartbeat {
             return Ok(Next::OnChange);
         }
-        if self.heartbeat_at <= Instant::now() {
+        let now = Instant::now();
+        if self.heartbeat_at <= now {
             self.send(&receiver, &Notification::default()).await?;
-            self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
+            self.heartbeat_at = now + HEARTBEAT_INTERVAL;
         }
         Ok(Next::At(self.heartbeat_at))
     }
@@ -112,7 +115,7 @@ impl Notifier {
         receiver: &Receiver,
         message: &Notification,
     ) -> Result<(), SendError> {
-        let result = self.transport.send(format::request(receiver, message)).await;
+        let result = self.transport.send(format::request(receiver, message, self.now())).await;
         let mut outcomes = self.outcomes.lock();
         let outcome = outcomes.entry(receiver.name.clone()).or_default();
         outcome.error = result.clone().err();

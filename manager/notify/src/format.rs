@@ -1,10 +1,6 @@
 //! Writes a message in the format of its receiver. Pure.
-//!
-//! Findings contain names and errors that users have chosen. They never become a mention, a link,
-//! markup or a header.
 
 use serde_json::{Value, json};
-use skep_diagnosis::finding::counted;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
@@ -13,24 +9,34 @@ use skep_proto::{
     },
 };
 
-use crate::http::Request;
+use crate::{
+    http::Request,
+    text::{headline, text},
+};
 
-/// Discord has the lowest limit: 2,000 characters with the title.
-const BODY_BYTES_MAX: usize = 1700;
-/// Longer lists leave the advice out.
-const ADVISED_MAX: usize = 3;
+/// The room for the names of further objects. Discord has the lowest limit.
+const NAMES_BYTES_MAX: usize = 1400;
+const DISCORD_NAMES_BYTES_MAX: usize = 350;
 
-/// A message without items is a test.
-pub fn request(receiver: &Receiver, message: &Notification) -> Request {
-    let (title, text) = (format!("{}: {}", receiver.title, summary(message)), text(message));
+/// A message without items is a test. `now` is the time of sending.
+pub fn request(receiver: &Receiver, message: &Notification, now: i64) -> Request {
+    let is_discord = receiver.format() == Format::Discord;
+    let title = format!("{}: {}", receiver.title, headline(message, now));
+    let text =
+        text(message, now, if is_discord { DISCORD_NAMES_BYTES_MAX } else { NAMES_BYTES_MAX });
+    // A resolution is its own title.
+    let whole = if title.ends_with(&text) { title.clone() } else { format!("{title}\n{text}") };
     let url = receiver.url.clone();
     let body = match receiver.format() {
         Format::Heartbeat => return Request { url, headers: Vec::new(), body: None },
+        Format::Email => {
+            return Request { url, headers: vec![("subject", title)], body: Some(text) };
+        }
         Format::Ntfy => {
             let is_urgent = message.began.iter().any(|item| item.is_problem);
             let headers = vec![
                 ("content-type", "text/plain; charset=utf-8".into()),
-                ("title", title),
+                ("title", title.replace('…', "...").replace(|c: char| !c.is_ascii(), "?")),
                 ("priority", if is_urgent { "high" } else { "default" }.into()),
             ];
             return Request { url, headers, body: Some(text) };
@@ -38,7 +44,10 @@ pub fn request(receiver: &Receiver, message: &Notification) -> Request {
         Format::Slack => {
             let plain = |text: &str| json!({ "type": "plain_text", "text": text, "emoji": false });
             json!({
-                "text": title,
+                // Phones show only this field, and Mattermost ignores the blocks.
+                "text": whole,
+                "mrkdwn": false,
+                "unfurl_links": false,
                 "blocks": [
                     { "type": "header", "text": plain(&title) },
                     { "type": "section", "text": plain(&text) },
@@ -46,7 +55,7 @@ pub fn request(receiver: &Receiver, message: &Notification) -> Request {
             })
         }
         Format::Discord => json!({
-            "content": format!("```text\n{title}\n{text}\n```"),
+            "content": format!("```text\n{whole}\n```"),
             "allowed_mentions": { "parse": [] },
         }),
         Format::Json | Format::Unspecified => json!({
@@ -63,66 +72,17 @@ pub fn request(receiver: &Receiver, message: &Notification) -> Request {
     Request { url, headers, body: Some(body.to_string()) }
 }
 
-fn summary(message: &Notification) -> String {
-    let new = counted(message.began_count as usize, "new finding");
-    match (message.began_count, message.ended_count) {
-        (0, 0) => "test".to_owned(),
-        (_, 0) => new,
-        (0, ended) => format!("{} resolved", counted(ended as usize, "finding")),
-        (_, ended) => format!("{new}, {ended} resolved"),
-    }
-}
-
-fn text(message: &Notification) -> String {
-    let total = message.began_count as usize + message.ended_count as usize;
-    if total == 0 {
-        return "This is a test. Problems of the swarm are reported here.".to_owned();
-    }
-    let began = message.began.iter().map(|item| {
-        let label = if item.is_problem { "Problem" } else { "Warning" };
-        let line = format!("{label}: {}", inert(&item.what));
-        if total > ADVISED_MAX || item.advice.is_empty() {
-            return line;
-        }
-        format!("{line}\n  {}", inert(&item.advice))
-    });
-    let ended = message.ended.iter().map(|item| format!("Resolved: {}", inert(&item.what)));
-    let mut bytes = 0;
-    let mut lines = Vec::from_iter(began.chain(ended).take_while(|line| {
-        bytes += line.len() + 1;
-        bytes <= BODY_BYTES_MAX
-    }));
-    if lines.len() < total {
-        lines.push(format!("And {} more; see 'skep doctor'.", total - lines.len()));
-    }
-    lines.join("\n")
-}
-
-/// One line in which no chat program finds a link, a mention or the end of a code block.
-fn inert(text: &str) -> String {
-    let replaced = text.chars().map(|c| match c {
-        '`' => '\'',
-        '<' => '‹',
-        '>' => '›',
-        '@' => '＠',
-        // Line separators, and changes of the writing direction.
-        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
-        _ if c.is_control() => ' ',
-        _ => c,
-    });
-    String::from_iter(replaced)
-        .replace("://", "[:]//")
-        .replace("www.", "www[.]")
-        .replace("](", "] (")
-}
-
 fn item_json(item: &Item) -> Value {
+    let time = |seconds: i64| (seconds != 0).then(|| Timestamp { seconds, nanos: 0 }.to_string());
     json!({
         "id": item.kind,
         "severity": if item.is_problem { "problem" } else { "warning" },
         "what": item.what,
         "advice": item.advice,
         "object_ids": item.object_ids,
+        "subject": item.subject,
+        "began_at": time(item.began_at),
+        "ended_at": time(item.ended_at),
     })
 }
 
@@ -131,7 +91,13 @@ mod tests {
     use super::*;
 
     fn bodies(what: &str, count: u32) -> [String; 3] {
-        let item = Item { what: what.into(), advice: what.into(), ..Default::default() };
+        let item = Item {
+            what: what.into(),
+            advice: what.into(),
+            subject: what.into(),
+            title: "title".into(),
+            ..Default::default()
+        };
         let message = Notification {
             began: vec![item; count as usize],
             began_count: count,
@@ -139,7 +105,7 @@ mod tests {
         };
         [Format::Slack, Format::Discord, Format::Ntfy].map(|format| {
             let request =
-                request(&Receiver { format: format.into(), ..Default::default() }, &message);
+                request(&Receiver { format: format.into(), ..Default::default() }, &message, 0);
             assert!(request.headers.iter().all(|(_, value)| !value.contains(what)));
             request.body.unwrap()
         })
@@ -158,9 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_fits_and_counts_the_rest() {
-        for body in bodies(&"é".repeat(200), 20) {
-            assert!(body.len() < 2000 && body.contains("And 16 more"), "{body}");
-        }
+    fn a_long_message_fits_and_names_the_rest() {
+        let [_, discord, _] = bodies(&"é".repeat(200), 20);
+        assert!(discord.len() < 2000 && discord.contains("Also affected: éé"), "{discord}");
+    }
+
+    #[test]
+    fn the_text_for_slack_is_useful_alone() {
+        let [slack, ..] = bodies("db", 1);
+        let slack: Value = serde_json::from_str(&slack).unwrap();
+        assert_eq!(slack["text"], ": db: title\nWarning: db\n  db");
     }
 }

@@ -1,10 +1,19 @@
 //! For how long each finding has been present or absent. Pure.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_proto::skep::NotificationItem as Item;
 use tokio::time::Instant;
 
+use crate::key::{Key, Topic, keys};
+
+/// With the interval of checks, a problem is reported within 30 s.
+pub const PROBLEM_DELAY: Duration = Duration::from_secs(20);
+/// A task of a crash loop that runs for two checks does not interrupt the outage.
+const INTERRUPTION_TIMEOUT: Duration = Duration::from_secs(12);
 /// A finding has ended when it has been absent for this long.
 pub const END_DELAY: Duration = Duration::from_secs(30);
 /// The delay for a finding that keeps returning.
@@ -27,37 +36,16 @@ pub struct Check {
     pub truncated_kinds: Vec<String>,
 }
 
-/// What identifies a finding.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    topic: String,
-    object_id: String,
-}
-
-impl Key {
-    pub fn new(kind: &str, object_id: &str) -> Key {
-        // These kinds are stages of one incident.
-        let topic = match kind {
-            "service-failures" | "sticky-slots" => "service-replicas",
-            "nodes-held" | "engine-stopped" | "manager-unreachable" | "daemon-down" => "node-down",
-            other => other,
-        };
-        Key { topic: topic.to_owned(), object_id: object_id.to_owned() }
-    }
-}
-
-/// One key for each object of the item.
-pub fn keys(item: &Item) -> Vec<Key> {
-    if item.object_ids.is_empty() {
-        return vec![Key::new(&item.kind, "")];
-    }
-    item.object_ids.iter().map(|id| Key::new(&item.kind, id)).collect()
-}
-
 #[derive(Clone, Copy)]
 struct Sighting {
+    /// The first check since the finding has last ended.
+    began_at: Instant,
     at: Instant,
     returns: u32,
+    /// Whether it has ended and begun again under this leader.
+    has_returned: bool,
+    /// The last check in which it had been present for long enough to be reported.
+    confirmed_at: Option<Instant>,
 }
 
 pub struct History {
@@ -81,25 +69,63 @@ impl History {
         }
     }
 
-    pub fn add(&mut self, check: Check, now: Instant) {
+    pub fn add(&mut self, mut check: Check, now: Instant) {
+        let interrupted = self.interrupted_outages(&check, now);
         let before = std::mem::take(&mut self.present_since);
-        for item in &check.items {
+        for item in check.items.iter().chain(&interrupted) {
             for key in keys(item) {
-                let sighting =
-                    self.last_seen.entry(key.clone()).or_insert(Sighting { at: now, returns: 0 });
-                sighting.returns += u32::from(self.now - sighting.at >= END_DELAY);
-                sighting.at = now;
                 for entry in [(key.clone(), false), (key, item.is_problem)] {
                     let since = before.get(&entry).copied().unwrap_or(now);
                     self.present_since.insert(entry, since);
                 }
             }
         }
+        for key in check.items.iter().flat_map(keys) {
+            let since = self.present_since.get(&(key.clone(), false));
+            let is_confirmed = since.is_some_and(|since| now - *since >= PROBLEM_DELAY);
+            let (sighting, is_return) = self.see(key, now);
+            sighting.returns += u32::from(is_return);
+            sighting.confirmed_at = is_confirmed.then_some(now).or(sighting.confirmed_at);
+        }
         for key in check.expected.iter().flat_map(keys) {
-            self.last_seen.entry(key).or_insert(Sighting { at: now, returns: 0 }).at = now;
+            self.see(key, now);
         }
         self.last_seen.retain(|_, sighting| now - sighting.at < MEMORY_TIMEOUT);
+        check.items.extend(interrupted);
         (self.check, self.now) = (check, now);
+    }
+
+    /// Also returns whether the finding had ended.
+    fn see(&mut self, key: Key, now: Instant) -> (&mut Sighting, bool) {
+        let first = Sighting {
+            began_at: now,
+            at: now,
+            returns: 0,
+            has_returned: false,
+            confirmed_at: None,
+        };
+        let sighting = self.last_seen.entry(key).or_insert(first);
+        let is_return = self.now - sighting.at >= END_DELAY;
+        if is_return {
+            (sighting.began_at, sighting.has_returned) = (now, true);
+        }
+        sighting.at = now;
+        (sighting, is_return)
+    }
+
+    /// The outages of the last check that `check` lacks only because a task of a crash loop runs
+    /// for a moment.
+    fn interrupted_outages(&self, check: &Check, now: Instant) -> Vec<Item> {
+        let problems = check.items.iter().filter(|item| item.is_problem);
+        let present = BTreeSet::from_iter(problems.flat_map(keys));
+        let is_interrupted = |key: &Key| {
+            key.topic == Topic::Outage
+                && !present.contains(key)
+                && present.contains(&key.with(Topic::Tasks))
+                && self.last_seen.get(key).is_some_and(|seen| now - seen.at <= INTERRUPTION_TIMEOUT)
+        };
+        let items = self.check.items.iter();
+        items.filter(|item| keys(item).iter().all(is_interrupted)).cloned().collect()
     }
 
     /// For how long every check has had the finding, with at least this severity.
@@ -107,21 +133,46 @@ impl History {
         self.present_since.get(&(key, is_problem)).map_or(Duration::ZERO, |since| self.now - *since)
     }
 
-    /// For how long the finding is known to be absent. Nothing is known of a machine that is down.
+    /// The time since the finding has begun, with interruptions that are too short to end it.
+    pub fn age(&self, key: &Key) -> Duration {
+        self.last_seen.get(key).map_or(Duration::ZERO, |seen| self.now - seen.began_at)
+    }
+
+    /// Whether this leader has seen the finding end and begin again.
+    pub fn has_returned(&self, key: &Key) -> bool {
+        self.last_seen.get(key).is_some_and(|seen| seen.has_returned)
+    }
+
+    /// Whether the outage was long enough to be reported, at most this long ago.
+    pub fn had_outage(&self, key: &Key, within: Duration) -> bool {
+        let at = self.last_seen.get(key).and_then(|seen| seen.confirmed_at);
+        at.is_some_and(|at| self.now - at < within)
+    }
+
+    /// For how long the finding is known to be absent. Nothing is known of a machine that is down,
+    /// and the tasks of a service are not back during its outage.
     pub fn absent_for(&self, key: &Key) -> Duration {
-        if self.check.truncated_kinds.iter().any(|kind| Key::new(kind, &key.object_id) == *key) {
+        let has_topic = |kind: &String| {
+            Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic
+        };
+        if self.check.truncated_kinds.iter().any(has_topic) {
             return Duration::ZERO;
         }
-        let seen_at = |key| self.last_seen.get(key).map_or(self.started_at, |sighting| sighting.at);
-        let machine = Key::new("node-down", &key.object_id);
-        self.now - seen_at(key).max(seen_at(&machine))
+        let seen_at =
+            |key: &Key| self.last_seen.get(key).map_or(self.started_at, |sighting| sighting.at);
+        let cause = if key.topic == Topic::Tasks { Topic::Outage } else { Topic::Machine };
+        self.now - seen_at(key).max(seen_at(&key.with(cause)))
+    }
+
+    pub fn has_ended(&self, key: &Key) -> bool {
+        self.absent_for(key) >= self.end_delay(key)
     }
 
     /// For how long the finding must be absent to count as ended.
     pub fn end_delay(&self, key: &Key) -> Duration {
         match self.last_seen.get(key) {
             Some(sighting) if sighting.returns >= FLAPPING_RETURNS_MIN => FLAPPING_END_DELAY,
-            _ if key.topic == "backup" => BACKUP_END_DELAY,
+            _ if matches!(&key.topic, Topic::Other(kind) if kind == "backup") => BACKUP_END_DELAY,
             _ => END_DELAY,
         }
     }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use reqwest::{Client, StatusCode, header::RETRY_AFTER, redirect::Policy};
+use reqwest::{Client, StatusCode, Url, header::RETRY_AFTER, redirect::Policy};
 use skep_ca::error_text::cause;
 
+use crate::mail::{Mailer, is_mail};
+
 /// Shorter than the timeout of a command.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Request {
     pub url: String,
@@ -21,6 +23,8 @@ pub enum SendError {
     Unreachable(String),
     #[error("the receiver answered {status}")]
     Refused { status: StatusCode, retry_after: Option<Duration> },
+    #[error("the mail server answered {code}; {advice}")]
+    MailRefused { code: String, advice: &'static str },
 }
 
 #[async_trait::async_trait]
@@ -28,11 +32,19 @@ pub trait Transport: Send + Sync {
     async fn send(&self, request: Request) -> Result<(), SendError>;
 }
 
-pub struct Http;
+/// Sends by HTTP or SMTP, as the URL says.
+pub struct Network;
 
 #[async_trait::async_trait]
-impl Transport for Http {
+impl Transport for Network {
     async fn send(&self, Request { url, headers, body }: Request) -> Result<(), SendError> {
+        if let Some(url) = Url::parse(&url).ok().filter(is_mail) {
+            let mailer =
+                Mailer::new(&url).map_err(|error| SendError::Unreachable(error.to_string()))?;
+            let subject = headers.iter().find(|(name, _)| *name == "subject");
+            let subject = subject.map_or("", |(_, value)| value.as_str());
+            return mailer.send(subject, body.unwrap_or_default()).await;
+        }
         let failed = |error: reqwest::Error| SendError::Unreachable(cause(&error.without_url()));
         let mut builder =
             Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT).user_agent("skep");

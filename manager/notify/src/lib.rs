@@ -1,21 +1,26 @@
 //! Notifications: the leader posts findings when they begin and end.
 //!
-//! Pure code: `history` knows for how long each finding has been there, `compose` decides what a
-//! receiver is told, and `format` writes it. The leader runs two loops: `reporting` puts messages
-//! into the stored outboxes, and `delivery` empties them. Only `http` reaches outside the swarm.
+//! Pure code: `key` identifies a finding, `history` knows for how long it has been there, `compose`
+//! and `causes` decide what a receiver is told, and `text` and `format` write it. The leader runs
+//! two loops: `reporting` puts messages into the stored outboxes, and `delivery` empties them. Only
+//! `http` and `mail` reach outside the swarm.
 
 #![forbid(unsafe_code)]
 
+mod causes;
 mod compose;
 mod delivery;
 mod format;
 mod history;
 mod http;
+mod key;
+mod mail;
 mod receivers;
 mod reporting;
 mod service;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH};
 
@@ -39,7 +44,13 @@ pub struct Notifier {
 
 impl Notifier {
     pub fn new(store: Store, group: Arc<dyn RaftGroup>, clock: Clock) -> Notifier {
-        Notifier { store, group, clock, transport: Arc::new(http::Http), outcomes: Arc::default() }
+        Notifier {
+            store,
+            group,
+            clock,
+            transport: Arc::new(http::Network),
+            outcomes: Arc::default(),
+        }
     }
 
     /// Runs the leader's loops. Never returns; safe to drop.

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use skep_objects::names;
-use skep_proto::skep::{Notification, NotificationFormat, NotificationReceiver as Receiver};
+use skep_proto::skep::{NotificationFormat, NotificationReceiver as Receiver};
 use skep_work::{Activity, Attempts, Failure};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     Notifier,
-    compose::{Composed, compose},
+    compose::{Composed, compose, rank},
     history::{Check, History},
     receivers,
 };
@@ -39,7 +39,9 @@ pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
         }
         drop(changed);
         let now = Instant::now();
-        if let Some(check) = checker.check(history.is_changing()).await {
+        if let Some(mut check) = checker.check(history.is_changing()).await {
+            // Of the findings with one key, the first is reported.
+            check.items.sort_by_key(rank);
             history.add(check, now);
             for receiver in receivers.iter().filter(|receiver| receiver.outbox.len() < OUTBOX_MAX) {
                 let attempts = attempts.entry(receiver.name.clone()).or_insert_with_key(|name| {
@@ -57,12 +59,13 @@ pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
 
 async fn queue(notifier: &Notifier, receiver: &Receiver, history: &History) -> Result<(), Failure> {
     let name_of = |id: &str| names::replace_ids(&notifier.store.view(), id.into(), &[id.into()]);
-    let Some(Composed { message, reported }) = compose(receiver, history, name_of) else {
+    let composed = compose(receiver, history, notifier.now(), name_of);
+    let Some(Composed { message, reported }) = composed else {
         return Ok(());
     };
     let written = receivers::modify(&notifier.store, receiver, |stored| {
         stored.reported = reported;
-        stored.outbox.push(Notification { created_at: notifier.now(), ..message });
+        stored.outbox.push(message);
     });
     written.await.map_err(|error| Failure::new("cannot queue a message", error))
 }

@@ -9,7 +9,10 @@ use skep_proto::skep::{
 use skep_store::{Tables, Tx, UpdateError, View};
 use tonic::{Request, Response, Status};
 
-use crate::Notifier;
+use crate::{
+    Notifier,
+    mail::{Mailer, is_mail},
+};
 
 const RECEIVERS_MAX: usize = 20;
 const NAME_BYTES_MAX: usize = 64;
@@ -122,10 +125,21 @@ fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
     if url.len() > URL_BYTES_MAX {
         return Err(Status::invalid_argument(format!("the URL has over {URL_BYTES_MAX} bytes")));
     }
-    let url = Url::parse(&url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-    let url =
-        url.ok_or_else(|| Status::invalid_argument("write a URL with https:// or http://"))?;
+    let is_known = |url: &Url| is_mail(url) || ["http", "https"].contains(&url.scheme());
+    let url = Url::parse(&url).ok().filter(is_known).ok_or_else(|| {
+        Status::invalid_argument(
+            "write a URL with https://, http://, smtp:// or smtps://; in a password, write / ? # \
+             as %2F %3F %23",
+        )
+    })?;
+    if asked != Format::Unspecified && (asked == Format::Email) != is_mail(&url) {
+        return Err(Status::invalid_argument("only the type email goes with smtp:// and smtps://"));
+    }
+    if is_mail(&url) {
+        Mailer::new(&url).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    }
     let format = match url.host_str().unwrap_or_default() {
+        _ if is_mail(&url) => Format::Email,
         _ if asked != Format::Unspecified => asked,
         "hooks.slack.com" => Format::Slack,
         "discord.com" | "discordapp.com" => Format::Discord,

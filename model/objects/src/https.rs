@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::Path};
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{ServiceSpec, TaskSpec, mount::Type, port_config::Protocol};
 
-use crate::{labels, quote::shown, traefik_rule, volumes::mounts};
+use crate::{labels, quote::shown, settings::ServiceSettings, traefik_rule, volumes::mounts};
 
 /// The folder with the proxy's file. Each service that mounts it is a proxy.
 pub const PROXY_FOLDER: &str = "/var/lib/skep/proxy";
@@ -18,6 +18,7 @@ pub const NAMES_MAX: usize = 100;
 const DEFAULT_PORT: u16 = 80;
 const NAME_BYTES_MAX: usize = 253;
 const DNS_LABEL_BYTES_MAX: usize = 63;
+const PATH_BYTES_MAX: usize = 200;
 
 /// One entry of the label `skep.https`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +96,26 @@ pub fn sites(spec: &ServiceSpec) -> Vec<Site> {
     labels::text(spec, labels::HTTPS).and_then(|text| parse_sites(text).ok()).unwrap_or_default()
 }
 
+/// Reads the label `skep.https-check`; `None` for `off`. A path is then safe in a request.
+pub fn check_path(text: &str) -> Result<Option<String>, InvalidValue> {
+    if text.eq_ignore_ascii_case("off") || labels::boolean(text) == Ok(false) {
+        return Ok(None);
+    }
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#');
+    if text.starts_with('/') && is_plain && text.len() <= PATH_BYTES_MAX {
+        return Ok(Some(text.to_owned()));
+    }
+    Err(InvalidValue::new(format!(
+        "write off, or a path such as /health with up to {PATH_BYTES_MAX} ASCII characters, \
+         without spaces and '#'"
+    )))
+}
+
+/// The path that the swarm requests from the service's names; `None` if that is turned off.
+pub fn checked_path(spec: &ServiceSpec) -> Option<String> {
+    ServiceSettings::of(spec).https_check.get().unwrap_or_else(|| Some("/".to_owned()))
+}
+
 /// Whether Skep routes requests to the service. A second route beside the service's own routers
 /// would bypass their middlewares, such as a password.
 pub fn is_routed(spec: &ServiceSpec) -> bool {
@@ -103,7 +124,7 @@ pub fn is_routed(spec: &ServiceSpec) -> bool {
 
 /// The names of the service's Traefik routers that ask for a certificate, each with its resolver.
 pub fn resolver_names(spec: &ServiceSpec) -> Vec<(String, &str)> {
-    if labels::text(spec, "traefik.enable").map(labels::boolean) == Some(Ok(false)) {
+    if is_disabled(spec) {
         return Vec::new();
     }
     let options = std::collections::BTreeMap::from_iter(router_labels(spec));
@@ -119,6 +140,18 @@ pub fn resolver_names(spec: &ServiceSpec) -> Vec<(String, &str)> {
 pub fn router_names(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let rules = router_labels(spec).filter(|(key, _)| key.ends_with(".rule"));
     rules.filter_map(|(_, rule)| traefik_rule::hosts(rule)).flatten().flat_map(host_name)
+}
+
+/// The names of which the service's Traefik routers take all requests, whatever their path.
+pub fn plain_router_names(spec: &ServiceSpec) -> Vec<String> {
+    let rules = router_labels(spec)
+        .filter(|(key, rule)| key.ends_with(".rule") && !rule.contains("&&") && !is_disabled(spec));
+    let hosts = rules.filter_map(|(_, rule)| traefik_rule::hosts(rule)).flatten();
+    hosts.flat_map(host_name).take(NAMES_MAX).collect()
+}
+
+fn is_disabled(spec: &ServiceSpec) -> bool {
+    labels::text(spec, "traefik.enable").map(labels::boolean) == Some(Ok(false))
 }
 
 /// The labels of HTTP routers, with keys such as `web.rule`. Traefik reads them without case.
@@ -148,6 +181,15 @@ mod tests {
         let sites = parse_sites("Shop.Example.org., api.example.org:8080\r\n").unwrap();
         let read = sites.iter().map(|site| (&*site.name, site.port(&ServiceSpec::default())));
         assert_eq!(Vec::from_iter(read), [("shop.example.org", 80), ("api.example.org", 8080)]);
+    }
+
+    #[test]
+    fn the_path_of_a_check_stays_a_path() {
+        assert_eq!(check_path("/up?full=1"), Ok(Some("/up?full=1".into())));
+        assert_eq!(check_path("Off"), Ok(None));
+        for text in ["", "up", "http://a.org/", "/a b", "/a\r\nHost: b", "/ä", "/a#b"] {
+            assert!(check_path(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -5345,6 +5345,9 @@ pub struct DiagnosisReport {
     /// Absent from older releases.
     #[prost(message, optional, tag = "19")]
     pub backups: ::core::option::Option<BackupSchedule>,
+    /// Whether the local engine has not answered, so that is_engine_manager says nothing.
+    #[prost(bool, tag = "20")]
+    pub is_engine_role_unknown: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSchedule {

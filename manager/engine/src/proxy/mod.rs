@@ -2,6 +2,7 @@
 
 mod challenges;
 mod file;
+mod site_checks;
 
 use std::{
     collections::BTreeMap,
@@ -15,10 +16,10 @@ use serde_json::Value;
 use skep_client::containers::FrameReceiver;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
-use skep_proto::skep::ProxyCommand;
+use skep_proto::skep::{NodeReport, ProxyCommand};
 use skep_work::Activity;
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, watch},
     task::spawn_blocking,
     time::{Instant, sleep},
 };
@@ -26,7 +27,11 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tracing::warn;
 
-use self::{challenges::Challenges, file::ProxyFile};
+use self::{
+    challenges::Challenges,
+    file::ProxyFile,
+    site_checks::{SiteChecks, Target},
+};
 use crate::{containers::checked_id, local_engine::unit, net_namespace};
 
 /// The most certificates that a swarm can have, with large keys.
@@ -40,6 +45,7 @@ pub struct Proxy {
     engine: Engine,
     file: Arc<ProxyFile>,
     challenges: Challenges,
+    site_checks: SiteChecks,
     state: Mutex<State>,
 }
 
@@ -56,6 +62,7 @@ impl Proxy {
             engine,
             file: Arc::new(ProxyFile::new(state_dir)),
             challenges: Challenges::default(),
+            site_checks: SiteChecks::default(),
             state: Mutex::default(),
         }
     }
@@ -68,10 +75,12 @@ impl Proxy {
         loop {
             sleep(IDLE_INTERVAL).await;
             let mut state = self.state.lock().await;
-            if state.last_command_at.is_none_or(|at| at.elapsed() >= IDLE_INTERVAL)
-                && self.file.exists()
-                && self.is_unused(&state).await
-            {
+            if state.last_command_at.is_some_and(|at| at.elapsed() < IDLE_INTERVAL) {
+                continue;
+            }
+            // Without a leader's commands, the names and their services may be outdated.
+            self.site_checks.set_target(None);
+            if self.file.exists() && self.is_unused(&state).await {
                 state.listeners.clear();
                 match self.with_file(ProxyFile::remove).await {
                     Ok(()) => Activity::ProxyKeyRemoval.succeeded(),
@@ -85,12 +94,26 @@ impl Proxy {
         }
     }
 
+    /// Requests the sites through the proxy, and reports those that fail. Never returns.
+    pub async fn check_sites(&self, report: watch::Sender<NodeReport>) {
+        self.site_checks.run(report).await;
+    }
+
     pub async fn answer(
         &self,
         command: ProxyCommand,
         mut input: FrameReceiver,
     ) -> Result<(), Status> {
-        let ProxyCommand { file_digest, container_ids, challenges, probe_address } = command;
+        let ProxyCommand {
+            file_digest,
+            container_ids,
+            challenges,
+            probe_address,
+            checks_digest,
+            checks,
+            checked_container_id,
+            checked_port,
+        } = command;
         if let (Ok(addr), Some(id)) = (probe_address.parse(), container_ids.first()) {
             return self.probe(id, addr).await;
         }
@@ -105,14 +128,38 @@ impl Proxy {
         state.last_command_at = Some(Instant::now());
         self.challenges.add(challenges);
 
-        if !self.with_file(move |file| file.update(&file_digest, &content)).await? {
+        // The file also comes when only the checks have changed. It is not written then.
+        let update = move |file: &ProxyFile| -> std::io::Result<bool> {
+            Ok(file.update(&file_digest, &[])? || file.update(&file_digest, &content)?)
+        };
+        if !self.with_file(update).await? {
             return Err(Status::not_found("the node has another file"));
+        }
+        if !self.site_checks.has(&checks_digest) {
+            // An older leader has no checks.
+            if checks.is_none() && !checks_digest.is_empty() {
+                return Err(Status::not_found("the node has other checks"));
+            }
+            self.site_checks.replace(checks_digest, checks.unwrap_or_default().sites);
         }
         state.listeners.retain(|id, _| container_ids.contains(id));
         for id in container_ids {
             if !state.listeners.contains_key(&id) {
                 state.listeners.insert(id.clone(), self.listen(&id).await?);
             }
+        }
+        self.check_through(&checked_container_id, checked_port).await
+    }
+
+    /// Sets the proxy for the checks of sites. The ID is empty if there is none.
+    async fn check_through(&self, id: &str, port: u32) -> Result<(), Status> {
+        match u16::try_from(port).ok().filter(|_| !id.is_empty()) {
+            Some(port) if self.site_checks.has_target(id, port) => {}
+            Some(port) => {
+                let container = Arc::new(self.container(id).await?);
+                self.site_checks.set_target(Some(Target { container, port }));
+            }
+            None => self.site_checks.set_target(None),
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ fn check_profile(client: &Account, profile: &str) -> Result<()> {
         return Ok(());
     }
     known.sort_unstable();
-    Err(invalid(short(&format!("the CA has no profile {profile}; it has {known:?}"))))
+    Err(invalid(short(&format!("the CA has no profile {profile}; it has: {}", known.join(", ")))))
 }
 
 #[async_trait::async_trait]

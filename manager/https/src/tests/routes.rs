@@ -5,7 +5,7 @@ use skep_proto::{
 use skep_work::{Activity, failures};
 
 use super::world::{World, pass, spec};
-use crate::sites::container;
+use crate::{site_checks::planned, sites::container};
 
 async fn servers(world: &World) -> Vec<String> {
     let file = world.file().await;
@@ -113,4 +113,33 @@ async fn a_failing_delivery_is_recorded_after_a_while_and_until_its_first_succes
     pass(3).await;
     assert_eq!(failures::current(), []);
     assert!(world.outside.state.lock().daemons.contains_key("edge"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_names_of_running_services_are_checked() {
+    let world = World::new().await;
+    let rule = "traefik.http.routers.r.rule";
+    let services = [
+        ("web", vec!["skep.https=a.org".to_owned(), "skep.https-check=/up".to_owned()]),
+        ("off", vec!["skep.https=b.org".to_owned(), "skep.https-check=off".to_owned()]),
+        ("plain", vec![format!("{rule}=Host(`c.org`) || Host(`d.org`)")]),
+        ("part", vec![format!("{rule}=Host(`e.org`) && PathPrefix(`/api`)")]),
+    ];
+    for (number, (id, labels)) in (5..).zip(&services) {
+        world.deploy(id, &Vec::from_iter(labels.iter().map(String::as_str))).await;
+        world.start_task(id, "inner", number).await;
+    }
+    world.deploy("stopped", &["skep.https=f.org"]).await;
+    pass(600).await;
+    let checks = || planned(&world.store.view(), crate::seconds(world.outside.clock.now())).checks;
+    let before = checks();
+    let shown = before.iter().map(|at| format!("{}{} {:?}", at.name, at.path, at.certificate()));
+    assert_eq!(
+        Vec::from_iter(shown),
+        ["a.org/up Stored", "c.org/ OfResolver", "d.org/ OfResolver"]
+    );
+
+    world.start_task("web", "inner", 20).await;
+    let after = checks();
+    assert!(after[0] != before[0] && after[1] == before[1]);
 }

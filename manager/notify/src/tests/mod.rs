@@ -1,5 +1,6 @@
 //! Both loops and the service with the real store, in virtual time.
 
+mod causes;
 mod world;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
@@ -14,8 +15,13 @@ fn problem(kind: &str, objects: &[&str]) -> Item {
         object_ids: objects.iter().map(|id| (*id).into()).collect(),
         is_problem: true,
         what: format!("{kind} {}", objects.join(" ")),
+        subject: objects.join(", "),
         ..Default::default()
     }
+}
+
+fn down(kind: &str, object: &str) -> Item {
+    Item { is_down: true, ..problem(kind, &[object]) }
 }
 
 fn warning(kind: &str, objects: &[&str]) -> Item {
@@ -42,11 +48,8 @@ async fn a_lost_node_is_two_messages_whenever_the_leader_changes() {
             }
             pass(1).await;
         }
-        assert_eq!(
-            world.field("title"),
-            ["Skep: 51 new findings", "Skep: 51 findings resolved"],
-            "{change_at}"
-        );
+        assert_eq!(world.counts(), [(51, 0), (0, 51)], "{change_at}");
+        assert!(world.field("text")[0].contains("s49"), "each service is named");
     }
 }
 
@@ -66,7 +69,7 @@ async fn flickers_and_deployments_are_not_reported_and_flapping_only_at_first() 
     }
     assert_eq!(world.field("text").len(), 5);
     pass(900).await;
-    assert_eq!(world.field("text")[5..], ["Resolved: node-down c"]);
+    assert_eq!(world.lines()[5..], ["Resolved: node-down c"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,7 +78,7 @@ async fn what_cannot_be_checked_is_not_resolved() {
     world.show(&[problem("disk-space", &["a"]), problem("service-failures", &["s"])], 60).await;
     world.outside().check.truncated_kinds = vec!["service-replicas".into()];
     world.show(&[problem("manager-unreachable", &["a"])], 600).await;
-    assert_eq!(world.field("title"), ["Skep: 2 new findings", "Skep: 1 new finding"]);
+    assert_eq!(world.counts(), [(2, 0), (1, 0)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,7 +94,7 @@ async fn objects_end_on_their_own_warnings_escalate_and_failures_have_no_end() {
         .await;
     world.show(&[], 600).await;
     assert_eq!(
-        world.field("text"),
+        world.lines(),
         [
             "Problem: node-down a b",
             "Resolved: only for a: node-down a b",
@@ -111,11 +114,20 @@ async fn a_failing_receiver_is_retried_with_backoff_and_delays_no_heartbeat() {
     world.outside().is_down = true;
     world.show(&[problem("node-down", &["a"])], 1800).await;
     world.show(&[], 1790).await;
-    assert_eq!(world.outside().heartbeats, 60);
+    assert_eq!(world.outside().heartbeats, 120);
     assert!((55..70).contains(&world.outside().refusals));
     world.outside().is_down = false;
     pass(61).await;
-    assert_eq!(world.field("text"), ["Problem: node-down a", "Resolved: node-down a"]);
+    assert_eq!(world.lines(), ["Problem: node-down a", "Resolved: node-down a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_monitor_does_not_delay_the_next_heartbeat() {
+    let world = World::new().await;
+    world.outside().answer_seconds = 9;
+    world.add("beat", Format::Heartbeat).await;
+    pass(310).await;
+    assert_eq!(world.outside().heartbeats, 11);
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +163,7 @@ async fn the_receiver_learns_the_truth_through_elections_and_outages() {
         }
         world.outside().is_down = false;
         pass(1200).await;
-        let told = world.field("text").join("\n");
+        let told = world.lines().join("\n");
         for item in &all {
             let mut is_open = false;
             for line in told.lines().filter(|line| line.ends_with(&item.what)) {

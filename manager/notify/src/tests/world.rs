@@ -32,6 +32,7 @@ use crate::{
 pub struct Outside {
     pub check: Check,
     pub is_down: bool,
+    pub answer_seconds: u64,
     pub refusals: u32,
     pub heartbeats: u32,
     messages: Vec<Value>,
@@ -96,6 +97,24 @@ impl World {
         pass(seconds).await;
     }
 
+    /// How many findings have begun and ended in each message so far.
+    pub fn counts(&self) -> Vec<(u64, u64)> {
+        let count = |message: &Value, name: &str| message[name].as_u64().unwrap();
+        let both = |message: &Value| (count(message, "began_count"), count(message, "ended_count"));
+        self.outside().messages.iter().map(both).collect()
+    }
+
+    /// The lines of all messages so far, without their times.
+    pub fn lines(&self) -> Vec<String> {
+        let text = self.field("text").join("\n");
+        let lines = text.lines().filter(|line| !line.starts_with("Delayed"));
+        let plain = |line: &str| match line.strip_prefix("Resolved after ") {
+            Some(rest) => format!("Resolved: {}", rest.split_once(": ").unwrap().1),
+            None => line.to_owned(),
+        };
+        lines.map(plain).collect()
+    }
+
     /// A field of each message so far.
     pub fn field(&self, name: &str) -> Vec<String> {
         self.outside()
@@ -115,6 +134,10 @@ impl Checker for Arc<Mutex<Outside>> {
 #[async_trait::async_trait]
 impl Transport for Mutex<Outside> {
     async fn send(&self, request: Request) -> Result<(), SendError> {
+        let seconds = self.lock().answer_seconds;
+        if seconds > 0 {
+            sleep(Duration::from_secs(seconds)).await;
+        }
         let mut outside = self.lock();
         match request.body {
             None => outside.heartbeats += 1,

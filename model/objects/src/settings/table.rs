@@ -44,6 +44,12 @@ settings! {
         validate: Some(|settings| settings.check_https()),
         without_skep: "get no renewed certificates, and lose their route when a task is replaced",
     }
+    HTTPS_CHECK = "skep.https-check", https_check: Option<String> = https::check_path {
+        help: "Request this path to check the service's host names through each proxy",
+        form: Named("PATH|off"),
+        default: "/",
+        since: Since::Certificates,
+    }
     STICKY = "skep.sticky", sticky: bool = parse::boolean {
         help: "Keep each slot on the node that has its data",
         form: Switch,
@@ -96,6 +102,13 @@ settings! {
         form: Switch,
         default: "true",
         option: option("prepare-first", "Updates"),
+    }
+
+    RESTORE_LAST_GOOD = "skep.restore-last-good", restore_last_good: bool = parse::boolean {
+        help: "While an update is paused, start the last spec that ran well in a slot whose new \
+            task has failed",
+        form: Switch,
+        default: "true",
     }
 
     PROGRESS_DEADLINE = "skep.progress-deadline", progress_deadline: Duration = parse::duration {

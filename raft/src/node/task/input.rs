@@ -65,9 +65,10 @@ impl<S: StateMachine> Task<S> {
             Finished::Staged(Ok(staged)) => self.submit(LogTask::SaveSnapshot(staged)),
             Finished::Staged(Err(StageError::Storage(error))) => self.storage_failed(error),
             Finished::Staged(Err(StageError::Contents(error))) => {
+                let cause = std::error::Error::source(&error).unwrap_or(&error);
                 tracing::error!(
                     failing = Activity::RaftSnapshot.id(),
-                    "a raft snapshot could not be taken: {error:?}"
+                    "a raft snapshot could not be taken: {cause}"
                 );
                 self.core.snapshot_failed();
             }

@@ -27,6 +27,7 @@ async fn what_is_missing_is_explained_and_a_restore_orders_nothing() {
     let certificate = lab.wait_for(machine, "shop.example.org", 503);
     machine.sh("skep service update --network-add skep-proxy --drain-delay 0 web");
     machine.sh_until("skep service explain web", "cannot connect to port 80 of the service");
+    machine.sh_until("skep doctor || true", "get the status 502");
     machine.sh("skep service update --detach --https shop.example.org:8080 web");
     lab.wait_for(machine, "shop.example.org", 200);
     machine.sh("skep backup create swarm.backup");

@@ -1,0 +1,169 @@
+//! One request to the proxy on the loopback address. All calls block. Of the answer, only the
+//! status is kept.
+
+use std::{
+    io::{self, ErrorKind, Read as _, Write as _},
+    net::{Ipv4Addr, TcpStream},
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use rustls::{AlertDescription, ClientConnection, StreamOwned, pki_types::ServerName};
+use skep_objects::https::{check_path, host_name};
+use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate, site_failure::Fault};
+
+use super::certificate;
+
+/// Visitors wait about this long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The rest of a small page is read, so that the application logs no broken connection.
+const BODY_TIMEOUT: Duration = Duration::from_millis(500);
+const BODY_BYTES_MAX: usize = 128 << 10;
+const FAILED_STATUSES: [u32; 4] = [500, 502, 503, 504];
+const NOT_FOUND: u32 = 404;
+const USER_AGENT: &str = "skep-site-check";
+
+type Stream = StreamOwned<ClientConnection, TcpStream>;
+
+/// What is wrong with the site, if anything.
+pub fn failure(port: u16, check: &SiteCheck) -> Option<SiteFailure> {
+    // They become part of the request, so the leader's word is not enough.
+    let (name, path) = (host_name(&check.name).ok()?, check_path(&check.path).ok()??);
+    let server_name = ServerName::try_from(name.clone()).ok()?;
+    let failed = |fault: Fault, status: u32| SiteFailure {
+        name: check.name.clone(),
+        service_id: check.service_id.clone(),
+        fault: fault.into(),
+        status,
+    };
+    let answer = connect(port, server_name.clone())
+        .and_then(|mut stream| Ok((get(&mut stream, &name, &path)?, stream)));
+    let (status, stream) = match answer {
+        Ok(answer) => answer,
+        Err(error) => return fault_of(&error, check).map(|fault| failed(fault, 0)),
+    };
+    if FAILED_STATUSES.contains(&status) {
+        return Some(failed(Fault::Status, status));
+    }
+    let is_judged = match check.certificate() {
+        Certificate::Unchecked => false,
+        Certificate::Stored => true,
+        // Traefik answers so for a router that is only on other entry points.
+        Certificate::Other | Certificate::OfResolver => status != NOT_FOUND,
+    };
+    let chain = stream.conn.peer_certificates().filter(|_| is_judged)?;
+    certificate::fault(chain, &server_name, SystemTime::now()).map(|fault| failed(fault, status))
+}
+
+fn fault_of(error: &io::Error, check: &SiteCheck) -> Option<Fault> {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        None => Some(Fault::NoAnswer),
+        Some(rustls::Error::AlertReceived(AlertDescription::UnrecognisedName)) => {
+            (check.certificate() == Certificate::Stored).then_some(Fault::WrongName)
+        }
+        // The proxy may ask for a client's certificate, which its visitors have.
+        Some(_) => None,
+    }
+}
+
+fn connect(port: u16, name: ServerName<'static>) -> io::Result<Stream> {
+    // The certificate is judged later, so that a wrong one does not hide the status.
+    let mut config = skep_ca::tls::unverified_client_config();
+    Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".to_vec()];
+    let tcp = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), ANSWER_TIMEOUT)?;
+    tcp.set_nodelay(true)?;
+    tcp.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    tcp.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+    Ok(StreamOwned::new(ClientConnection::new(config, name).map_err(io::Error::other)?, tcp))
+}
+
+/// Returns the status.
+fn get(stream: &mut Stream, name: &str, path: &str) -> io::Result<u32> {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: {name}\r\nUser-Agent: {USER_AGENT}\r\nAccept: */*\r\n\
+         Connection: close\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes())?;
+    let mut start = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut start)?;
+    let status = str::from_utf8(&start).ok().and_then(|text| text.split_once(' ')?.1.parse().ok());
+
+    stream.sock.set_read_timeout(Some(BODY_TIMEOUT))?;
+    let (began, mut buffer, mut total) = (Instant::now(), vec![0; 16 << 10], 0);
+    while total < BODY_BYTES_MAX && began.elapsed() < BODY_TIMEOUT {
+        let Ok(count @ 1..) = stream.read(&mut buffer) else { break };
+        total += count;
+    }
+    status.ok_or_else(|| ErrorKind::InvalidData.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead as _, BufReader},
+        net::TcpListener,
+    };
+
+    use rustls::{ServerConfig, ServerConnection, pki_types::PrivateKeyDer};
+
+    use super::*;
+
+    /// Answers one request with a certificate for `name`, and returns the request's lines.
+    fn serve(listener: &TcpListener, name: &str, status: u32) -> Vec<String> {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
+        let chain = vec![params.self_signed(&key).unwrap().der().clone()];
+        let config = ServerConfig::builder_with_provider(skep_ca::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, PrivateKeyDer::Pkcs8(key.serialize_der().into()))
+            .unwrap();
+        let connection = ServerConnection::new(Arc::new(config)).unwrap();
+        let mut stream = StreamOwned::new(connection, listener.accept().unwrap().0);
+        let lines = BufReader::new(&mut stream).lines().map(Result::unwrap);
+        let request = lines.take_while(|line| !line.is_empty()).collect();
+        stream.write_all(format!("HTTP/1.1 {status} X\r\n\r\n").as_bytes()).unwrap();
+        stream.flush().unwrap();
+        request
+    }
+
+    #[test]
+    fn the_status_and_the_certificate_are_judged() {
+        let default = "a.b.traefik.default";
+        for (certificate, served, status, expected) in [
+            (Certificate::Stored, "a.org", 200, None),
+            (Certificate::Stored, "a.org", 302, None),
+            (Certificate::Stored, "a.org", 401, None),
+            (Certificate::Stored, "a.org", 502, Some(Fault::Status)),
+            (Certificate::Stored, default, 404, Some(Fault::DefaultCertificate)),
+            (Certificate::Other, default, 200, Some(Fault::DefaultCertificate)),
+            (Certificate::Other, default, 404, None),
+            (Certificate::Unchecked, default, 200, None),
+            (Certificate::Unchecked, default, 503, Some(Fault::Status)),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let server = std::thread::spawn(move || serve(&listener, served, status));
+            let check = SiteCheck {
+                name: "a.org".into(),
+                path: "/up?a=b".into(),
+                certificate: certificate.into(),
+                ..Default::default()
+            };
+            let fault = failure(port, &check).map(|failure| failure.fault());
+            assert_eq!(fault, expected, "{certificate:?} {served} {status}");
+            let expected = ["GET /up?a=b HTTP/1.1", "Host: a.org", "User-Agent: skep-site-check"];
+            assert_eq!(server.join().unwrap()[..3], expected);
+        }
+    }
+
+    #[test]
+    fn a_closed_connection_is_no_answer() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        std::thread::spawn(move || drop(listener.accept()));
+        let check = SiteCheck { name: "a.org".into(), path: "/".into(), ..Default::default() };
+        assert_eq!(failure(port, &check).unwrap().fault(), Fault::NoAnswer);
+    }
+}

@@ -1,0 +1,192 @@
+//! Sites that fail when the daemons request them through their proxies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_diagnosis::{ActionKind, Finding, Id, Severity, finding::shortened, title};
+use skep_https::site_checks::{Planned, planned};
+use skep_objects::names;
+use skep_proto::{
+    skep::{SiteFailure, site_failure::Fault},
+    swarmkit::{Node, Service},
+};
+
+use super::{Facts, LISTED_MAX, actions, objects};
+
+/// The title if each name of a service fails through each proxy.
+pub const ALL_FAIL: &str = "visitors cannot reach the service";
+
+/// A failure, and the node that reports it.
+type Reported<'a> = (&'a Node, &'a SiteFailure);
+
+/// For each service, at most one finding about its answers and one about its certificates.
+pub fn sites(facts: &Facts<'_>) -> Vec<Finding> {
+    let (Some(tables), Some(samples)) = (facts.tables, facts.samples) else { return Vec::new() };
+    let reported = Vec::from_iter(tables.all::<Node>().flat_map(|node| {
+        let failures = samples.of_node(node).into_iter().flat_map(|report| &report.site_failures);
+        failures.map(move |failure| (&**node, failure))
+    }));
+    if reported.is_empty() {
+        return Vec::new();
+    }
+    let plan = planned(tables, skep_https::seconds(facts.now));
+    let current = BTreeSet::from_iter(plan.checks.iter().map(|at| (&at.name, &at.service_id)));
+    let mut groups = BTreeMap::<(bool, &str), Vec<Reported<'_>>>::new();
+    for (node, failure) in reported {
+        // A report may be older than the last change, and counts only for the node's own proxy.
+        if plan.node_ids.contains(&node.id)
+            && current.contains(&(&failure.name, &failure.service_id))
+        {
+            let key = (failure.fault().is_of_certificate(), failure.service_id.as_str());
+            groups.entry(key).or_default().push((node, failure));
+        }
+    }
+    let findings = groups.into_iter().filter_map(|((_, service_id), failures)| {
+        finding(tables.get_text::<Service>(service_id)?, &failures, &plan)
+    });
+    findings.take(LISTED_MAX).collect()
+}
+
+fn finding(service: &Service, failures: &[Reported<'_>], plan: &Planned) -> Option<Finding> {
+    let first = failures.first()?.1;
+    let (fault, advice) = explained(first);
+    let alike =
+        failures.iter().filter(|(_, at)| (at.fault, at.status) == (first.fault, first.status));
+    let hosts = BTreeSet::from_iter(alike.clone().map(|(_, failure)| failure.name.as_str()));
+    let nodes = BTreeSet::from_iter(alike.map(|(node, _)| names::hostname(node)));
+    let what = format!(
+        "service {}: requests for {} through the proxy on {} get {fault}",
+        names::service(service),
+        shortened(&Vec::from_iter(hosts)),
+        shortened(&Vec::from_iter(nodes))
+    );
+    if first.fault().is_of_certificate() {
+        let title = title!("visitors get a certificate warning");
+        let finding = Finding::new(Id::SiteCertificate, Severity::Problem, title, what, advice);
+        return Some(finding.objects([objects::service(service)]));
+    }
+    let checked = plan.checks.iter().filter(|check| check.service_id == service.id).count();
+    let title = if failures.len() >= checked * plan.node_ids.len() {
+        skep_diagnosis::Title::from_text(ALL_FAIL)
+    } else {
+        title!("some requests of visitors fail")
+    };
+    let commands = [
+        actions::on_service(ActionKind::ShowService, &["explain"], service),
+        actions::on_service(ActionKind::ShowLogs, &["logs"], service),
+    ];
+    let finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
+    Some(finding.actions(commands).objects([objects::service(service)]))
+}
+
+/// What the requests get, and what to do.
+fn explained(failure: &SiteFailure) -> (String, &'static str) {
+    const IMPORT: &str =
+        "Import a valid one with 'skep certificate import', or see the proxy's log.";
+    let (text, advice) = match failure.fault() {
+        Fault::Status => {
+            let advice = match failure.status {
+                502 => "Check that the program listens on 0.0.0.0, at the port of its route:",
+                504 => "Check that it shares a network with the proxy, and does not hang:",
+                _ => "See why it fails; the label skep.https-check chooses another path:",
+            };
+            return (format!("the status {}", failure.status), advice);
+        }
+        Fault::NoAnswer => ("no answer", "Check whether the service or the proxy hangs:"),
+        Fault::DefaultCertificate => (
+            "Traefik's self-signed certificate",
+            "Add the name to the service's label skep.https. If it is there, see the proxy's log.",
+        ),
+        Fault::WrongName => ("no certificate for that name", IMPORT),
+        Fault::Expired => ("an expired certificate", IMPORT),
+        Fault::IncompleteChain => (
+            "a certificate without that of its issuer",
+            "Import the full chain with 'skep certificate import'.",
+        ),
+    };
+    (text.to_owned(), advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::https::PROXY_FOLDER;
+    use skep_proto::{
+        skep::NodeReport,
+        swarmkit::{
+            ContainerSpec, EndpointSpec, Mount, PortConfig, ServiceSpec, Task, TaskSpec, TaskState,
+            TaskStatus, task_spec::Runtime,
+        },
+    };
+    use skep_store::{Store, solo::lead_alone};
+    use skep_usage::Reports;
+
+    use super::*;
+    use crate::samples::*;
+
+    fn running(service: &Service, node: &str) -> Task {
+        Task {
+            id: format!("{}-{node}", service.id),
+            service_id: service.id.clone(),
+            node_id: id(node),
+            spec: service.spec.clone().unwrap().task,
+            desired_state: TaskState::Running.into(),
+            status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
+            ..Default::default()
+        }
+    }
+
+    fn proxy() -> Service {
+        let mounts = vec![Mount { source: PROXY_FOLDER.into(), ..Default::default() }];
+        let runtime = Some(Runtime::Container(ContainerSpec { mounts, ..Default::default() }));
+        let port = PortConfig { published_port: 443, target_port: 443, ..Default::default() };
+        let spec = ServiceSpec {
+            annotations: Some(named("proxy")),
+            task: Some(TaskSpec { runtime, ..Default::default() }.into()),
+            endpoint: Some(EndpointSpec { ports: vec![port], ..Default::default() }),
+            ..Default::default()
+        };
+        Service { id: id("proxy"), spec: Some(spec), ..Default::default() }
+    }
+
+    fn site(name: &str) -> Service {
+        let mut annotations = named(name);
+        annotations.labels.insert("skep.https".into(), format!("{name}.org"));
+        let spec = ServiceSpec { annotations: Some(annotations), ..Default::default() };
+        Service { id: id(name), spec: Some(spec), ..Default::default() }
+    }
+
+    #[tokio::test]
+    async fn only_the_failures_of_running_services_at_proxies_count() {
+        let (store, reports) = (Store::system(), Reports::default());
+        let _leader = lead_alone(&store);
+        for node in ["a", "b", "inner"] {
+            store.update(|tx| tx.create(engine(node))).await.unwrap();
+        }
+        for service in [proxy(), site("web"), site("stopped")] {
+            store.update(|tx| tx.create(service)).await.unwrap();
+        }
+        for task in [running(&proxy(), "a"), running(&proxy(), "b"), running(&site("web"), "a")] {
+            store.update(|tx| tx.create(task)).await.unwrap();
+        }
+        let fail_at = |node: &str| {
+            let failures = ["web", "stopped"].map(|name| SiteFailure {
+                name: format!("{name}.org"),
+                service_id: id(name),
+                fault: Fault::Status.into(),
+                status: 502,
+            });
+            let report = NodeReport { site_failures: failures.into(), ..Default::default() };
+            reports.put(id(node).into(), report);
+            let (view, samples) = (store.view(), reports.samples());
+            sites(&Facts { tables: Some(&view), samples: Some(&samples), ..facts(&[]) })
+        };
+        assert!(fail_at("inner").is_empty());
+        assert_eq!(fail_at("a")[0].title.as_str(), "some requests of visitors fail");
+        let found = fail_at("b");
+        assert_eq!(found[0].title.as_str(), ALL_FAIL);
+        assert_eq!(
+            found[0].detail,
+            "service web: requests for web.org through the proxy on a, b get the status 502"
+        );
+        assert_eq!(with_objects(found), ["site-down Problem: id-web"]);
+    }
+}

@@ -1,0 +1,231 @@
+//! The title and the text of a message, for somebody who reads them on a phone. Pure.
+//!
+//! Findings contain names and errors that users have chosen. They never become a mention, a link,
+//! markup or a header.
+
+use std::collections::BTreeSet;
+
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{Notification, NotificationItem as Item},
+};
+
+use crate::key::{Topic, topic};
+
+/// Slack allows 150 characters, with the receiver's title.
+const HEADLINE_BYTES_MAX: usize = 80;
+const LINE_BYTES_MAX: usize = 400;
+/// With the names, a message fits the 2,000 characters of Discord.
+const BEGAN_BYTES_MAX: usize = 900;
+const ENDED_BYTES_MAX: usize = 300;
+/// Longer lists have only one line for each object.
+const DETAILED_MAX: usize = 3;
+/// An older message says when it was true.
+const LATE_SECONDS: i64 = 30;
+
+/// The worst thing, in a few words. `now` is the time of sending.
+pub fn headline(message: &Notification, now: i64) -> String {
+    let age = age(message, now);
+    let down = message.began.iter().filter(|item| item.is_down);
+    // Visitors notice a service, and not its machine.
+    let (machines, services): (Vec<_>, Vec<_>) = down.partition(|item| is_machine(item));
+    let down = Vec::from_iter(services.into_iter().chain(machines));
+    let headline = match (message.began.first(), message.ended.first()) {
+        (None, None) => return "test".to_owned(),
+        _ if !down.is_empty() => {
+            let verb = verb(down.len() > 1 || down[0].object_ids.len() > 1, age.is_some());
+            let subjects = down.iter().map(|item| &item.subject);
+            // Items are listed with those that are down first.
+            let is_cut = message.began.len() < message.began_count as usize;
+            let more = if is_cut && down.len() == message.began.len() { " and others" } else { "" };
+            format!("{} {verb} down", listed(subjects, 40, more))
+        }
+        (Some(worst), _) => summary(worst),
+        (None, Some(_)) => ended_lines(message).into_iter().next().unwrap_or_default(),
+    };
+    let headline = match age {
+        Some(age) => format!("{age} ago: {headline}"),
+        None => headline,
+    };
+    cut(&inert(&headline), HEADLINE_BYTES_MAX)
+}
+
+/// What has begun, and what has ended. The list of further names has at most `names_bytes_max`.
+pub fn text(message: &Notification, now: i64, names_bytes_max: usize) -> String {
+    if message.began.is_empty() && message.ended.is_empty() {
+        return "This is a test. Problems of the swarm are reported here.".to_owned();
+    }
+    let mut lines = Vec::from_iter(age(message, now).map(|age| {
+        let time = Timestamp { seconds: message.created_at, nanos: 0 };
+        format!("Delayed: this was the state {age} ago, at {time}.")
+    }));
+    lines.extend(began_lines(message, names_bytes_max));
+    let (ended, mut bytes) = (ended_lines(message), 0);
+    for (index, line) in ended.iter().enumerate() {
+        let line = cut(&inert(line), ENDED_BYTES_MAX);
+        bytes += line.len();
+        if index > 0 && bytes > ENDED_BYTES_MAX {
+            lines.push("Resolved: more findings.".to_owned());
+            break;
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}
+
+fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
+    let groups = by_object(&message.began);
+    let has_machine = message.began.iter().any(|item| is_machine(item) && item.is_problem);
+    let is_named_only = |item: &Item| has_machine && !item.is_problem && !item.subject.is_empty();
+    let shown = groups.iter().filter(|group| !is_named_only(group[0])).count();
+    let (mut lines, mut others, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for group in &groups {
+        let label = if group[0].is_problem { "Problem" } else { "Warning" };
+        let mut block = vec![format!("{label}: {}", group[0].what)];
+        if shown <= DETAILED_MAX || is_machine(group[0]) {
+            block.extend(group[1..].iter().map(|item| format!("  Also: {}", item.what)));
+            let advice = Some(&group[0].advice).filter(|advice| !advice.is_empty());
+            block.extend(advice.map(|advice| format!("  {advice}")));
+        }
+        for (index, line) in block.iter().enumerate() {
+            let line = cut(&inert(line), LINE_BYTES_MAX);
+            if !is_named_only(group[0]) && bytes + line.len() < BEGAN_BYTES_MAX {
+                bytes += line.len() + 1;
+                lines.push(line);
+            } else if index == 0 {
+                others.push(group[0]);
+                break;
+            }
+        }
+    }
+    if !others.is_empty() || message.began.len() < message.began_count as usize {
+        let subjects = others.iter().map(|item| &item.subject).chain(&message.unlisted_subjects);
+        lines.push(match listed(subjects, names_bytes_max, "").as_str() {
+            "" => "There is more; see 'skep doctor'.".to_owned(),
+            names => format!("Also affected: {names}. See 'skep doctor'."),
+        });
+    }
+    lines
+}
+
+/// One line for each object. A machine that is back has one line for all.
+fn ended_lines(message: &Notification) -> Vec<String> {
+    let line = |item: &Item| {
+        let state = if item.is_down {
+            format!("{} {} down", item.subject, verb(item.object_ids.len() > 1, true))
+        } else {
+            summary(item)
+        };
+        if item.began_at == 0 || item.ended_at < item.began_at {
+            return format!("Resolved: {state}");
+        }
+        format!("Resolved after {}: {state}", duration(item.ended_at - item.began_at))
+    };
+    let machine = message.ended.iter().find(|item| is_machine(item) && item.is_down);
+    let Some(machine) = machine else {
+        return by_object(&message.ended).iter().map(|group| line(group[0])).collect();
+    };
+    let others = message.ended.iter().map(|item| &item.subject);
+    let more = if message.ended.len() < message.ended_count as usize { " and others" } else { "" };
+    vec![match listed(others.filter(|name| **name != machine.subject), 150, more).as_str() {
+        "" => line(machine),
+        names => format!("{}; also resolved: {names}", line(machine)),
+    }]
+}
+
+/// The items of each object, in their order.
+fn by_object(items: &[Item]) -> Vec<Vec<&Item>> {
+    let mut groups: Vec<Vec<&Item>> = Vec::new();
+    for item in items {
+        let object = item.object_ids.first();
+        let same = |group: &Vec<&Item>| object.is_some() && group[0].object_ids.first() == object;
+        match groups.iter().position(same) {
+            Some(at) => groups[at].push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+fn is_machine(item: &Item) -> bool {
+    topic(item) == Topic::Machine
+}
+
+fn summary(item: &Item) -> String {
+    match (item.subject.as_str(), item.title.as_str()) {
+        (_, "") => item.what.clone(),
+        ("", title) => title.to_owned(),
+        (subject, title) => format!("{subject}: {title}"),
+    }
+}
+
+fn verb(is_plural: bool, is_past: bool) -> &'static str {
+    match (is_plural, is_past) {
+        (false, false) => "is",
+        (false, true) => "was",
+        (true, false) => "are",
+        (true, true) => "were",
+    }
+}
+
+/// The first name and those that fit, each once. `more` replaces the count of the rest.
+fn listed<'n>(names: impl Iterator<Item = &'n String>, bytes_max: usize, more: &str) -> String {
+    let mut seen = BTreeSet::new();
+    let names = names.filter(|name| !name.is_empty() && seen.insert(*name));
+    let names = Vec::from_iter(names.map(|name| cut(&inert(name), bytes_max.max(64))));
+    let mut bytes = 0;
+    let fitting = names.iter().take_while(|name| {
+        bytes += name.len() + 2;
+        bytes <= bytes_max
+    });
+    let shown = &names[..fitting.count().max(1).min(names.len())];
+    match (shown, names.len() - shown.len()) {
+        ([], _) => String::new(),
+        _ if !more.is_empty() => format!("{}{more}", shown.join(", ")),
+        ([first @ .., last], 0) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        (_, 0) => shown.join(", "),
+        (_, rest) => format!("{} and {rest} more", shown.join(", ")),
+    }
+}
+
+/// For how long the message has waited, if it is late.
+fn age(message: &Notification, now: i64) -> Option<String> {
+    let seconds = now.saturating_sub(message.created_at);
+    (seconds >= LATE_SECONDS).then(|| duration(seconds))
+}
+
+fn duration(seconds: i64) -> String {
+    let minutes = seconds.saturating_add(30) / 60;
+    match minutes {
+        0..2 => format!("{seconds} s"),
+        2..120 => format!("{minutes} min"),
+        120..2880 => format!("{} h {} min", minutes / 60, minutes % 60),
+        _ => format!("{} days", minutes / 1440),
+    }
+}
+
+/// The text with at most about this many bytes.
+pub fn cut(text: &str, bytes_max: usize) -> String {
+    match text.char_indices().find(|(at, _)| *at >= bytes_max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// One line in which no chat program finds a link, a mention or the end of a code block.
+fn inert(text: &str) -> String {
+    let replaced = text.chars().map(|c| match c {
+        '`' => '\'',
+        '<' => '‹',
+        '>' => '›',
+        '@' => '＠',
+        // Line separators, and changes of the writing direction.
+        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
+        _ if c.is_control() => ' ',
+        _ => c,
+    });
+    String::from_iter(replaced)
+        .replace("://", "[:]//")
+        .replace("www.", "www[.]")
+        .replace("](", "] (")
+}

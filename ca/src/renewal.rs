@@ -105,6 +105,7 @@ pub async fn run(
                 0 => {
                     let random = rand::random();
                     let wait = schedule::until_renewal(not_before, not_after, now, random);
+                    let wait = skep_work::long_timers::scaled(wait);
                     // Not `sleep`: a clock that jumped since `now` was read would add its jump to
                     // the wait.
                     security.clock().sleep_until(now + wait).await;

@@ -11,6 +11,7 @@ mod activity;
 mod attempts;
 pub mod backoff;
 pub mod failures;
+pub mod long_timers;
 mod retry;
 mod workers;
 

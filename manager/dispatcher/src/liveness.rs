@@ -26,6 +26,7 @@ use skep_proto::{
     ids::{NodeId, SessionId},
     lost_nodes::LostNodeLimits,
 };
+use skep_work::long_timers;
 
 use super::{
     brake::{Brake, Hold, NodeCounts},
@@ -203,7 +204,7 @@ impl Liveness {
 
     /// The node was down when the leadership began.
     pub fn down_before(&mut self, node: NodeId) {
-        let orphaned_at = millis(ORPHANED_AFTER);
+        let orphaned_at = millis(long_timers::scaled(ORPHANED_AFTER));
         self.set(node, NodeState::Down { recent_until: 0, orphaned_at });
     }
 
@@ -344,7 +345,8 @@ impl Liveness {
             let state = self.nodes.get(&node).map(|watched| &watched.state);
             let registered = matches!(state, Some(NodeState::Silent { registered: true }));
             expired.push(Expired::Down { node, registered });
-            let (recent_until, orphaned_at) = (now + RECENT_LOSS_WINDOW, now + ORPHANED_AFTER);
+            let recent_until = now + RECENT_LOSS_WINDOW;
+            let orphaned_at = now + long_timers::scaled(ORPHANED_AFTER);
             let (recent_until, orphaned_at) = (millis(recent_until), millis(orphaned_at));
             self.set(node, NodeState::Down { recent_until, orphaned_at });
         }

@@ -174,9 +174,8 @@ impl DockerHost {
     /// A command that runs `program` in all namespaces of the host. Panics if the host is not
     /// running.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let init = self.processes().init.as_ref().expect("the host is running").pid();
         let mut command = Command::new("nsenter");
-        command.arg(format!("--target={init}"));
+        command.arg(format!("--target={}", self.init_pid()));
         command.args(["--mount", "--uts", "--pid", "--net", "--"]).arg(program);
         // Contexts of the Docker CLI belong to the host too.
         command.env("DOCKER_CONFIG", "/var/lib/docker-cli").env_remove("DOCKER_HOST");
@@ -252,6 +251,11 @@ impl DockerHost {
     /// The log file, at debug level; it is never truncated.
     pub fn log_path(&self) -> PathBuf {
         self.dir.join("log")
+    }
+
+    /// The ID of the host's first process. Panics if the host is not running.
+    pub(super) fn init_pid(&self) -> u32 {
+        self.processes().init.as_ref().expect("the host is running").pid()
     }
 
     fn set_frozen(&self, frozen: bool) {

@@ -5,17 +5,27 @@
 //! that a test can be skipped. All calls block: use a blocking thread, or a multi-threaded runtime.
 
 mod containers;
+mod disk;
 mod engine;
 mod image;
 mod process;
+mod suspended;
 
-use std::{io, path::PathBuf, process::Command, sync::LazyLock, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::LazyLock,
+    time::Duration,
+};
 
 use tempfile::TempDir;
 
 pub use containers::Container;
+pub use disk::Disk;
 pub use engine::DockerHost;
 pub use process::HostProcess;
+pub use suspended::Suspended;
 
 use crate::{
     command::{CommandError, run},
@@ -121,6 +131,11 @@ impl DockerHosts {
     /// The hosts, in the order of their addresses.
     pub fn hosts(&self) -> &[DockerHost] {
         &self.hosts
+    }
+
+    /// A folder that all hosts see under this path. It is deleted with them.
+    pub fn shared_dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Their subnet, for the address of this process in it, and for adding hosts without an engine.

@@ -1,0 +1,39 @@
+//! The rules about messages. Pure. The first rule, that the swarm heals, needs the machines and is
+//! in [`crate::operator`].
+//!
+//! 2. Each outage of over two minutes brings a message that names the service, or a missed
+//!    heartbeat: [`outages`].
+//! 3. No message says that something is wrong which is not: [`claims`].
+
+pub mod claims;
+pub mod outages;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::workload::Service;
+
+/// A longer outage must be reported.
+pub const OUTAGE_MAX: Duration = Duration::from_secs(120);
+/// The time that Skep may take to notice a change, and to deliver a message.
+pub const ALLOWANCE: Duration = Duration::from_secs(60);
+
+/// The objects of the swarm.
+#[derive(Default)]
+pub struct Names {
+    /// The node ID and the host name of each machine.
+    pub machines: Vec<(String, String)>,
+    /// The ID of each service.
+    pub services: Vec<(String, Service)>,
+}
+
+/// The elements of an array; none if the field is missing.
+pub fn list<'a>(object: &'a Value, field: &str) -> &'a [Value] {
+    object[field].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// A string; empty if the field is missing.
+pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}

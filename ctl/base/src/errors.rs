@@ -390,7 +390,10 @@ mod tests {
         };
         let full =
             stopped("the raft log failed: cannot write to /s/raft/log: No space left on device");
-        assert_eq!(advice(&full).as_deref(), Some("free disk space; skepd then continues by itself"));
+        assert_eq!(
+            advice(&full).as_deref(),
+            Some("free disk space; skepd then continues by itself")
+        );
         let hint = state_hint(&full).unwrap();
         assert!(hint.contains("No space left") && hint.contains("free disk space"), "{hint}");
         let other = stopped("the lock is lost");

@@ -26,7 +26,12 @@ use skep_client::identity::Identity;
 use tokio::{net::UnixStream, time::timeout};
 
 use super::{
-    attachments::{Attachments, Call}, connection::Hijacked, engine_call::ReachedEngine, error::ApiError, path, version::ApiVersion,
+    attachments::{Attachments, Call},
+    connection::Hijacked,
+    engine_call::ReachedEngine,
+    error::ApiError,
+    path,
+    version::ApiVersion,
 };
 
 /// The engine is on this machine, so it accepts connections quickly.
@@ -54,7 +59,11 @@ pub struct Engine {
 impl Engine {
     /// The engine behind a socket. It may be down for a while.
     pub fn new(socket: &Path) -> Engine {
-        Engine { socket: socket.to_owned(), version: Arc::default(), attachments: Attachments::default() }
+        Engine {
+            socket: socket.to_owned(),
+            version: Arc::default(),
+            attachments: Attachments::default(),
+        }
     }
 
     /// The socket of its API.

@@ -170,6 +170,9 @@ impl Registrations {
     }
 }
 
+/// Within this time after it has registered, an engine has reported the containers that it lost.
+pub const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(30);
+
 #[cfg(test)]
 mod tests {
     use rand::{SeedableRng, rngs::StdRng};

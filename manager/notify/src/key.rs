@@ -22,7 +22,6 @@ impl Topic {
             | "nodes-held"
             | "engine-stopped"
             | "engine-frozen"
-            | "engine-frozen"
             | "manager-unreachable"
             | "daemon-down" => Topic::Machine,
             "service-replicas" | "site-down" if is_problem => Topic::Outage,

@@ -61,7 +61,8 @@ fn socket_users(listed: &Value) -> Option<Finding> {
     let advice = "If it lists or updates services or secrets, for example to rotate them, that \
         stops. Turn that function off, or give the plugin /run/skep/docker.sock.";
     let title = title!("a plugin would get no swarm answers");
-    (!names.is_empty()).then(|| Finding::new(socket_mounts::ID, Severity::Warning, title, what, advice))
+    (!names.is_empty())
+        .then(|| Finding::new(socket_mounts::ID, Severity::Warning, title, what, advice))
 }
 
 #[cfg(test)]

@@ -116,7 +116,14 @@ fn serve(
         LinkConfig { dial, reports, answer: Arc::new(answer), seed: rand::random() },
     );
     async move {
-        tokio::join!(links, probes, site_checks, sampler::run(engine, report), images.observe(), volumes.observe());
+        tokio::join!(
+            links,
+            probes,
+            site_checks,
+            sampler::run(engine, report),
+            images.observe(),
+            volumes.observe()
+        );
     }
 }
 

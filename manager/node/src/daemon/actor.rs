@@ -61,7 +61,16 @@ impl Actor {
         let files = NodeFiles::new(&config.state_dir);
         let lock = files.claim()?;
         let reserve = Reserve::new(&config.state_dir);
-        Ok(Actor { config, files, clock, state, running: None, reserve, waiting: None, _lock: lock })
+        Ok(Actor {
+            config,
+            files,
+            clock,
+            state,
+            running: None,
+            reserve,
+            waiting: None,
+            _lock: lock,
+        })
     }
 
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {

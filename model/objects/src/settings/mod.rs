@@ -107,6 +107,11 @@ impl<'s> ServiceSettings<'s> {
         self.prepare_first.get() != Some(false)
     }
 
+    /// Whether a slot in which a paused update has failed returns to the last spec that ran well.
+    pub fn restores_last_good(&self) -> bool {
+        self.restore_last_good.get() != Some(false)
+    }
+
     /// How long an update may make no progress; `None` if there is no limit.
     pub fn update_deadline(&self) -> Option<Duration> {
         let deadline = if self.canary.is_set() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    service::is_ingress_port,
+    service::can_mix_endpoints,
     task::{STOPPED_UNASSIGNED, is_wanted, state},
 };
 use skep_proto::{
@@ -36,8 +36,8 @@ pub(super) fn pending(
     Task { networks, status: Some(status), ..task }
 }
 
-/// A task of an earlier spec keeps its host ports. All tasks of a service share its ingress ports
-/// and its endpoint mode, so with other ones the task no longer matches the version of its spec.
+/// A task of an earlier spec keeps its ports if it can. With those of the service, it no longer
+/// matches the version of its spec.
 fn set_endpoint(task: &mut Task, service: &Service) {
     let asked = std::mem::replace(&mut task.endpoint, service.endpoint.clone());
     if task.spec_version == service.spec_version {
@@ -48,7 +48,7 @@ fn set_endpoint(task: &mut Task, service: &Service) {
     if old == new {
         return;
     }
-    if old.mode == new.mode && !old.ports.iter().chain(&new.ports).any(is_ingress_port) {
+    if can_mix_endpoints(&old, &new) {
         (given.spec, given.ports) = (asked.spec.clone(), old.ports);
     } else {
         task.spec_version = None;

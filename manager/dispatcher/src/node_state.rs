@@ -68,9 +68,10 @@ pub fn changed(node: &Node, change: &NodeChange) -> Option<Node> {
 /// a worker.
 pub fn orphaned(task: &Task) -> Option<Task> {
     is_on_worker(task).then(|| {
-        let mut task = task.clone();
-        task.status.get_or_insert_default().state = TaskState::Orphaned.into();
-        task
+        let mut orphaned = task.clone();
+        orphaned.status.get_or_insert_default().state = TaskState::Orphaned.into();
+        skep_objects::task_end::record(task, &mut orphaned, true);
+        orphaned
     })
 }
 

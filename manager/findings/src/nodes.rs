@@ -71,7 +71,11 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     }
     if !down.is_empty() {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
-        let advice = "Start them. If they are gone for good, remove them:";
+        let advice = if down.len() == 1 {
+            "Start it. If it is gone for good, remove it:"
+        } else {
+            "Start them. If they are gone for good, remove them:"
+        };
         let title = if down.len() == 1 {
             title!("the node is not ready")
         } else {

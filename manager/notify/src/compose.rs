@@ -53,6 +53,7 @@ pub fn compose(
     let is_held = are_unfolding(&began, history);
     let delay = |item: &Item, key: &Key| match key.topic {
         _ if !item.is_problem => WARNING_DELAY,
+        _ if cannot_wait(item) => Duration::ZERO,
         _ if is_held => HOLD_TIMEOUT,
         Topic::Outage if causes.has_failing_tasks(key) => REPEATED_OUTAGE_DELAY,
         _ => PROBLEM_DELAY,
@@ -113,6 +114,11 @@ pub fn rank(item: &Item) -> (bool, bool, bool) {
     (!item.is_problem, !item.is_down, topic(item) != Topic::Machine)
 }
 
+/// A manager whose disk is full may run only for seconds at a time, on its reserve.
+fn cannot_wait(item: &Item) -> bool {
+    item.is_problem && item.kind == "disk-space"
+}
+
 /// What two checks in a row have found, and the receiver does not know, or only as a warning.
 fn news(receiver: &Receiver, history: &History, now: i64) -> Vec<Item> {
     let entries = |item: &Item| {
@@ -134,7 +140,8 @@ fn news(receiver: &Receiver, history: &History, now: i64) -> Vec<Item> {
         let is_new = |key: &Key| {
             known.get(key).is_none_or(|&(was_problem, began_at)| {
                 item.is_problem && !was_problem || is_another_outage(key, began_at)
-            }) && !history.present_for(key.clone(), item.is_problem).is_zero()
+            }) && (cannot_wait(item)
+                || !history.present_for(key.clone(), item.is_problem).is_zero())
         };
         let mut new = part(item, is_new)?;
         let age = keys(&new).iter().map(|key| history.age(key)).max();

@@ -106,7 +106,7 @@ mod tests {
         [Format::Slack, Format::Discord, Format::Ntfy].map(|format| {
             let request =
                 request(&Receiver { format: format.into(), ..Default::default() }, &message, 0);
-            assert!(request.headers.iter().all(|(_, value)| !value.contains(what)));
+            assert!(request.headers.iter().all(|(_, value)| !value.contains(char::is_control)));
             request.body.unwrap()
         })
     }

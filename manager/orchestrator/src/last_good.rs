@@ -3,16 +3,19 @@
 //!
 //! The evidence is the task that ran well, which the history keeps while it is needed.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use rand::RngCore;
 use skep_objects::{
-    service::{is_global, is_job},
+    service::{can_mix_endpoints, is_global, is_job},
     settings::ServiceSettings,
     slot_failures::failure_times,
     successor::{REPLACES_LABEL, predecessor},
-    task::{has_ended, id, is_alive, is_wanted, state},
-    task_end::{has_exited, run_time, status_time},
+    task::{id, is_wanted, state},
+    task_end::{creation_time, has_exited, is_recorded, run_time, running_since},
     task_source::TaskSource,
     update_phase::UpdatePhase,
 };
@@ -35,6 +38,9 @@ use super::{
 /// Tasks of other slots that are read for one slot. Thousands of nodes may come back at once.
 const SAMPLE_MAX: usize = 200;
 
+/// A long monitor time of the new spec must not bring back a release from before the last one.
+const EARLIER_MONITOR_MAX: Duration = Duration::from_secs(60);
+
 /// The last task that ran well in a slot, where the service has another spec by now.
 pub(super) struct LastGood<'a> {
     tables: &'a Tables,
@@ -50,15 +56,14 @@ pub(super) fn last_good_task<'a>(
 ) -> Option<&'a Task> {
     let monitor = UpdatePlan::of(service).monitor;
     let rank = |task: &'a Task| {
-        let ran = run_time(task, now);
+        let (ran, is_earlier) = (run_time(task, now), task.spec_version != service.spec_version);
+        let is_proven = ran >= if is_earlier { monitor.min(EARLIER_MONITOR_MAX) } else { monitor };
         // An earlier task that was cut short is better than none.
-        let has_not_failed = task.spec_version != service.spec_version
-            && !has_exited(task)
-            && failure_times(task).is_empty();
+        let has_not_failed = is_earlier && !has_exited(task) && failure_times(task).is_empty();
         let counts = task.desired_state < TaskState::Remove as i32
             && !ran.is_zero()
-            && (ran >= monitor || has_not_failed);
-        counts.then(|| ((ran >= monitor, is_alive(task), status_time(task)), task))
+            && (is_proven || has_not_failed);
+        counts.then_some(((is_proven, running_since(task)), task))
     };
     let ranked = tasks.iter().filter_map(|task| rank(task));
     ranked.max_by_key(|(rank, _)| *rank).map(|(_, task)| task)
@@ -77,7 +82,8 @@ impl<'a> LastGood<'a> {
             return None;
         }
         let good = LastGood { tables, service, task: last_good_task(service, tasks, now)? };
-        (good.is_outdated(good.task) && can_run_again(tables, good.task)).then_some(good)
+        let is_useful = good.is_outdated(good.task) && !good.differs_only_in_shared_ports();
+        (is_useful && can_run_again(tables, good.task)).then_some(good)
     }
 
     /// Whether `other` has the spec that ran well.
@@ -103,6 +109,14 @@ impl<'a> LastGood<'a> {
             previous_spec_version: task.spec_version,
             ..service.clone()
         }
+    }
+
+    /// A new task of that spec would get the service's ports, and be like any other.
+    fn differs_only_in_shared_ports(&self) -> bool {
+        let Some(spec) = &self.service.spec else { return false };
+        let old = self.task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.clone());
+        !can_mix_endpoints(&old.unwrap_or_default(), &spec.endpoint.clone().unwrap_or_default())
+            && has_same_containers(&self.task.spec, &spec.task)
     }
 
     fn is_previous(&self) -> bool {
@@ -198,7 +212,7 @@ impl<'a> SlotState<'a> {
             if !slot.replace_failed(&[old], &[], eligibility, started, rng, &mut restart) {
                 return false;
             }
-        } else if self.must_return(failed, healthy)
+        } else if self.must_return(&good, failed, healthy)
             && slot.tasks.last().is_some_and(|last| may_restart(last, &slot.tasks))
         {
             self.wanted().iter().for_each(|task| restart.desire(task, TaskState::Shutdown));
@@ -221,25 +235,47 @@ impl<'a> SlotState<'a> {
 
     /// Whether a slot without a wanted task of its last good spec gets one. Until the update has
     /// failed, the new spec is tried again instead.
-    fn must_return(&self, failed: &[&'a Arc<Task>], healthy: &[&'a Arc<Task>]) -> bool {
-        // The node of a global service has come back.
+    fn must_return(
+        &self,
+        good: &LastGood<'_>,
+        failed: &[&'a Arc<Task>],
+        healthy: &[&'a Arc<Task>],
+    ) -> bool {
         if is_global(self.service) && failed.is_empty() && self.is_vacant() {
-            let has_failed_here = |task: &&Arc<Task>| {
-                task.spec_version == self.service.spec_version
-                    && (has_exited(task) || !failure_times(task).is_empty())
-            };
-            return !skep_resources::canary::is_in_progress(self.tables, self.service)
-                && (UpdatePhase::of(self.service).has_failed()
-                    || self.tasks.iter().any(has_failed_here)
-                    || !self.has_worked_elsewhere());
+            return self.must_return_with_node(good);
         }
         let finds_no_node = |task: &&Arc<Task>| {
             let has_error = task.status.as_ref().is_some_and(|status| !status.err.is_empty());
-            has_error && !has_ended(task) && state(task) <= TaskState::Pending as i32
+            has_error && state(task) <= TaskState::Pending as i32
         };
+        // An upgrade or a takeover starts nothing in a slot that was at rest.
+        let is_at_rest = failed.is_empty()
+            && healthy.is_empty()
+            && !self.tasks.last().is_some_and(|last| is_recorded(last));
         UpdatePhase::of(self.service).has_failed()
             && ServiceSettings::of_service(self.service).restores_last_good()
             && healthy.iter().all(finds_no_node)
+            && !is_at_rest
+    }
+
+    /// The same for a global service on a node that has come back.
+    fn must_return_with_node(&self, good: &LastGood<'_>) -> bool {
+        let is_later = |task: &&Arc<Task>| {
+            creation_time(task) > creation_time(good.task) && !good.includes(task)
+        };
+        let has_missed_releases = !good.is_previous() && !self.tasks.iter().any(is_later);
+        if has_missed_releases || skep_resources::canary::is_in_progress(self.tables, self.service)
+        {
+            return false;
+        }
+        let has_failed_here = |task: &&Arc<Task>| {
+            task.spec_version == self.service.spec_version
+                && (has_exited(task) || !failure_times(task).is_empty())
+        };
+        if self.tasks.iter().any(has_failed_here) {
+            return ServiceSettings::of_service(self.service).restores_last_good();
+        }
+        UpdatePhase::of(self.service).has_failed() || !self.has_worked_elsewhere()
     }
 
     /// Whether a task with the current containers has passed its monitor time. An update skips the

@@ -161,9 +161,18 @@ pub(super) fn count_restarts(new: &mut Task, tasks: &[&Arc<Task>], now: UnixMicr
 
 /// A slot that was removed and filled again starts from zero.
 fn is_of_same_spec(one: &Task, other: &Task) -> bool {
-    one.spec_version == other.spec_version
+    has_same_version(one, other)
         && one.job_iteration == other.job_iteration
         && one.desired_state < TaskState::Remove as i32
+}
+
+/// A task of an earlier spec has no version if it has got other ports.
+fn has_same_version(one: &Task, other: &Task) -> bool {
+    match (one.spec_version, other.spec_version) {
+        (Some(one), Some(other)) => one == other,
+        (None, None) => true,
+        _ => one.spec == other.spec,
+    }
 }
 
 fn window(task: &Task) -> Option<Duration> {
@@ -253,7 +262,7 @@ fn stop_timeout(task: &Task) -> Duration {
 /// How long `new` waits after its predecessor `old`.
 pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let node = node_of(old, tables);
-    let of_same_spec = old.spec_version == new.spec_version;
+    let of_same_spec = has_same_version(old, new);
     let drained = node.is_some_and(is_drained);
     let ended_before = has_ended(old) && ended_at(old) <= UnixMicros::created(new);
     if of_same_spec && !drained && !is_wanted(old) && (ended_before || is_lost(node)) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_proto::swarmkit::{
-    NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, UpdateConfig,
+    EndpointSpec, NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, UpdateConfig,
     port_config::PublishMode, service_spec::Mode, task_spec::Runtime, update_config::UpdateOrder,
 };
 
@@ -58,6 +58,13 @@ pub fn spec_needs_ingress(spec: &ServiceSpec) -> bool {
 /// Whether the port is published on every node.
 pub fn is_ingress_port(port: &PortConfig) -> bool {
     port.publish_mode() == PublishMode::Ingress
+}
+
+/// Whether tasks with these two endpoints can run side by side. All tasks of a service share its
+/// ingress ports and its endpoint mode.
+pub fn can_mix_endpoints(one: &EndpointSpec, other: &EndpointSpec) -> bool {
+    one == other
+        || one.mode == other.mode && !one.ports.iter().chain(&other.ports).any(is_ingress_port)
 }
 
 /// Whether the updates of a service with this spec start the new task before they stop the old one.

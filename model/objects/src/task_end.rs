@@ -31,6 +31,10 @@ pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
     if was_running && state(new) == TaskState::Shutdown as i32 && !has_labels {
         return;
     }
+    // It keeps the time of its last status, at which it began to run.
+    if was_running && state(new) == TaskState::Orphaned as i32 {
+        return;
+    }
     let millis = if was_running { run_time(old, status_time(new)).as_millis() } else { 0 };
     let labels = &mut new.annotations.get_or_insert_default().labels;
     labels.insert(RAN_LABEL.to_owned(), millis.to_string());
@@ -53,8 +57,26 @@ pub fn run_time(task: &Task, now: SystemTime) -> Duration {
         {
             between(creation_time(task), status_time(task))
         }
+        (TaskState::Orphaned, None) => {
+            between(status_time(task), system_time(task.meta.and_then(|meta| meta.updated_at)))
+        }
         _ => Duration::ZERO,
     }
+}
+
+/// When a task that has run began to.
+pub fn running_since(task: &Task) -> SystemTime {
+    let at = status_time(task);
+    if has_ended(task) && state(task) != TaskState::Orphaned as i32 {
+        at.checked_sub(run_time(task, at)).unwrap_or(at)
+    } else {
+        at
+    }
+}
+
+/// Whether the end of the task was labelled. Stock and older leaders do not do that.
+pub fn is_recorded(task: &Task) -> bool {
+    label(task, RAN_LABEL).is_some()
 }
 
 /// Whether the task has ended while its node was away, as in a reboot.

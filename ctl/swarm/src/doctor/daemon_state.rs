@@ -55,6 +55,6 @@ mod tests {
         }
         let full = finding(&status(DaemonState::Error, "", "No space left")).unwrap();
         assert_eq!(full.detail, "the daemon stopped with an error: No space left");
-        assert_eq!(full.remedy.text, "Free disk space, then restart skepd.");
+        assert_eq!(full.remedy.text, "Free disk space; skepd then continues by itself.");
     }
 }

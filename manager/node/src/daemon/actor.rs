@@ -29,9 +29,12 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
 const RESERVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A node that a full disk has stopped.
+#[derive(Clone)]
 struct WaitingForRoom {
     /// A manager that was unlocked must not need the operator again.
     unlock_key: Option<UnlockKey>,
+    /// Whether the start that has failed was to drop the other members.
+    force_new_cluster: bool,
 }
 
 struct Running {
@@ -121,27 +124,34 @@ impl Actor {
         };
         let state = opened.unwrap_or_else(|error| {
             error!(%error, "cannot load the state folder");
-            self.failed(error.to_string(), None)
+            self.failed(error.to_string(), None, self.config.force_new_cluster)
         });
         info!(state = state.name(), "daemon is up");
         self.state.send_replace(state);
     }
 
     /// The state after an error. A full disk is waited out.
-    fn failed(&mut self, error: String, unlock_key: Option<UnlockKey>) -> State {
-        self.waiting = is_disk_full(&error).then_some(WaitingForRoom { unlock_key });
+    fn failed(
+        &mut self,
+        error: String,
+        unlock_key: Option<UnlockKey>,
+        force_new_cluster: bool,
+    ) -> State {
+        self.waiting =
+            is_disk_full(&error).then_some(WaitingForRoom { unlock_key, force_new_cluster });
         State::Failed(error)
     }
 
-    /// Starts a node that a full disk has stopped, as a restart of the daemon would: the log is read
-    /// and written anew, so nothing rests on a write or a sync that has failed.
+    /// Starts a node that a full disk has stopped, as a restart of the daemon would: the log is
+    /// read and written anew, so nothing rests on a write or a sync that has failed.
     async fn reopen(&mut self) {
-        let Some(WaitingForRoom { unlock_key }) = &self.waiting else { return };
-        let unlock_key = unlock_key.clone();
+        let Some(WaitingForRoom { unlock_key, force_new_cluster }) = self.waiting.clone() else {
+            return;
+        };
         let state = loop {
-            match self.open(unlock_key.clone(), false).await {
+            match self.open(unlock_key.clone(), force_new_cluster).await {
                 Ok(state) => {
-                    info!("the disk has room again; the node continues");
+                    info!("the node continues after a full disk");
                     self.waiting = None;
                     break state;
                 }
@@ -358,7 +368,7 @@ impl Actor {
         // A running manager is unlocked, and must stay so across the restart.
         let unlock_key = self.running.as_ref().and_then(|running| running.node.unlock_key());
         self.stop_node().await;
-        let mode = StartMode::Resume { unlock_key, force_new_cluster: true };
+        let mode = StartMode::Resume { unlock_key: unlock_key.clone(), force_new_cluster: true };
         match Node::start(config, self.files.clone(), self.clock.clone(), mode).await {
             Ok((node, task)) => {
                 let state = self.active(Arc::clone(&node), task);
@@ -366,7 +376,8 @@ impl Actor {
                 Ok(node)
             }
             Err(error) => {
-                self.state.send_replace(State::Failed(error.to_string()));
+                let state = self.failed(error.to_string(), unlock_key, true);
+                self.state.send_replace(state);
                 Err(error.into())
             }
         }
@@ -422,7 +433,8 @@ impl Actor {
             }
             Err(DaemonError::InvalidUnlockKey) => Err(DaemonError::InvalidUnlockKey),
             Err(error) => {
-                let state = self.failed(error.to_string(), Some(key));
+                let state =
+                    self.failed(error.to_string(), Some(key), self.config.force_new_cluster);
                 self.state.send_replace(state);
                 Err(error)
             }
@@ -442,7 +454,7 @@ impl Actor {
             }
             NodeExit::Failed { error } => {
                 error!(%error, "the node stopped");
-                self.failed(error, unlock_key)
+                self.failed(error, unlock_key, false)
             }
         };
         self.state.send_replace(state);

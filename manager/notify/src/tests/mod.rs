@@ -63,6 +63,8 @@ async fn flickers_and_deployments_are_not_reported_and_flapping_only_at_first() 
         world.show(&[], 10).await;
     }
     assert_eq!(world.field("text"), [""; 0]);
+    // A lost machine waits for services that are starting.
+    world.outside().check.expected.clear();
     for _ in 0..50 {
         world.show(&[problem("node-down", &["c"])], 60).await;
         world.show(&[], 120).await;
@@ -73,9 +75,16 @@ async fn flickers_and_deployments_are_not_reported_and_flapping_only_at_first() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_disk_is_reported_at_the_first_check() {
+    let world = World::new().await;
+    world.show(&[problem("disk-space", &["a"])], 6).await;
+    assert_eq!(world.counts(), [(1, 0)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_checked_is_not_resolved() {
     let world = World::new().await;
-    world.show(&[problem("disk-space", &["a"]), problem("service-failures", &["s"])], 60).await;
+    world.show(&[problem("disk-hangs", &["a"]), problem("service-failures", &["s"])], 60).await;
     world.outside().check.truncated_kinds = vec!["service-replicas".into()];
     world.show(&[problem("manager-unreachable", &["a"])], 600).await;
     assert_eq!(world.counts(), [(2, 0), (1, 0)]);

@@ -12,7 +12,9 @@ use skep_proto::{
     },
 };
 
-use super::world::{Image, World, replicated, seconds, set_image, set_label, with_mode};
+use super::world::{
+    Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode,
+};
 
 const NODES: [&str; 2] = ["n1", "n2"];
 
@@ -140,4 +142,24 @@ async fn failures_are_counted_without_a_history() {
         world.pass(seconds(time)).await;
         assert_eq!(keeps_failing(&world.wanted(id)[0], world.clock.now()), expected);
     }
+}
+
+#[tokio::test]
+async fn no_release_returns_from_before_the_last_good_one() {
+    let (mut world, id) = serving(global(), Image::Unhealthy).await;
+    world.pass(seconds(10_000)).await;
+    world.set_state("n2", State::Down).await;
+    for image in ["v2", "v3"] {
+        world.update(id, |spec| set_image(spec, image)).await;
+        world.pass(seconds(100)).await;
+    }
+    let change = |spec: &mut ServiceSpec| {
+        set_image(spec, "bad");
+        spec.update.get_or_insert_default().monitor = wire_seconds(5000);
+    };
+    world.update(id, change).await;
+    world.pass(seconds(60)).await;
+    world.set_state("n2", State::Ready).await;
+    world.pass(seconds(60)).await;
+    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2", "v3"));
 }

@@ -20,7 +20,11 @@ use skep_proto::{
 use skep_scheduler::data::{self, DataWait};
 use skep_store::{By, Tables};
 
-use crate::{restarts, rollouts, services::shortfall, workloads};
+use crate::{
+    restarts, rollouts,
+    services::{finished_slots, shortfall},
+    workloads,
+};
 
 /// The leader creates and places tasks within this time.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -151,9 +155,16 @@ impl Subject<'_> {
             UpdatePhase::Updating => (Level::Changing, "updating"),
             UpdatePhase::RollingBack => (Level::Changing, "rolling back"),
             _ if desired_tasks == 0 && running_tasks == 0 => (Level::Idle, "scaled to 0"),
+            _ if running_tasks == 0 && self.has_finished() => {
+                (Level::Idle, if is_idle { "complete" } else { "scheduled" })
+            }
             _ if running_tasks < desired_tasks => (Level::Changing, "starting"),
             _ => (Level::Running, "running"),
         }
+    }
+
+    fn has_finished(&self) -> bool {
+        finished_slots(self.tables, self.service, self.now) >= self.counts.desired_tasks
     }
 
     /// A move or a backup stops the users of a volume on purpose.
@@ -201,6 +212,7 @@ mod tests {
             (one, &[Failed, Starting], 20, "starting"),
             (one, &[Failed, Starting], 60, "no task runs"),
             (one, &[Failed], 60, "tasks have stopped"),
+            (one, &[Complete], 60, "complete"),
             (job, &[Failed, Running], 60, "job runs"),
             (job, &[Failed, Complete], 60, "complete"),
             (job, &[Failed], 60, "job failed"),

@@ -12,7 +12,7 @@ use skep_objects::{
 use skep_proto::swarmkit::{Service, Task};
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX, actions, objects};
+use super::{Facts, LISTED_MAX, actions, objects, services::shortfall};
 
 /// Updates and rollbacks that wait for the operator.
 pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
@@ -24,10 +24,15 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
         let cause =
             last_error(service, tasks.map(|task| &**task)).map(|error| format!(": {error}"));
         let what = format!("service {name}: {}{}", update.message, cause.unwrap_or_default());
+        let title = if shortfall(facts.tables?, service, facts.now).is_none() {
+            title!("the update is paused, but all tasks run")
+        } else {
+            title!("the update is paused")
+        };
         let finding = Finding::new(
             Id::ServiceUpdate,
             Severity::Problem,
-            title!("the update is paused"),
+            title,
             what,
             "Find out why, then update it again or roll it back:",
         );

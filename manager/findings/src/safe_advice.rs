@@ -31,7 +31,8 @@ pub fn of(finding: &Finding) -> String {
     let (text, commands) = (&finding.remedy.text, finding.command_lines());
     let commands = &commands[..commands.len().min(COMMANDS_MAX)];
     if !is_risky(text) && !commands.iter().any(|line| is_risky(line)) {
-        return format!("{text} {}", commands.join("; ")).trim().to_owned();
+        let gap = if commands.is_empty() || text.ends_with(':') { " " } else { " Run: " };
+        return format!("{text}{gap}{}", commands.join("; ")).trim().to_owned();
     }
     // A sentence that ends with a colon introduces the commands.
     let sentences = text.split(". ").flat_map(|sentence| sentence.split("; or "));

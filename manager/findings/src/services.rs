@@ -1,24 +1,35 @@
 //! Services with fewer tasks than they should have.
 
-use std::time::SystemTime;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use skep_control::control::service_status;
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
-use skep_objects::{cron::is_scheduled, names, service::is_global};
+use skep_objects::{
+    cron::is_scheduled,
+    labels, names,
+    service::is_global,
+    task::{created_at, has_ended, is_alive, state},
+    task_end::{has_crashed, has_exited, run_time},
+};
 use skep_proto::{
     ids::ServiceId,
     skep::{ExplainResponse, TaskExplanation},
-    swarmkit::{Service, TaskState, service_spec::Mode},
+    swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
 use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 use super::{Facts, LISTED_MAX, actions, objects, planned_stops};
 
 const ID: Id = Id::ServiceReplicas;
 /// Services that are explained: each explanation reads every task.
 const EXPLAINED_MAX: usize = 5;
+/// A task that ran once and for less than this was a migration or the like, and no server.
+const SINGLE_RUN_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Services below their replicas, the emptiest first, with the reason.
 pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
@@ -96,9 +107,37 @@ pub fn shortfall<'a>(
     let status = service_status(tables, &service.id);
     let (running, wanted) = (status.running_tasks, status.desired_tasks);
     let is_short = |count: u64| count < wanted || count == 0 && is_global(service);
-    let stopped =
-        || planned_stops::stopped_tasks(tables, service, &planned_stops::all(tables, now));
+    let stopped = || {
+        planned_stops::stopped_tasks(tables, service, &planned_stops::all(tables, now))
+            + finished_slots(tables, service, now)
+    };
     (is_short(running) && is_short(running + stopped())).then_some((running, wanted, service))
+}
+
+/// The slots whose task has done its work: it has exited with code 0, and waits for its next run or
+/// has none. A server that does the same is missing, and is told by its ports or its long run.
+pub fn finished_slots(tables: &Tables, service: &Service, now: SystemTime) -> u64 {
+    let tasks = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
+    let mut slots = BTreeMap::<(u64, &str), Vec<&Task>>::new();
+    for task in tasks.filter(|task| task.desired_state() != TaskState::Remove) {
+        let node = if is_global(service) { task.node_id.as_str() } else { "" };
+        slots.entry((task.slot, node)).or_default().push(task);
+    }
+    let endpoint = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+    let has_visitors = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty())
+        || labels::has(service, labels::HTTPS);
+    let is_finished = |tasks: &Vec<&Task>| {
+        let ended = tasks.iter().filter(|task| has_ended(task));
+        ended.max_by_key(|task| created_at(task)).is_some_and(|last| {
+            state(last) == TaskState::Complete as i32
+                && has_exited(last)
+                && match tasks.iter().find(|task| is_alive(task)) {
+                    Some(next) => next.desired_state() == TaskState::Ready && !has_crashed(last),
+                    None => run_time(last, now) < SINGLE_RUN_MAX,
+                }
+        })
+    };
+    if has_visitors { 0 } else { slots.values().filter(|tasks| is_finished(tasks)).count() as u64 }
 }
 
 /// The first task that does not run.

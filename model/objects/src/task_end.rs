@@ -17,7 +17,7 @@ const INTERRUPTED_LABEL: &str = "skep.interrupted";
 
 /// A container that exits with code 0 and is restarted is a common way to run something regularly.
 /// That is not the intention if both the run and the restart delay are shorter than this.
-const REGULAR_RUN_MIN: Duration = Duration::from_secs(30);
+const REGULAR_RUN_MIN: Duration = Duration::from_secs(10);
 
 /// Labels `new`, which is `old` with its next status, if the task has ended with that.
 pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {

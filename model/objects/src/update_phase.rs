@@ -6,7 +6,7 @@ use skep_proto::{
     swarmkit::{Service, Task, update_status::UpdateState},
 };
 
-use crate::task::{created_at, ended_by_itself};
+use crate::{task::created_at, task_end::has_exited};
 
 /// Where the last update of a service stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl UpdatePhase {
 /// The error of the newest task that has failed since the service's last update began.
 pub fn last_error<'t>(service: &Service, tasks: impl Iterator<Item = &'t Task>) -> Option<&'t str> {
     let started = service.update_status.as_ref()?.started_at?;
-    let failures = tasks.filter(|task| ended_by_itself(task)).filter_map(|task| {
+    let failures = tasks.filter(|task| has_exited(task)).filter_map(|task| {
         let status = task.status.as_ref().filter(|status| !status.err.is_empty())?;
         let at = status.applied_at.or(status.timestamp)?;
         (at.seconds >= started.seconds).then_some((created_at(task), status.err.as_str()))

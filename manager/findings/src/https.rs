@@ -3,10 +3,11 @@
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::counted, title,
 };
-use skep_https::listing;
+use skep_https::{NO_RUNNING_PROXY, listing};
+use skep_objects::node::machines;
 use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
 
-use super::{Facts, LISTED_MAX};
+use super::{Facts, LISTED_MAX, pairs::has_frozen_engine};
 
 const ID: Id = Id::Https;
 
@@ -15,6 +16,13 @@ pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
     let now = skep_https::seconds(facts.now);
     let mut all = listing::list(tables, &Default::default(), now);
     all.retain(|summary| summary.status() != Status::Unused);
+    // The proxy may still run there.
+    if machines(tables).any(|node| has_frozen_engine(facts, node)) {
+        for summary in &mut all {
+            summary.route_problems.retain(|problem| !problem.starts_with(NO_RUNNING_PROXY));
+            summary.problems.retain(|problem| !problem.starts_with(NO_RUNNING_PROXY));
+        }
+    }
     let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(summary, now)));
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);

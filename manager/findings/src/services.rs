@@ -17,13 +17,13 @@ use skep_objects::{
 use skep_proto::{
     ids::ServiceId,
     skep::{ExplainResponse, TaskExplanation},
-    swarmkit::{Service, Task, TaskState, service_spec::Mode},
+    swarmkit::{Node, Service, Task, TaskState, service_spec::Mode},
 };
 use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX, actions, objects, planned_stops};
+use super::{Facts, LISTED_MAX, actions, objects, pairs::has_frozen_engine, planned_stops};
 
 const ID: Id = Id::ServiceReplicas;
 /// Services that are explained: each explanation reads every task.
@@ -55,6 +55,9 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
     let total = below.len();
     let listed =
         below.iter().take(LISTED_MAX).enumerate().map(|(at, (running, wanted, service))| {
+            if let Some(finding) = on_frozen_engine(facts, service) {
+                return finding;
+            }
             let name = names::service(service);
             let mut what = match wanted {
                 0 => format!("service {name} is global, and no node is ready and suitable for it"),
@@ -91,6 +94,24 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
         .actions([Action::skep(ActionKind::ListServices, ["service", "ls"])])
     });
     listed.chain(rest).collect()
+}
+
+/// Containers keep running while their engine is frozen, so their service is not known to be down.
+fn on_frozen_engine(facts: &Facts<'_>, service: &Service) -> Option<Finding> {
+    let tables = facts.tables?;
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+    let running = tasks.filter(|task| state(task) == TaskState::Running as i32);
+    let mut nodes = running.filter_map(|task| tables.get_text::<Node>(&task.node_id));
+    let what = format!(
+        "service {}: its tasks on {} may still serve, but the Docker Engine there does not answer",
+        names::service(service),
+        names::hostname(nodes.find(|node| has_frozen_engine(facts, node))?)
+    );
+    let (title, advice) = (title!("the state of its tasks is unknown"), "Check that engine.");
+    Some(
+        Finding::new(ID, Severity::Warning, title, what, advice)
+            .objects([objects::service(service)]),
+    )
 }
 
 /// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no
@@ -147,7 +168,12 @@ fn waiting(explained: &ExplainResponse) -> Option<&TaskExplanation> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{GlobalJob, ReplicatedService, ServiceSpec};
+    use skep_proto::{
+        skep::NodeReport,
+        swarmkit::{GlobalJob, ReplicatedService, ServiceSpec, TaskStatus},
+    };
+    use skep_store::{Store, solo::lead_alone};
+    use skep_usage::Reports;
 
     use super::{super::samples::*, *};
 
@@ -174,5 +200,26 @@ mod tests {
         assert!(found[0].detail.starts_with("service web: 0 of 2 tasks run"), "{found:?}");
         assert_eq!(found[0].command_lines(), ["skep service explain web"]);
         assert_eq!(with_objects(found), ["service-replicas Problem: id-web"]);
+
+        let status = TaskStatus { state: TaskState::Running.into(), ..Default::default() };
+        let task = Task {
+            id: id("task"),
+            service_id: id("web"),
+            node_id: id("n1"),
+            desired_state: TaskState::Shutdown.into(),
+            status: Some(status),
+            ..Default::default()
+        };
+        let store = Store::system();
+        let _solo = lead_alone(&store);
+        store.update(|tx| tx.create(service("web", replicated(2)))).await.unwrap();
+        store.update(|tx| tx.create(engine("n1"))).await.unwrap();
+        store.update(|tx| tx.create(task)).await.unwrap();
+        let reports = Reports::default();
+        reports
+            .put(id("n1").into(), NodeReport { engine_silent_seconds: 60, ..Default::default() });
+        let (view, samples) = (store.view(), reports.samples());
+        let frozen = Facts { tables: Some(&view), samples: Some(&samples), ..facts(&managers) };
+        assert_eq!(with_objects(replicas(&frozen)), ["service-replicas Warning: id-web"]);
     }
 }

@@ -40,7 +40,7 @@ use std::{
 use skep_ca::Clock;
 use skep_store::Store;
 
-pub use self::{error::HttpsError, proxies::Nodes};
+pub use self::{error::HttpsError, obstacles::NO_RUNNING_PROXY, proxies::Nodes};
 
 /// The parts that the loops and the service share. Cheap to clone.
 #[derive(Clone)]

@@ -11,12 +11,15 @@ use skep_store::Object as _;
 
 use crate::sites::{Sites, container};
 
+/// The beginning of the obstacle if the proxy has no running task.
+pub const NO_RUNNING_PROXY: &str = "no proxy is running";
+
 pub fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
     let Some(proxy) = sites.proxies.first() else {
         return Some("the swarm has no proxy; run 'skep proxy enable --email ADDRESS'".into());
     };
     (!sites.proxy_tasks().any(is_running)).then(|| {
-        format!("no proxy is running; see 'skep service explain {}'", names::service(proxy))
+        format!("{NO_RUNNING_PROXY}; see 'skep service explain {}'", names::service(proxy))
     })
 }
 

@@ -137,7 +137,12 @@ fn was_true(claim: Claim, item: &Value, at: SystemTime, facts: &Facts, names: &N
             2 * ALLOWANCE,
             |fact| matches!(fact, Fact::Fault(machine, FaultKind::FullDisk) if is_named(machine)),
         ),
-        Claim::ServiceIsShort => were_short,
+        Claim::ServiceIsShort => {
+            // As a problem, it says that the service is down.
+            let is_down =
+                text(item, "id") == "service-replicas" && text(item, "severity") == "problem";
+            were_short && (!is_down || services != [Service::Web] || held(Fact::RequestsFail))
+        }
         Claim::TasksKeepFailing => {
             let was_bad = facts.held(at, FAILURE_WINDOW, |fact| fact == Fact::DeploymentFailed);
             were_short || services == [Service::Web] && was_bad

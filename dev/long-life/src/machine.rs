@@ -131,6 +131,19 @@ impl<'a> Machine<'a> {
         Ok(self.command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
     }
 
+    /// The routes in the proxy's file, and the address, interfaces and neighbours of each container.
+    pub fn describe_containers(&self) -> Vec<u8> {
+        let script = r#"grep -o 'http://[0-9.:]*' /var/lib/skep/proxy/skep.yaml
+            for id in $(docker ps --quiet); do
+                docker inspect --format '{{.Name}} {{.State.StartedAt}}' $id
+                docker exec $id sh -c 'ip -o addr; ip -o link; ip neigh'
+                docker logs --tail 20 $id
+            done 2>&1"#;
+        let mut command = self.host.command("timeout");
+        command.args(["60", "sh", "-c", script]).stdin(Stdio::null());
+        command.output().map(|output| output.stdout).unwrap_or_default()
+    }
+
     /// Whether its manager works, and has a leader.
     pub fn manager_answers(&self) -> bool {
         self.skep("--timeout 10s node ls --quiet").is_ok()

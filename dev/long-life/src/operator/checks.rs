@@ -192,6 +192,10 @@ impl Operator<'_, '_> {
                 state.extend(output.stdout);
             }
         }
+        for machine in self.machines.iter() {
+            state.extend(format!("\n$ the containers of {}\n", machine.name()).bytes());
+            state.extend(machine.describe_containers());
+        }
         let path = self.files.logs.join(format!("state-{}.log", clock(SystemTime::now())));
         if let Err(error) = fs::write(&path, state) {
             self.observer.journal.note(format!("cannot write {}: {error}", path.display()));

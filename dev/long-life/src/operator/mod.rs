@@ -103,7 +103,11 @@ impl<'a, 'm> Operator<'a, 'm> {
             if matches!(operation, Operation::Deploy(..)) && !has_succeeded {
                 sleep(STOP_DELAY);
             }
-            self.recount(&self.expected_after(operation, has_succeeded), SETTLE_TIMEOUT);
+            let expected = self.expected_after(operation, has_succeeded);
+            self.recount(&expected, SETTLE_TIMEOUT);
+            // The last answer of a drained proxy is still recent.
+            let limit = expected.tasks[&Service::Proxy];
+            self.census.tasks.entry(Service::Proxy).and_modify(|count| *count = limit.min(*count));
             self.inject(&fault, end)?;
         }
         self.check_healing(&fault);

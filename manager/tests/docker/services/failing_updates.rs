@@ -89,8 +89,8 @@ async fn a_failed_start_first_update_keeps_the_old_tasks(
     assert!(err.contains("no-such-program"), "{err}");
     assert_eq!(containers(scene, service), before);
 
+    // The paused update has left no attempt of the new spec, so nothing is replaced.
     scene.update(service, good).await;
-    recording.until(UpdateState::Completed).await;
     all_have(scene, service, "SPEC=2").await;
     assert_eq!(containers(scene, service), before);
 }

@@ -196,6 +196,9 @@ mod timed {
         manager.start_skepd(&[]);
         manager.init();
         block_in_place(|| {
+            // The engine is frozen for over 10 s. With the default interval, its node can be down
+            // by then, and the proxy would be replaced.
+            manager.skep(&["swarm", "update", "--dispatcher-heartbeat=15s"]).unwrap();
             let on_worker = ["--constraint-add=node.role==worker"];
             let site = Site::deploy(manager, worker, Machine::docker, &on_worker);
             wait_for_containers(manager, 0);

@@ -4,8 +4,10 @@ use skep_proto::skep::GetRaftStatusRequest;
 use skep_testkit::{
     replica,
     skepd_process::{SETTLE_LIMIT, Skepd},
+    wait,
     writers::create_config,
 };
+use tonic::Code;
 
 use super::members::{leader, managers};
 use crate::docker::{
@@ -54,7 +56,12 @@ async fn a_stock_swarm_with_a_snapshot_is_taken_over_and_given_back() {
     let place = skepds.iter().position(|skepd| skepd.name() == former).expect("one of ours leads");
     skepds[place].kill();
     leader(&control, Some(&former)).await;
-    create_config(&control, "without-the-former-leader", "x").await.unwrap();
+    // On a busy machine, a second election can interrupt the write.
+    let write = async || match create_config(&control, "without-the-former-leader", "x").await {
+        Err(status) if status.code() != Code::AlreadyExists => Err(status),
+        _ => Ok(()),
+    };
+    wait::until("a write without the former leader", SETTLE_LIMIT, write).await.unwrap();
     skepds[place].restart().await.unwrap();
     addrs[0] = manager_addr(newcomer);
     let held = replica::wait_until_same(&identity_of(newcomer), &addrs).await.unwrap();

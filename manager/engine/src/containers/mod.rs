@@ -2,6 +2,7 @@
 //! managers.
 
 mod answer;
+mod broken;
 mod forward;
 mod request;
 mod sample;

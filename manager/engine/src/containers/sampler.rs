@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io::ErrorKind, pin::pin};
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
 use skep_docker::server::{
@@ -16,7 +16,10 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::sample::Sample;
+use super::{
+    broken::{self, BrokenContainers},
+    sample::Sample,
+};
 use crate::{
     disks::{Folders, space},
     local_engine::unit,
@@ -33,8 +36,13 @@ const REQUESTS_MAX: usize = 64;
 /// safe to drop.
 pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
     let access = report.borrow().access();
-    let mut sampler =
-        Sampler { engine, previous: HashMap::new(), folders: None, silent_since: None };
+    let mut sampler = Sampler {
+        engine,
+        previous: HashMap::new(),
+        folders: None,
+        silent_since: None,
+        broken: Default::default(),
+    };
     let mut ticks = interval(REPORT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -70,6 +78,7 @@ struct Sampler {
     folders: Option<Folders>,
     /// When the first of the requests was sent that the engine has left unanswered.
     silent_since: Option<Instant>,
+    broken: BrokenContainers,
 }
 
 impl Sampler {
@@ -97,12 +106,22 @@ impl Sampler {
         let containers = listed.as_array().into_iter().flatten();
         let requests: Vec<_> = containers
             .filter_map(|one| {
-                Some(sample(&self.engine, one["Id"].as_str()?, one["Labels"][TASK_LABEL].as_str()?))
+                let (id, task_id) = (one["Id"].as_str()?, one["Labels"][TASK_LABEL].as_str()?);
+                Some(counters(&self.engine, id).map(move |stats| (id, task_id, stats)))
             })
             .collect();
-        let samples: Vec<_> = stream::iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
-        let previous =
-            std::mem::replace(&mut self.previous, samples.into_iter().flatten().collect());
+        let answers: Vec<_> = stream::iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
+        if report.borrow().access() == ContainerAccess::All {
+            let errors =
+                answers.iter().filter_map(|(id, _, stats)| Some((*id, stats.clone().err()?)));
+            for id in self.broken.confirm(errors) {
+                broken::kill(&self.engine, &id).await;
+            }
+        }
+        let samples = answers.into_iter();
+        let samples =
+            samples.filter_map(|(_, task_id, stats)| Some((task_id.to_owned(), stats.ok()??)));
+        let previous = std::mem::replace(&mut self.previous, samples.collect());
         let usage = |(task_id, sample): (&String, &Sample)| {
             Some(TaskUsage {
                 task_id: task_id.clone(),
@@ -127,10 +146,12 @@ async fn has_full_backlog(engine: &Engine) -> bool {
     connected.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
-async fn sample(engine: &Engine, container_id: &str, task_id: &str) -> Option<(String, Sample)> {
-    let stats = engine
-        .ask(get(&format!("/containers/{container_id}/stats?stream=false&one-shot=true")))
-        .await
-        .ok()?;
-    Some((task_id.to_owned(), Sample::of(&stats)?))
+async fn counters(engine: &Engine, container_id: &str) -> Result<Option<Sample>, String> {
+    let path = format!("/containers/{container_id}/stats?stream=false&one-shot=true");
+    let stats = engine.ask(get(&path)).await.map_err(|error| error.to_string())?;
+    // The engine sends status 200 before it reads the counters, so an error can follow it.
+    match stats["message"].as_str() {
+        Some(error) => Err(error.to_owned()),
+        None => Ok(Sample::of(&stats)),
+    }
 }

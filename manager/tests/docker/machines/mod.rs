@@ -3,6 +3,7 @@
 
 mod addresses;
 mod auto_engine;
+mod broken_containers;
 mod canary;
 mod copies;
 mod curl;

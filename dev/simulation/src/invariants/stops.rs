@@ -84,7 +84,10 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
 
 fn is_outdated(service: &Service, task: &Task) -> bool {
     let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
-    task.spec.as_deref() != task_spec(service) || task.job_iteration != run
+    let ports = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+    // A restarted task of the last good spec has the ports of that time, which a rollback undoes.
+    let has_other_ports = task.endpoint.as_ref().is_some_and(|own| own.spec.as_ref() != ports);
+    task.spec.as_deref() != task_spec(service) || task.job_iteration != run || has_other_ports
 }
 
 /// An update must not stop a task that serves before another one of its slot is prepared.

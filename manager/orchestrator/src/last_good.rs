@@ -25,6 +25,7 @@ use skep_proto::swarmkit::{
 use skep_store::{By, Tables};
 
 use super::{
+    canary::slots::UNTIL_CANARY_LABEL,
     change::Change,
     dirty::{has_same_containers, is_of_other_spec},
     nodes::{Eligibility, meets_constraints},
@@ -220,7 +221,13 @@ impl<'a> SlotState<'a> {
         } else {
             return false;
         }
-        if let Some(Change::Create(task)) = restart.changes.last() {
+        if let Some(Change::Create(task)) = restart.changes.last_mut() {
+            if skep_resources::canary::is_in_progress(self.tables, self.service)
+                && healthy.iter().any(|other| !good.is_outdated(other))
+            {
+                let labels = &mut task.annotations.get_or_insert_default().labels;
+                labels.insert(UNTIL_CANARY_LABEL.to_owned(), "true".to_owned());
+            }
             let successors = healthy.iter().filter(|new| predecessor(new).is_some());
             let label = |new| Some(Change::Label(id(new)?, REPLACES_LABEL, Some(task.id.clone())));
             decision.changes.extend(successors.filter_map(|new| label(new)));

@@ -18,6 +18,10 @@ use crate::{
     update::UpdatePlan,
 };
 
+/// Marks a task of the last good spec that serves until the canary of its slot runs. It is newer
+/// than the canary, but does not return the slot to the stable spec.
+pub(crate) const UNTIL_CANARY_LABEL: &str = "skep.until-canary";
+
 /// Whether the newest task that holds the slot, or is tried again, has the service's new spec.
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
     let holders = holders(service, tasks);
@@ -26,7 +30,10 @@ pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]
     let began = record.flatten().map_or(0, |record| record.since_version);
     let age = |task: &&Arc<Task>| {
         let written = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
-        (written > began, created_at(task), task.spec_version.map(|version| version.index))
+        let is_temporary = (task.annotations.as_ref())
+            .is_some_and(|annotations| annotations.labels.contains_key(UNTIL_CANARY_LABEL));
+        let spec_version = task.spec_version.map(|version| version.index);
+        (!is_temporary, written > began, created_at(task), spec_version)
     };
     let newest = holders.into_iter().max_by_key(age).or_else(|| retried_task(service, tasks));
     newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))

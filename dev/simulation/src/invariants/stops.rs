@@ -86,7 +86,8 @@ fn is_outdated(service: &Service, task: &Task) -> bool {
     let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
     let ports = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
     // A restarted task of the last good spec has the ports of that time, which a rollback undoes.
-    let has_other_ports = task.endpoint.as_ref().is_some_and(|own| own.spec.as_ref() != ports);
+    let has_other_ports =
+        task.endpoint.as_ref().is_some_and(|endpoint| endpoint.spec.as_ref() != ports);
     task.spec.as_deref() != task_spec(service) || task.job_iteration != run || has_other_ports
 }
 

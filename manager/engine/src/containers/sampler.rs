@@ -3,6 +3,7 @@
 use std::{collections::HashMap, io::ErrorKind, pin::pin};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
+use http::StatusCode;
 use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
 use skep_docker::server::{
@@ -112,8 +113,9 @@ impl Sampler {
             .collect();
         let answers: Vec<_> = stream::iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
         if report.borrow().access() == ContainerAccess::All {
-            let errors =
-                answers.iter().filter_map(|(id, _, stats)| Some((*id, stats.clone().err()?)));
+            let errors = answers
+                .iter()
+                .filter_map(|(id, _, stats)| Some((*id, stats.as_ref().err()?.to_string())));
             for id in self.broken.confirm(errors) {
                 broken::kill(&self.engine, &id).await;
             }
@@ -146,12 +148,12 @@ async fn has_full_backlog(engine: &Engine) -> bool {
     connected.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
-async fn counters(engine: &Engine, container_id: &str) -> Result<Option<Sample>, String> {
+async fn counters(engine: &Engine, container_id: &str) -> Result<Option<Sample>, ApiError> {
     let path = format!("/containers/{container_id}/stats?stream=false&one-shot=true");
-    let stats = engine.ask(get(&path)).await.map_err(|error| error.to_string())?;
+    let stats = engine.ask(get(&path)).await?;
     // The engine sends status 200 before it reads the counters, so an error can follow it.
     match stats["message"].as_str() {
-        Some(error) => Err(error.to_owned()),
+        Some(error) => Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error)),
         None => Ok(Sample::of(&stats)),
     }
 }

@@ -131,7 +131,7 @@ impl<'a> Machine<'a> {
         Ok(self.command(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
     }
 
-    /// The routes in the proxy's file, and the address, interfaces and neighbours of each container.
+    /// The proxy's routes, and the address, interfaces and neighbours of each container.
     pub fn describe_containers(&self) -> Vec<u8> {
         let script = r#"grep -o 'http://[0-9.:]*' /var/lib/skep/proxy/skep.yaml
             for id in $(docker ps --quiet); do

@@ -77,9 +77,17 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
     };
     skep_host::spawn_thread("raft-log", body)
         .map_err(|error| StartError::Config(format!("cannot start the log's thread: {error}")))?;
-    let (restored, state_machine, stage, state) = loaded
+    let loaded = loaded
         .await
-        .unwrap_or_else(|_| Err(StartError::Config("the log's thread has panicked".to_owned())))?;
+        .unwrap_or_else(|_| Err(StartError::Config("the log's thread has panicked".to_owned())));
+    let (restored, state_machine, stage, state) = match loaded {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            // The caller may open the store again at once.
+            let _ = log_closed.await;
+            return Err(error);
+        }
+    };
     let parts = Parts { config, state_machine, transport, log, stage, done, log_closed, state };
     parts.spawn(restored, clock)
 }

@@ -208,10 +208,20 @@ impl Manager {
             Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;
         let Frontend { pool, advertise, .. } = &frontend;
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
-        let log = open_log(&raft_dir, &keyring, joins).await?;
-        let entry = GroupEntry::new(start, pool, node_id, advertise).await?;
-        let (seed, initial_members) = (entry.seed.clone(), entry.initial_members.clone());
-        let running = start_raft(entry, log, &frontend).await?;
+        let entering = async {
+            let log = open_log(&raft_dir, &keyring, joins).await?;
+            let entry = GroupEntry::new(start, pool, node_id, advertise).await?;
+            let (seed, initial_members) = (entry.seed.clone(), entry.initial_members.clone());
+            Ok((start_raft(entry, log, &frontend).await?, seed, initial_members))
+        };
+        let (running, seed, initial_members) = match entering.await {
+            Ok(entered) => entered,
+            Err(error) => {
+                drop(guard);
+                frontend.close().await;
+                return Err(error);
+            }
+        };
         let started =
             frontend.serve(running, seed, initial_members, key_file, availability, stop.clone());
         guard.disarm();

@@ -65,9 +65,21 @@ pub struct Frontend {
     leader: DeferredLeader,
     listen_addr: SocketAddr,
     has_fallback_port: bool,
-    /// Closes the listener when it is dropped.
+    listener: ListenerTask,
+}
+
+/// The task of the remote listener. Dropping it closes the listener in the background.
+struct ListenerTask {
     listening: DropGuard,
-    listener: JoinHandle<()>,
+    task: JoinHandle<()>,
+}
+
+impl ListenerTask {
+    async fn close(self) {
+        drop(self.listening);
+        // Streams may stay open for longer.
+        let _ = timeout(LAST_ANSWERS_TIMEOUT, self.task).await;
+    }
 }
 
 impl Frontend {
@@ -109,7 +121,7 @@ impl Frontend {
         let relay =
             Relay::new(own, skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
         let user_port = Arc::<UserPort>::default();
-        let listener =
+        let task =
             tokio::spawn(remote.serve(relay.clone(), user_port.clone(), raft_thread, closing));
         Ok(Frontend {
             security,
@@ -127,10 +139,14 @@ impl Frontend {
             leader,
             listen_addr,
             has_fallback_port,
-            listening,
-            listener,
+            listener: ListenerTask { listening, task },
             raft_runtime,
         })
+    }
+
+    /// Frees the port after a failed start, so that the next one can bind it.
+    pub async fn close(self) {
+        self.listener.close().await;
     }
 
     /// Starts the services and the loops over a running raft node.
@@ -261,13 +277,11 @@ impl Frontend {
         self.raft_runtime.spawn(stop.clone().run_until_cancelled_owned(watching));
         let running =
             run(settings, context, leadership, watchdog, stop.clone(), manager.handover.clone());
-        let (listening, listener) = (self.listening, self.listener);
+        let listener = self.listener;
         let task = tokio::spawn(async move {
             let exit = running.await;
             raft_services.stop();
-            drop(listening);
-            // Streams may stay open for longer.
-            let _ = timeout(LAST_ANSWERS_TIMEOUT, listener).await;
+            listener.close().await;
             access.audit.close().await;
             exit
         });

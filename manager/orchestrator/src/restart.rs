@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use skep_objects::{
     slot_failures::failure_times,
     task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
+    task_end::was_interrupted,
     volumes::must_stop,
 };
 use skep_proto::{
@@ -95,7 +96,7 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
         RestartCondition::Any if done && is_of_job(task) => return Some(NoRestartReason::Done),
         _ => {}
     }
-    let max = attempts_max(task)?;
+    let max = attempts_max(task).filter(|_| uses_an_attempt(task))?;
     let restarts = restarts(task, tasks);
     let counted = match window(task) {
         None => restarts.count(),
@@ -107,6 +108,12 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
         Some(_) => 0,
     };
     (counted >= max).then_some(NoRestartReason::AttemptsUsedUp(max))
+}
+
+/// Whether the restart of the task counts towards `max_attempts`. Otherwise enough reboots would
+/// end a healthy service. For a job, the limit also says how often its work may be begun.
+fn uses_an_attempt(task: &Task) -> bool {
+    ended_by_itself(task) && (is_of_job(task) || !was_interrupted(task))
 }
 
 /// The restarts of the slot under the task's spec, up to the one that created the task. Each task
@@ -136,7 +143,7 @@ fn follow(restarts: &mut Restarts, before: &Task, created: UnixMicros) {
     {
         restarts.clear();
     }
-    if ended_by_itself(before) {
+    if uses_an_attempt(before) {
         restarts.add(created, max);
     }
 }

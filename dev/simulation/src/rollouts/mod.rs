@@ -40,12 +40,10 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     let created = simulation.send(Call::new("create", Request::CreateService(spec)))?;
     created.map_err(|status| violation!("setup: {status}"))?;
     let mut episode = Episode::new(features, simulation.settle()?);
-    let mut power_cuts = 0;
     for number in 1..=COMMANDS {
         let now = Observed::of(&simulation.world);
         let command = Command::random(&features, &now, episode.commands.last().copied(), &mut rng);
         simulation.execute(command, number, &now, &mut episode)?;
-        power_cuts += if command == Command::Outage { 2 } else { 0 };
         if !matches!(command, Command::Deploy | Command::Outage) && rng.random_bool(0.35) {
             simulation.run_for(interval(&mut rng, INTERRUPTION_DELAY))?;
             if number < COMMANDS && rng.random_bool(0.6) {
@@ -55,8 +53,7 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
         }
         let mut now = simulation.settle()?;
         episode.check(&now)?;
-        if !now.is_healthy() && features.restarts_after(power_cuts) && rng.random_bool(0.5) {
-            power_cuts += 1;
+        if !now.is_healthy() && features.restarts_after_a_power_cut() && rng.random_bool(0.5) {
             episode.commands.push(Command::Outage);
             simulation
                 .check_healing(pick(&mut rng, &[Duration::ZERO, Duration::ZERO, LONG_OUTAGE]))?;

@@ -60,11 +60,7 @@ impl Episode {
     }
 
     fn a_working_spec_runs_in_every_slot(&self, now: &Observed) -> bool {
-        // Only a change of the service gives a slot new attempts.
-        let may_lack_attempts = self.features.restart.max_attempts > 0
-            && self.commands.contains(&Command::Outage)
-            && self.has_only(&[Command::Outage, Command::ToggleDrain]);
-        if !now.release().works() || may_lack_attempts {
+        if !now.release().works() {
             true
         } else if now.has_canary() {
             now.updated() >= now.wanted.min(1) || self.commands.contains(&Command::ToggleDrain)

@@ -121,10 +121,9 @@ impl Features {
         }
     }
 
-    /// Whether the restart policy replaces a task that is lost after so many power cuts.
-    pub fn restarts_after(&self, power_cuts: u64) -> bool {
+    /// Whether the restart policy replaces a task that is lost in a power cut.
+    pub fn restarts_after_a_power_cut(&self) -> bool {
         self.restart.condition() != RestartCondition::None
-            && (self.restart.max_attempts == 0 || power_cuts < self.restart.max_attempts)
     }
 
     /// The first spec.

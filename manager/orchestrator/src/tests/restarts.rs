@@ -109,6 +109,25 @@ async fn attempts_are_limited_for_each_spec_and_counted_across_leaders() {
 }
 
 #[tokio::test]
+async fn reboots_use_up_no_attempts_and_give_none_back() {
+    let mut world = World::of(1).await;
+    let mut limited = policy(RestartCondition::Any);
+    limited.max_attempts = 1;
+    let web = world.add_service("web", with_policy(limited)).await;
+    for running_after_the_crash in [1, 0] {
+        for _ in 0..3 {
+            world.pass(seconds(30)).await;
+            world.reboot().await;
+            world.pass(seconds(30)).await;
+            assert_eq!(world.running(web).len(), 1);
+        }
+        world.end(&world.running(web)[0].id, TaskState::Failed).await;
+        world.pass(seconds(30)).await;
+        assert_eq!(world.running(web).len(), running_after_the_crash);
+    }
+}
+
+#[tokio::test]
 async fn only_restarts_within_the_window_count() {
     // (seconds that a task lives, window, delay, whether the limit of 2 stops it)
     for (lives, window, delay, stops) in [

@@ -109,11 +109,15 @@ fn complete(cluster: &mut Cluster, unix_seconds: u64, rng: &mut impl CryptoRng) 
     let before = keys.len();
     for subsystem in SUBSYSTEMS {
         while keys.iter().filter(|key| key.subsystem == subsystem).count() < KEYS_EACH {
-            // As in SwarmKit, the clock has the last time that was used. Engines ignore a new key
-            // with the time of one that they have.
+            // Engines ignore a new key with the time of one that they have. A stock leader leaves
+            // the last time that it has used in the clock.
             *clock = clock.saturating_add(1).max(unix_seconds);
             keys.push(new_key(subsystem, *clock, rng));
         }
+    }
+    if keys.len() > before {
+        // An older leader takes the clock's value for its next key.
+        *clock = clock.saturating_add(1);
     }
     keys.len() > before
 }
@@ -164,7 +168,7 @@ mod tests {
         assert!(complete(&mut cluster, start, &mut rng));
         assert_eq!(times(&cluster, "networking:gossip"), [start, start + 1, start + 2]);
         assert_eq!(times(&cluster, "networking:ipsec"), [start + 3, start + 4, start + 5]);
-        assert_eq!(cluster.encryption_key_lamport_clock, start + 5);
+        assert_eq!(cluster.encryption_key_lamport_clock, start + 6);
         let mut keys: Vec<_> =
             cluster.network_bootstrap_keys.iter().map(|k| k.key.clone()).collect();
         keys.sort();
@@ -181,8 +185,8 @@ mod tests {
         complete(&mut cluster, 0, &mut rng);
         rotate(&mut cluster);
         complete(&mut cluster, 0, &mut rng);
-        assert_eq!(times(&cluster, "networking:gossip"), [101, 102, 106]);
-        assert_eq!(times(&cluster, "networking:ipsec"), [104, 105, 107]);
+        assert_eq!(times(&cluster, "networking:gossip"), [101, 102, 107]);
+        assert_eq!(times(&cluster, "networking:ipsec"), [104, 105, 108]);
     }
 
     #[tokio::test(start_paused = true)]

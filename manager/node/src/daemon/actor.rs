@@ -457,12 +457,13 @@ impl Actor {
                 self.failed(error, unlock_key, false)
             }
         };
-        self.state.send_replace(state);
         // A node that could start without new room would otherwise stop again at once.
         if self.waiting.is_some() && self.reserve.release_part() {
             warn!("the disk is full; using a part of the reserved space");
             self.state.send_replace(State::Pending);
             self.reopen().await;
+        } else {
+            self.state.send_replace(state);
         }
     }
 

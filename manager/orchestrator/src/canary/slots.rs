@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    task::{created_at, ended_by_itself, is_alive, state},
+    task::{created_at, ended_by_itself, is_alive, label, state},
     task_source::TaskSource,
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
@@ -30,8 +30,7 @@ pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]
     let began = record.flatten().map_or(0, |record| record.since_version);
     let age = |task: &&Arc<Task>| {
         let written = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
-        let is_temporary = (task.annotations.as_ref())
-            .is_some_and(|annotations| annotations.labels.contains_key(UNTIL_CANARY_LABEL));
+        let is_temporary = label(task, UNTIL_CANARY_LABEL).is_some();
         let spec_version = task.spec_version.map(|version| version.index);
         (!is_temporary, written > began, created_at(task), spec_version)
     };

@@ -56,6 +56,7 @@ redacted! {
     skep::ResticCommand { host, tags, snapshot_id, task_id; command }
     skep::ReadBackupResponse { is_end; data }
     skep::AcmeAccount { directory, email, profile, url; key }
+    skep::DnsZone { name, provider, server, key_name; secret }
     skep::AddReceiverRequest { name, format; url }
     skep::NotificationReceiver { name, format; url }
     skep::SiteCertificate { name, issued, renew_at, order_url, failures, error; order_key }

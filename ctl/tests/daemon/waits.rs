@@ -296,6 +296,7 @@ const ROWS: &[Row] = &[
 /// Commands that cannot be held in a simulated swarm.
 const WITHOUT_ROW: &[&str] = &[
     // These need a CA or a plugin, or end at once. `transcripts/outages.rs` has them.
+    "certificate order",
     "certificate renew",
     "volume cancel",
     "volume detach",

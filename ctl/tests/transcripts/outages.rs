@@ -3,8 +3,9 @@
 use prost::Message;
 use skep_proto::{
     skep::{
-        CertificateSummary, GetKeysResponse, IssuedCertificate, ListCertificatesResponse,
-        VolumeChange, VolumeOperation, VolumeOperations, volume_operation::Phase,
+        CertificateChange, CertificateSummary, GetKeysResponse, IssuedCertificate,
+        ListCertificatesResponse, VolumeChange, VolumeOperation, VolumeOperations,
+        volume_operation::Phase,
     },
     swarmkit::{ListVolumesResponse, Volume, VolumePublishStatus, volume_publish_status::State},
 };
@@ -32,6 +33,18 @@ fn certificate_renew_continues() {
     let renewed = listed(Some(IssuedCertificate::default()));
     restart_between(&daemon, "ListCertificates", listed(None), renewed);
     assert_eq!(daemon.skep(&["certificate", "renew", "a.test"]), "Renewed a.test\n");
+}
+
+#[test]
+fn certificate_order_continues() {
+    let daemon = FakeDaemon::start(World::active());
+    let (name, issued) = ("*.a.test".to_owned(), Some(IssuedCertificate::default()));
+    let change = CertificateChange { names: vec![name.clone()], ..Default::default() };
+    daemon.world().answer_next("OrderWildcard", Ok(change.encode_to_vec()));
+    let certificates = vec![CertificateSummary { name, issued, ..Default::default() }];
+    let listed = ListCertificatesResponse { certificates, ..Default::default() };
+    restart_between(&daemon, "ListCertificates", ListCertificatesResponse::default(), listed);
+    assert_eq!(daemon.skep(&["certificate", "order", "*.a.test"]), "Issued *.a.test\n");
 }
 
 #[test]

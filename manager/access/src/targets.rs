@@ -100,6 +100,9 @@ targets! {
     skep::ImportCertificateRequest: |request, _| named("certificate").flag(request.dry_run, "dry run");
     skep::RenewCertificateRequest: |request, _| named(&request.name);
     skep::RemoveCertificateRequest: |request, _| named(&request.name).flag(request.dry_run, "dry run");
+    skep::OrderWildcardRequest: |request, _| named(&request.name);
+    skep::AddDnsZoneRequest: |request, _| named(request.zone.as_ref().map_or("", |zone| &zone.name));
+    skep::RemoveDnsZoneRequest: |request, _| named(&request.name);
     skep::AddReceiverRequest: |request, _| named(&request.name);
     skep::ReceiverRequest: |request, _| named(&request.name);
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);

@@ -17,7 +17,7 @@ impl Https {
         let binding = Some(request.binding_id)
             .filter(|id| !id.is_empty())
             .map(|id| ExternalAccountKey::new(id, &request.binding_key));
-        acme::register(&mut account, binding).await?;
+        acme::register(&acme::Client::of(&account).await?, &mut account, binding).await?;
         self.store
             .update(|tx| -> Result<()> {
                 Ok(repair(tx, &account)?.apply(tx).map_err(RecordError::from)?)
@@ -39,10 +39,17 @@ fn changed(old: &AcmeAccount, request: &SetAcmeAccountRequest) -> Result<AcmeAcc
         url => url,
     };
     // Only the address carries over to another CA.
-    let kept = if directory == old.directory { old.clone() } else { AcmeAccount::default() };
+    let mut kept = if directory == old.directory { old.clone() } else { AcmeAccount::default() };
     let email = request.email.as_deref().unwrap_or(&old.email).trim();
     if !email.contains('@') || email.contains([' ', ',', '<']) {
         return Err(invalid("the CA needs one email address; give it with --email"));
+    }
+    // Another key for external account binding asks for another account.
+    if !request.binding_id.is_empty() {
+        if !kept.binding_id.is_empty() && kept.binding_id != request.binding_id {
+            kept.url.clear();
+        }
+        kept.binding_id.clone_from(&request.binding_id);
     }
     Ok(AcmeAccount {
         directory: directory.to_owned(),
@@ -51,4 +58,26 @@ fn changed(old: &AcmeAccount, request: &SetAcmeAccountRequest) -> Result<AcmeAcc
         profile: request.profile.clone().unwrap_or(kept.profile),
         ..kept
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_binding_gives_another_account() {
+        for (stored, given, url) in
+            [("k1", "k1", "u"), ("k1", "", "u"), ("", "k1", "u"), ("k1", "k2", "")]
+        {
+            let old = AcmeAccount {
+                directory: "https://ca.test".into(),
+                email: "a@a.org".into(),
+                url: "u".into(),
+                binding_id: stored.into(),
+                ..Default::default()
+            };
+            let request = SetAcmeAccountRequest { binding_id: given.into(), ..Default::default() };
+            assert_eq!(changed(&old, &request).unwrap().url, url, "{stored} {given}");
+        }
+    }
 }

@@ -1,15 +1,36 @@
 //! The requests that leave the swarm. `acme` makes them, and tests have a CA in virtual time.
 
-use std::ops::Range;
+use std::{net::IpAddr, ops::Range};
 
 use skep_proto::skep::AcmeAccount;
 
 use crate::error::Result;
 
+/// The words of a [`CheckProblem`] if the name is reached, and the answer is wrong.
+pub const OTHER_SERVER: &str = "a server answers that does not have this swarm's challenges";
+
+/// How the swarm proves that it controls a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// HTTP-01: the proxies give the answer.
+    Http,
+    /// DNS-01: the answer is the value of a TXT record.
+    Dns,
+}
+
+/// Why the leader's request for a name has not reached a proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckProblem {
+    /// The address of the name that has failed, if it has any.
+    pub address: Option<IpAddr>,
+    /// What is wrong, and what to do.
+    pub text: String,
+}
+
 /// What an order needs next.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// The proxies must give this answer. Then the CA is asked to validate, unless it does already.
+    /// The swarm publishes this answer. Then the CA is asked to validate, unless it does already.
     Challenge {
         token: String,
         answer: String,
@@ -36,10 +57,10 @@ pub trait Authority: Send + Sync {
         name: &str,
         replaces: Option<&str>,
     ) -> Result<String>;
-    async fn poll(&self, account: &AcmeAccount, url: &str) -> Result<Step>;
-    async fn validate(&self, account: &AcmeAccount, url: &str) -> Result<()>;
+    async fn poll(&self, account: &AcmeAccount, url: &str, method: Method) -> Result<Step>;
+    async fn validate(&self, account: &AcmeAccount, url: &str, method: Method) -> Result<()>;
     async fn finalize(&self, account: &AcmeAccount, url: &str, request: &[u8]) -> Result<()>;
     async fn window(&self, account: &AcmeAccount, chain: &str) -> Result<Window>;
     /// Requests a challenge as the CA will, and returns what is wrong. Its answer is the token.
-    async fn check(&self, name: &str, token: &str) -> Option<String>;
+    async fn check(&self, name: &str, token: &str) -> Option<CheckProblem>;
 }

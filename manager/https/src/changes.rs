@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{containers::reporter, node::is_lost};
-use skep_proto::skep::{AcmeAccount, SiteCertificate};
+use skep_proto::skep::{AcmeAccount, DnsChallenge, SiteCertificate};
 use skep_resources::Typed as _;
 use skep_store::{Event, Watcher};
 use tokio::time::{Instant, sleep};
@@ -23,13 +23,15 @@ pub async fn next(mut watcher: Watcher, service_ids: &BTreeSet<String>) {
             change.object().is_some_and(|task| service_ids.contains(&task.service_id))
         }
         Event::Resource(change) => change.object().is_some_and(|resource| {
-            [AcmeAccount::KIND, SiteCertificate::KIND].contains(&&*resource.kind)
+            [AcmeAccount::KIND, DnsChallenge::KIND, SiteCertificate::KIND].contains(&&*resource.kind)
         }),
         Event::Node(change) => {
             let [old, new] = [&change.old, &change.new]
                 .map(|node| node.as_ref().map(|node| (is_lost(node), reporter(node))));
             old != new
         }
+        // A route is closed while the secret with its users is missing.
+        Event::Secret(_) => true,
         _ => false,
     };
     while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(matters)) {}

@@ -4,6 +4,8 @@ use skep_resources::{ReadError, RecordError};
 use skep_store::UpdateError;
 use tonic::Status;
 
+const TEXT_CHARS_MAX: usize = 400;
+
 /// Why something was not done with a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpsError {
@@ -17,7 +19,10 @@ pub enum HttpsError {
     Refused(String),
     #[error("the CA's rate limit is reached: {detail}")]
     RateLimited { detail: String, seconds: i64 },
-    /// The CA or the proxies are away. The order can continue later.
+    /// The CA or the DNS provider wants the request again soon. That is no failure yet.
+    #[error("{peer} is busy: {detail}")]
+    Busy { peer: &'static str, detail: String, seconds: i64 },
+    /// The CA, the DNS provider or the proxies are away. The order can continue later.
     #[error("{0}")]
     Unavailable(String),
     /// The leadership has ended, or the operator has replaced the certificate.
@@ -31,6 +36,11 @@ pub type Result<T> = std::result::Result<T, HttpsError>;
 
 pub fn invalid(why: impl ToString) -> HttpsError {
     HttpsError::Invalid(why.to_string())
+}
+
+/// Another server's text, as it is stored.
+pub fn short(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(TEXT_CHARS_MAX).collect()
 }
 
 impl From<ReadError> for HttpsError {

@@ -1,10 +1,16 @@
 //! The jobs that a name can need: which one is next, and how it is done.
 
+use std::net::IpAddr;
+
+use skep_objects::{names, node};
 use skep_proto::skep::{AcmeAccount, CertificateSource as Source, SiteCertificate};
 use skep_resources::https as stored;
+use skep_store::Tables;
 
 use crate::{
-    Https,
+    Https, adoption,
+    authority::OTHER_SERVER,
+    dns,
     error::Result,
     order,
     requests::{RECORDS_MAX, modify},
@@ -29,7 +35,7 @@ pub fn new_names<'s>(sites: &'s Sites<'_>, now: i64) -> Vec<&'s String> {
     let names = sites
         .owners
         .keys()
-        .filter(|name| !sites.records.contains_key(*name) && sites.wildcard(name, now).is_none());
+        .filter(|name| !sites.records.contains_key(*name) && !sites.is_covered(name, now));
     names.take(RECORDS_MAX.saturating_sub(sites.records.len())).collect()
 }
 
@@ -45,8 +51,10 @@ pub fn next(
     now: i64,
 ) -> Option<(i64, Job)> {
     if !sites.is_ordered(record, now) {
-        return (record.source() != Source::Uploaded)
-            .then(|| (schedule::removal_at(record), Job::Remove));
+        // Traefik would prefer it to the wildcard that replaces it.
+        let is_replaced = is_valid(record, now) && sites.is_covered(&record.name, now);
+        let at = if is_replaced { now } else { schedule::removal_at(record) };
+        return (record.source() != Source::Uploaded).then_some((at, Job::Remove));
     }
     let order_at = schedule::order_at(record);
     // A check comes before each order, to explain it if it fails.
@@ -60,7 +68,9 @@ pub fn next(
     let check =
         is_failing(record).then_some((checked_at + check_interval(record, now), Job::Check));
     let window = is_valid(record, now).then_some((record.window_check_at, Job::AskWindow));
-    [Some(order), check, window].into_iter().flatten().min()
+    let trial = adoption::is_unproven(record)
+        .then_some((checked_at + adoption::CHECK_INTERVAL, Job::Check));
+    [Some(order), check, trial, window].into_iter().flatten().min()
 }
 
 /// The seconds between the checks of a failing name. They grow as it gets less likely that
@@ -85,7 +95,14 @@ pub async fn run(
     match job {
         Job::Order => order::run(https, account, record.clone()).await,
         Job::Check => {
-            let problem = https.authority.check(name, token).await.unwrap_or_default();
+            let mut problem = check(https, name, token).await.unwrap_or_default();
+            // That ends when the operator removes the resolver, as the last step of the move.
+            if problem.contains(OTHER_SERVER)
+                && https.now() + CHECK_LIFETIME < record.renew_at
+                && Sites::of(&https.store.view()).traefiks.answer_challenges()
+            {
+                problem.clear();
+            }
             if problem == record.check_problem {
                 return Ok(());
             }
@@ -116,4 +133,30 @@ pub async fn run(
             Ok(written.await?)
         }
     }
+}
+
+/// What would make an order fail.
+async fn check(https: &Https, name: &str, token: &str) -> Option<String> {
+    match dns::locate(https, name).await {
+        Ok(Some(_)) => return None,
+        Ok(None) => {}
+        Err(error) => return Some(error.to_string()),
+    }
+    let problem = https.authority.check(name, token).await?;
+    let down = problem.address.and_then(|address| down_machine(&https.store.view(), address));
+    Some(down.unwrap_or(problem.text))
+}
+
+/// The CA tries only one address of a name, so one machine that is down can fail each order.
+fn down_machine(tables: &Tables, address: IpAddr) -> Option<String> {
+    let machines = Vec::from_iter(node::machines(tables).filter(|node| {
+        node.status.as_ref().is_some_and(|status| status.addr.parse() == Ok(address))
+    }));
+    // A machine that has joined again has a second node, which stays down.
+    let machine = machines.first().filter(|_| machines.iter().all(|node| node::is_lost(node)))?;
+    Some(format!(
+        "its DNS record points to {address}, the machine {}, which is down; start it, or remove \
+         that address from the record",
+        names::hostname(machine)
+    ))
 }

@@ -6,12 +6,13 @@ use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use skep_proto::skep::{
     AcmeAccount, CertificateSource as Source, IssuedCertificate, SiteCertificate,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::{
     Https, HttpsError,
-    authority::Step,
+    authority::{Method, Step},
+    dns::{self, Location, PROPAGATION_TIMEOUT},
     error::{Result, invalid},
     pem,
     requests::modify,
@@ -24,18 +25,12 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The delay between polls doubles from the first value to the second.
 const POLL_DELAY_MIN: Duration = Duration::from_millis(100);
 const POLL_DELAY_MAX: Duration = Duration::from_secs(5);
+/// A challenge that is still pending after this time is requested again. Some CAs try only once.
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Stores the certificate or the failure. Fails only if it cannot.
 pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertificate) -> Result<()> {
-    let ordered = async {
-        if record.order_url.is_empty() {
-            place(https, account, &mut record).await?;
-        }
-        complete(https, account, &record).await
-    };
-    let timed_out =
-        |_| Err(HttpsError::Unavailable("the CA has not completed the order in time".into()));
-    match timeout(ORDER_TIMEOUT, ordered).await.unwrap_or_else(timed_out) {
+    match attempt(https, account, &mut record).await {
         Ok(issued) => {
             info!(name = record.name, serial = issued.serial, "a certificate was issued");
             let has_service = record.source() == Source::Uploaded
@@ -50,7 +45,11 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
         }
         Err(error @ HttpsError::Interrupted(_)) => Err(error),
         Err(error) => {
-            warn!(name = record.name, %error, "the order of a certificate failed");
+            if matches!(error, HttpsError::Busy { .. }) {
+                info!(name = record.name, %error, "the order of a certificate is delayed");
+            } else {
+                warn!(name = record.name, %error, "the order of a certificate failed");
+            }
             modify(&https.store, &record, |current| {
                 schedule::note_failure(current, &error, https.now())
             })
@@ -58,6 +57,24 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
             .map(drop)
         }
     }
+}
+
+async fn attempt(
+    https: &Https,
+    account: &AcmeAccount,
+    record: &mut SiteCertificate,
+) -> Result<IssuedCertificate> {
+    let location = dns::locate(https, &record.name).await?;
+    let limit = ORDER_TIMEOUT + location.as_ref().map_or(Duration::ZERO, |_| PROPAGATION_TIMEOUT);
+    let ordered = async {
+        if record.order_url.is_empty() {
+            place(https, account, record).await?;
+        }
+        complete(https, account, record, location.as_ref()).await
+    };
+    let timed_out =
+        |_| Err(HttpsError::Unavailable("the CA has not completed the order in time".into()));
+    timeout(limit, ordered).await.unwrap_or_else(timed_out)
 }
 
 async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificate) -> Result<()> {
@@ -80,23 +97,42 @@ async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificat
     Ok(())
 }
 
+/// Uses DNS-01 if the challenge has a `location`.
 async fn complete(
     https: &Https,
     account: &AcmeAccount,
     record: &SiteCertificate,
+    location: Option<&Location>,
 ) -> Result<IssuedCertificate> {
     let (authority, url) = (&https.authority, &record.order_url);
-    let (mut published, mut delay) = (None, POLL_DELAY_MIN);
+    let method = if location.is_some() { Method::Dns } else { Method::Http };
+    let (mut published, mut requested_at, mut delay) = (None, None::<Instant>, POLL_DELAY_MIN);
+    let mut dns_problem = None;
     loop {
-        match authority.poll(account, url).await? {
-            Step::Challenge { token, answer, is_validating } if published.is_none() => {
-                published = Some(https.proxies.add(&token, &answer));
-                if !is_validating {
-                    https.proxies.wait_for(&token).await?;
-                    authority.validate(account, url).await?;
+        let step = authority.poll(account, url, method).await;
+        if let (Err(HttpsError::Refused(why)), Some(problem)) = (&step, &dns_problem) {
+            return Err(HttpsError::Refused(format!("{why}; {problem}")));
+        }
+        match step? {
+            Step::Challenge { token, answer, is_validating } => {
+                if method == Method::Http && published.is_none() {
+                    published = Some(https.proxies.add(&token, &answer));
+                }
+                if !is_validating
+                    && requested_at.is_none_or(|at| at.elapsed() >= VALIDATION_TIMEOUT)
+                {
+                    match location {
+                        _ if requested_at.is_some() => {}
+                        Some(location) => {
+                            dns_problem = dns::publish(https, record, location, &answer).await?;
+                        }
+                        None => https.proxies.wait_for(&token).await?,
+                    }
+                    authority.validate(account, url, method).await?;
+                    requested_at = Some(Instant::now());
                 }
             }
-            Step::Challenge { .. } | Step::Wait => {}
+            Step::Wait => {}
             Step::Finalize => {
                 authority.finalize(account, url, &signing_request(record).map_err(invalid)?).await?
             }

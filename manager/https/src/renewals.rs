@@ -20,6 +20,7 @@ use crate::{
     job::{self, Job},
     schedule::MINUTE,
     sites::Sites,
+    wildcards,
 };
 
 /// Jobs of one kind at a time. Checks that wait for a timeout then delay no order.
@@ -105,7 +106,9 @@ impl Renewals<'_> {
             };
             self.workers.wake(name.clone(), |_| worker);
         }
-        all.iter().map(|(_, at, ..)| *at).filter(|at| *at > now).min()
+        let wildcards = sites.records.values().filter(|record| record.name.starts_with('*'));
+        let uncovered_at = wildcards.map(wildcards::covers_until);
+        all.iter().map(|(_, at, ..)| *at).chain(uncovered_at).filter(|at| *at > now).min()
     }
 
     fn checked_at(&self, name: &str) -> i64 {

@@ -17,9 +17,21 @@ const BACKOFF: [i64; 4] = [MINUTE, 10 * MINUTE, 100 * MINUTE, DAY];
 pub const CHECK_DELAY: i64 = MINUTE;
 /// After this many failures, a check that passes again no longer ends the backoff.
 const EARLY_RETRIES_MAX: u32 = 50;
+/// A CA that is busy for longer than this counts as failing.
+const BUSY_TIMEOUT: i64 = HOUR;
 
 pub fn lifetime(issued: &IssuedCertificate) -> i64 {
     issued.not_after.saturating_sub(issued.not_before)
+}
+
+/// When an uploaded certificate should be replaced.
+pub fn replacement_at(issued: &IssuedCertificate) -> i64 {
+    issued.not_after - (lifetime(issued) / 3).min(30 * DAY)
+}
+
+/// When so little of a certificate's lifetime is left that somebody must act.
+pub fn urgent_at(issued: &IssuedCertificate) -> i64 {
+    issued.not_after - (lifetime(issued) / 6).min(7 * DAY)
 }
 
 /// The time of the next order, or of the next step of the open one.
@@ -67,6 +79,16 @@ pub fn note_check(record: &mut SiteCertificate, problem: String) {
 }
 
 pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) {
+    if let HttpsError::Busy { seconds, .. } = error {
+        if record.busy_since == 0 {
+            record.busy_since = now;
+        }
+        if now < record.busy_since + BUSY_TIMEOUT {
+            return postpone(record, error, now + seconds);
+        }
+    } else {
+        record.busy_since = 0;
+    }
     let mut delay = BACKOFF[(record.failures as usize).min(BACKOFF.len() - 1)];
     if let Some(issued) = record.issued.as_ref().filter(|issued| now < issued.not_after) {
         delay = delay.min((issued.not_after - now) / 4).max(MINUTE);
@@ -77,7 +99,7 @@ pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) 
             record.limited_until = now + seconds;
             delay = delay.min(HOUR);
         }
-        HttpsError::Unavailable(_) => delay = delay.min(HOUR),
+        HttpsError::Unavailable(_) | HttpsError::Busy { .. } => delay = delay.min(HOUR),
         _ => keeps_order = false,
     }
     if !keeps_order || record.order_url.is_empty() {
@@ -88,6 +110,19 @@ pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) 
     record.failures = record.failures.saturating_add(1);
     record.error = error.to_string();
     record.retry_at = now + delay;
+}
+
+/// Continues the order later, without counting a failure.
+fn postpone(record: &mut SiteCertificate, cause: &HttpsError, until: i64) {
+    // The CA has not accepted the order.
+    if record.order_url.is_empty() {
+        record.attempts.pop();
+    }
+    // Nobody waits for a renewal, and an error would be a warning.
+    if record.issued.is_none() {
+        record.error = cause.to_string();
+    }
+    record.retry_at = until;
 }
 
 /// Replaces the certificate, and forgets the order and all failures.

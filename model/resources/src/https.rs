@@ -1,6 +1,6 @@
-//! The account at an ACME CA, and the certificates of services' host names.
+//! The account at an ACME CA, the certificates of services' host names, and what DNS-01 needs.
 
-use skep_proto::skep::{AcmeAccount, SiteCertificate};
+use skep_proto::skep::{AcmeAccount, DnsChallenge, DnsZone, SiteCertificate};
 use skep_store::Tables;
 
 use crate::{ReadError, Typed, get};
@@ -22,6 +22,26 @@ impl Typed for SiteCertificate {
 
     fn key(&self) -> Vec<String> {
         vec![self.name.clone()]
+    }
+}
+
+impl Typed for DnsZone {
+    const KIND: &'static str = "skep.dns-zone";
+    const MESSAGE: &'static str = "skep.v1.DnsZone";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.name.clone()]
+    }
+}
+
+impl Typed for DnsChallenge {
+    const KIND: &'static str = "skep.dns-challenge";
+    const MESSAGE: &'static str = "skep.v1.DnsChallenge";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.zone.clone(), self.record_name.clone(), self.value.clone()]
     }
 }
 

@@ -63,14 +63,15 @@ pub fn is_reserved(name: &str) -> bool {
 /// Whether resources of this kind hold keys or digests, which no reply may contain.
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
-        AcmeAccount, BackupRepository, IdentityProvider, NotificationReceiver, SiteCertificate,
-        User, UserAuthority,
+        AcmeAccount, BackupRepository, DnsZone, IdentityProvider, NotificationReceiver,
+        SiteCertificate, User, UserAuthority,
     };
     [
         User::KIND,
         UserAuthority::KIND,
         IdentityProvider::KIND,
         AcmeAccount::KIND,
+        DnsZone::KIND,
         SiteCertificate::KIND,
         NotificationReceiver::KIND,
         BackupRepository::KIND,

@@ -1140,6 +1140,50 @@ pub struct AcmeAccount {
     /// PKCS #8.
     #[prost(bytes = "bytes", tag = "6")]
     pub key: ::prost::bytes::Bytes,
+    /// The ID of the key for external account binding that the account was created with. Older leaders drop it.
+    #[prost(string, tag = "7")]
+    pub binding_id: ::prost::alloc::string::String,
+}
+/// A zone in which the leader may write the records of DNS-01. Stored as a resource.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DnsZone {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "DnsProvider", tag = "2")]
+    pub provider: i32,
+    /// The TSIG key, or Cloudflare's token.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub secret: ::prost::bytes::Bytes,
+    /// For RFC 2136: the primary server as HOST:PORT, and the name and algorithm of the key.
+    #[prost(string, tag = "4")]
+    pub server: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub key_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub key_algorithm: ::prost::alloc::string::String,
+    /// What Cloudflare has said about the zone when it was added.
+    #[prost(string, tag = "7")]
+    pub cloudflare_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "8")]
+    pub name_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A TXT record that may exist. It is stored as a resource before the record is written, so that any leader can remove it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DnsChallenge {
+    #[prost(string, tag = "1")]
+    pub zone: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub record_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub value: ::prost::alloc::string::String,
+    /// The order that needs it.
+    #[prost(string, tag = "4")]
+    pub certificate_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub order_url: ::prost::alloc::string::String,
+    #[prost(int64, tag = "6")]
+    pub written_at: i64,
 }
 /// Stored as a resource, one for each name. An imported certificate is stored for each of its names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1189,6 +1233,9 @@ pub struct SiteCertificate {
     /// Why the leader's own request for the name did not reach a proxy.
     #[prost(string, tag = "16")]
     pub check_problem: ::prost::alloc::string::String,
+    /// Since when the CA or the DNS provider has asked to try again later. Older leaders drop it.
+    #[prost(int64, tag = "17")]
+    pub busy_since: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -1235,6 +1282,18 @@ pub struct ListCertificatesResponse {
     /// Without its key.
     #[prost(message, optional, tag = "3")]
     pub account: ::core::option::Option<AcmeAccount>,
+    /// Of the selected services, beyond what the certificates say.
+    #[prost(message, repeated, tag = "10")]
+    pub route_warnings: ::prost::alloc::vec::Vec<RouteWarning>,
+}
+/// Why a service does not get the requests for a name or a path.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteWarning {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// A sentence that names the service.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateSummary {
@@ -1332,7 +1391,7 @@ pub struct SetAcmeAccountRequest {
     pub roots: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "4")]
     pub profile: ::core::option::Option<::prost::alloc::string::String>,
-    /// External account binding. It is not stored.
+    /// External account binding. The key is not stored.
     #[prost(string, tag = "5")]
     pub binding_id: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "6")]
@@ -1363,6 +1422,34 @@ pub struct RemoveCertificateRequest {
     pub force: bool,
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OrderWildcardRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddDnsZoneRequest {
+    #[prost(message, optional, tag = "1")]
+    pub zone: ::core::option::Option<DnsZone>,
+    /// The name of the TXT record for the test; empty for the challenge of the zone's own name.
+    #[prost(string, tag = "2")]
+    pub test_record: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDnsZonesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDnsZonesResponse {
+    /// Without their secrets.
+    #[prost(message, repeated, tag = "1")]
+    pub zones: ::prost::alloc::vec::Vec<DnsZone>,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveDnsZoneRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateChange {
@@ -1421,6 +1508,9 @@ pub struct SiteCheck {
     /// Changes with the service's spec and running tasks. The node then repeats the check soon.
     #[prost(uint64, tag = "5")]
     pub revision: u64,
+    /// For a route that keeps the node out: some tasks as IP:PORT. The node connects to them instead.
+    #[prost(string, repeated, tag = "6")]
+    pub task_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `SiteCheck`.
 pub mod site_check {
@@ -1538,10 +1628,36 @@ pub mod site_failure {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
+pub enum DnsProvider {
+    Rfc2136 = 0,
+    Cloudflare = 1,
+}
+impl DnsProvider {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Rfc2136 => "DNS_PROVIDER_RFC2136",
+            Self::Cloudflare => "DNS_PROVIDER_CLOUDFLARE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DNS_PROVIDER_RFC2136" => Some(Self::Rfc2136),
+            "DNS_PROVIDER_CLOUDFLARE" => Some(Self::Cloudflare),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
 pub enum CertificateSource {
     /// Renewed while a service has the name.
     Ordered = 0,
-    /// From another ACME client; renewed until it is removed.
+    /// From another ACME client, or a wildcard that an administrator has ordered; renewed until it is removed.
     Adopted = 1,
     /// Not renewed.
     Uploaded = 2,
@@ -1575,6 +1691,11 @@ crate::grpc::impl_wire!(CertificateChange);
 crate::grpc::impl_wire!(ImportCertificateRequest);
 crate::grpc::impl_wire!(RenewCertificateRequest);
 crate::grpc::impl_wire!(RemoveCertificateRequest);
+crate::grpc::impl_wire!(OrderWildcardRequest);
+crate::grpc::impl_wire!(AddDnsZoneRequest);
+crate::grpc::impl_wire!(ListDnsZonesRequest);
+crate::grpc::impl_wire!(ListDnsZonesResponse);
+crate::grpc::impl_wire!(RemoveDnsZoneRequest);
 /// The client of `Certificates`.
 pub mod certificates_client {
     use tonic::codegen::*;
@@ -1631,6 +1752,40 @@ pub mod certificates_client {
                 .unary("/skep.v1.Certificates/RemoveCertificate", request.into_request())
                 .await
         }
+        /// The reply has no name if the wildcard is valid and renewed already.
+        pub async fn order_wildcard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OrderWildcardRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/OrderWildcard", request.into_request())
+                .await
+        }
+        /// Tests the credentials, and then creates or replaces the zone.
+        pub async fn add_dns_zone(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddDnsZoneRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/AddDnsZone", request.into_request())
+                .await
+        }
+        pub async fn list_dns_zones(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDnsZonesRequest>,
+        ) -> Result<tonic::Response<super::ListDnsZonesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/ListDnsZones", request.into_request())
+                .await
+        }
+        pub async fn remove_dns_zone(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveDnsZoneRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/RemoveDnsZone", request.into_request())
+                .await
+        }
     }
 }
 /// The server of `Certificates`.
@@ -1660,6 +1815,24 @@ pub mod certificates_server {
         async fn remove_certificate(
             &self,
             request: tonic::Request<super::RemoveCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        /// The reply has no name if the wildcard is valid and renewed already.
+        async fn order_wildcard(
+            &self,
+            request: tonic::Request<super::OrderWildcardRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        /// Tests the credentials, and then creates or replaces the zone.
+        async fn add_dns_zone(
+            &self,
+            request: tonic::Request<super::AddDnsZoneRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        async fn list_dns_zones(
+            &self,
+            request: tonic::Request<super::ListDnsZonesRequest>,
+        ) -> Result<tonic::Response<super::ListDnsZonesResponse>, tonic::Status>;
+        async fn remove_dns_zone(
+            &self,
+            request: tonic::Request<super::RemoveDnsZoneRequest>,
         ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
     }
     /// The leader answers. No reply contains a key.
@@ -1714,6 +1887,24 @@ pub mod certificates_server {
                         .unary(
                             request,
                             |service, call| T::remove_certificate(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/OrderWildcard" => {
+                    self.0
+                        .unary(request, |service, call| T::order_wildcard(service, call))
+                }
+                "/skep.v1.Certificates/AddDnsZone" => {
+                    self.0.unary(request, |service, call| T::add_dns_zone(service, call))
+                }
+                "/skep.v1.Certificates/ListDnsZones" => {
+                    self.0
+                        .unary(request, |service, call| T::list_dns_zones(service, call))
+                }
+                "/skep.v1.Certificates/RemoveDnsZone" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_dns_zone(service, call),
                         )
                 }
                 _ => crate::grpc::server::unimplemented(),
@@ -3422,6 +3613,78 @@ pub struct NodeReport {
     /// For how long the engine has accepted connections without answering; 0 while it answers.
     #[prost(uint64, tag = "14")]
     pub engine_silent_seconds: u64,
+    /// By the ID of the task, the TCP port of each container that exposes exactly one.
+    #[prost(btree_map = "string, uint32", tag = "20")]
+    pub exposed_ports: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// Set if the node has IPv6, and its proxy does not see the addresses of such visitors.
+    #[prost(message, optional, tag = "15")]
+    pub proxy_shared_address: ::core::option::Option<SharedAddress>,
+}
+/// The one address that all visitors over IPv6 have at a proxy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedAddress {
+    /// Empty if it is not known.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(enumeration = "shared_address::Cause", tag = "2")]
+    pub cause: i32,
+    /// The interface, or the engine's error.
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `SharedAddress`.
+pub mod shared_address {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        /// The proxy's container lacks the label for a bridge of its own.
+        NotAsked = 0,
+        OldEngine = 1,
+        /// With forwarding, the kernel would ignore the router advertisements of the interface.
+        RouterAdvertisements = 2,
+        /// The cause is gone, but the running proxy still has the bridge without IPv6.
+        NeedsRestart = 3,
+        Error = 4,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::NotAsked => "CAUSE_NOT_ASKED",
+                Self::OldEngine => "CAUSE_OLD_ENGINE",
+                Self::RouterAdvertisements => "CAUSE_ROUTER_ADVERTISEMENTS",
+                Self::NeedsRestart => "CAUSE_NEEDS_RESTART",
+                Self::Error => "CAUSE_ERROR",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_NOT_ASKED" => Some(Self::NotAsked),
+                "CAUSE_OLD_ENGINE" => Some(Self::OldEngine),
+                "CAUSE_ROUTER_ADVERTISEMENTS" => Some(Self::RouterAdvertisements),
+                "CAUSE_NEEDS_RESTART" => Some(Self::NeedsRestart),
+                "CAUSE_ERROR" => Some(Self::Error),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {

@@ -102,6 +102,7 @@ const SECRETS: &[&str] = &[
     ".skep.v1.ResticCommand",
     ".skep.v1.ReadBackupResponse",
     ".skep.v1.AcmeAccount",
+    ".skep.v1.DnsZone",
     ".skep.v1.AddReceiverRequest",
     ".skep.v1.NotificationReceiver",
     ".skep.v1.SiteCertificate",

@@ -2,11 +2,15 @@
 
 mod account;
 mod acme_json;
+mod files;
+mod dns;
 mod import;
+mod order;
 mod remove;
 mod renew;
 pub(crate) mod report;
 mod show;
+mod tsig_key;
 
 use std::convert::Infallible;
 
@@ -25,10 +29,14 @@ pub enum Command {
     List(show::List),
     Inspect(show::Inspect),
     Renew(renew::Renew),
+    Order(order::Order),
     Import(import::Import),
     #[command(name = "rm", visible_alias = "remove")]
     Remove(remove::Remove),
     Account(account::Account),
+    /// Manage the DNS zones for wildcards and private names
+    #[command(subcommand)]
+    Dns(dns::Command),
 }
 
 /// Runs a command of this group.
@@ -37,6 +45,8 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::List(list) => list.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
         Command::Renew(renew) => renew.run(session).await,
+        Command::Order(order) => order.run(session).await,
+        Command::Dns(command) => command.run(session).await,
         Command::Import(import) => import.run(session).await,
         Command::Remove(remove) => remove.run(session).await,
         Command::Account(account) => account.run(session).await,

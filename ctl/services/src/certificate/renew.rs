@@ -17,7 +17,16 @@ use skep_proto::skep::{
 use super::{list, named};
 
 /// Without any result for this long, the command stops waiting.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
+
+const RENEW: Words = Words { verb: "renew", done: "Renewed", noun: "renewal" };
+
+/// What the messages call the work.
+pub(super) struct Words {
+    pub verb: &'static str,
+    pub done: &'static str,
+    pub noun: &'static str,
+}
 
 /// Order certificates now, and wait for them
 ///
@@ -65,16 +74,18 @@ impl Renew {
             }
         }
         let wait = Wait::new(self.wait, false).with_default_timeout(PROGRESS_TIMEOUT);
-        failures.extend(follow(&mut session, open, wait).await?);
+        failures.extend(follow(&mut session, open, wait, RENEW).await?);
         all_done(failures)
     }
 }
 
-/// Prints each of the `open` names when it is renewed, and returns the failures of the others.
-async fn follow(
+/// Prints each of the `open` names when it has a new certificate, and returns the failures of the
+/// others.
+pub(super) async fn follow(
     session: &mut Session,
     mut open: BTreeMap<String, CertificateSummary>,
     mut wait: Wait,
+    words: Words,
 ) -> Result<Vec<Failure>, Failure> {
     let mut failures = Vec::new();
     while !open.is_empty() {
@@ -93,21 +104,22 @@ async fn follow(
         let ended = match wait.poll(poll).await {
             Ok(ended) => ended,
             Err(Stop::TimedOut(limit)) => {
-                let timed_out = |name| Stop::TimedOut(limit).into_failure(messages(name));
+                let timed_out = |name| Stop::TimedOut(limit).into_failure(words.messages(name));
                 failures.extend(open.keys().map(String::as_str).map(timed_out));
                 break;
             }
             Err(stop) => {
                 let names = Vec::from_iter(open.into_keys()).join(", ");
-                failures.push(stop.into_failure(messages(&names)));
+                failures.push(stop.into_failure(words.messages(&names)));
                 break;
             }
         };
         for now in ended {
             if open.remove(&now.name).is_some_and(|before| is_renewed(&before, &now)) {
-                session.output.line(format!("Renewed {}", now.name))?;
+                session.output.line(format!("{} {}", words.done, now.name))?;
             } else {
-                let text = format!("cannot renew {}: {}", now.name, now.problems.join("; "));
+                let text =
+                    format!("cannot {} {}: {}", words.verb, now.name, now.problems.join("; "));
                 failures.push(Failure::Invalid(one_line(&text)));
             }
         }
@@ -119,11 +131,13 @@ fn is_renewed(before: &CertificateSummary, now: &CertificateSummary) -> bool {
     now.issued.is_some() && now.issued != before.issued
 }
 
-fn messages(names: &str) -> Messages {
-    let hint = "see 'skep certificate ls'".to_owned();
-    Messages {
-        timed_out: format!("{names} was not renewed"),
-        interrupted: format!("interrupted; the renewal of {names} continues, {hint}"),
-        hint,
+impl Words {
+    fn messages(&self, names: &str) -> Messages {
+        let hint = "see 'skep certificate ls'".to_owned();
+        Messages {
+            timed_out: format!("{names} was not {}", self.done.to_lowercase()),
+            interrupted: format!("interrupted; the {} of {names} continues, {hint}", self.noun),
+            hint,
+        }
     }
 }

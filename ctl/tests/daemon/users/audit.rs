@@ -20,7 +20,8 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
     ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
-    ListLocalVolumes ListVolumeOperations ListCertificates ListReceivers ListServiceHealth";
+    ListLocalVolumes ListVolumeOperations ListCertificates ListDnsZones ListReceivers \
+    ListServiceHealth";
 
 const CLUSTER_VOLUME: &str =
     r#"{"Name":"data","Driver":"csi","ClusterVolumeSpec":{"AccessMode":{"BlockVolume":{}}}}"#;

@@ -104,6 +104,10 @@ rules! {
         ImportCertificate => admin().names::<skep::ImportCertificateRequest>();
         RenewCertificate => admin().names::<skep::RenewCertificateRequest>();
         RemoveCertificate => admin().names::<skep::RemoveCertificateRequest>();
+        OrderWildcard => admin().names::<skep::OrderWildcardRequest>();
+        AddDnsZone => admin().names::<skep::AddDnsZoneRequest>();
+        ListDnsZones => admin();
+        RemoveDnsZone => admin().names::<skep::RemoveDnsZoneRequest>();
     }
     "skep.v1.Containers" {
         ListContainers => needs(View).filters::<skep::ListContainersResponse>();

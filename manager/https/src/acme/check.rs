@@ -12,17 +12,21 @@ use tokio::{
     time::timeout,
 };
 
+use crate::authority::{CheckProblem, OTHER_SERVER};
+
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESSES_MAX: usize = 8;
 
-pub async fn problem(name: &str, token: &str) -> Option<String> {
+pub async fn problem(name: &str, token: &str) -> Option<CheckProblem> {
     let Ok(Ok(addrs)) = timeout(STEP_TIMEOUT, lookup_host((name, 80))).await else {
-        return Some(
-            "the name has no DNS record; point it at the machines that run the proxy".into(),
-        );
+        let text = "the name has no DNS record; point it at the machines that run the proxy";
+        return Some(CheckProblem { address: None, text: text.into() });
     };
     let addrs = BTreeSet::from_iter(addrs).into_iter().take(ADDRESSES_MAX);
-    join_all(addrs.map(|addr| problem_at(addr, name, token))).await.into_iter().flatten().next()
+    let problems = addrs.map(|addr| async move {
+        Some(CheckProblem { address: Some(addr.ip()), text: problem_at(addr, name, token).await? })
+    });
+    join_all(problems).await.into_iter().flatten().next()
 }
 
 async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String> {
@@ -30,8 +34,8 @@ async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String>
     match timeout(STEP_TIMEOUT, TcpStream::connect(addr)).await {
         Ok(Ok(_)) if is_answered(addr, name, token).await == Some(true) => None,
         Ok(Ok(_)) => Some(format!(
-            "its DNS record points to {ip}, where a server answers that does not have this \
-             swarm's challenges; correct the record, or the options of your own Traefik"
+            "its DNS record points to {ip}, where {OTHER_SERVER}; correct the record, or the \
+             options of your own Traefik"
         )),
         // This machine has no IPv6, which says nothing about the proxy.
         Ok(Err(error))
@@ -43,8 +47,12 @@ async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String>
         {
             None
         }
-        _ => Some(format!(
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Some(format!(
             "its DNS record points to {ip}, where port 80 is closed; open it, or correct the record"
+        )),
+        _ => Some(format!(
+            "its DNS record points to {ip}, which does not answer: the machine is down, or a \
+             firewall drops the requests to port 80"
         )),
     }
 }

@@ -2,35 +2,45 @@
 
 mod check;
 mod http_client;
+mod pace;
+mod registration;
+
+use std::time::Duration;
 
 use instant_acme::{
     Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
-    ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+    Identifier, NewOrder, Order, OrderStatus, Problem,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use skep_proto::skep::AcmeAccount;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::sleep};
 
-use self::http_client::builder;
+pub use self::{http_client::Client, registration::register};
 use crate::{
-    authority::{Authority, Step, Window},
-    error::{HttpsError, Result, invalid},
+    authority::{Authority, CheckProblem, Method, Step, Window},
+    error::{HttpsError, Result, invalid, short},
 };
 
-/// The longest text of a CA that is stored.
-const TEXT_CHARS_MAX: usize = 400;
+/// step-ca validates once for each request, and leaves the challenge pending if it cannot connect.
+const VALIDATIONS_MAX: u32 = 3;
+const VALIDATION_DELAY: Duration = Duration::from_secs(5);
 
-/// Keeps the client of the account that was used last.
+/// Keeps the client of the account that was used last, so that all orders share its pace.
 #[derive(Default)]
 pub struct Acme(Mutex<Option<(AcmeAccount, Account)>>);
 
 impl Acme {
+    #[cfg(test)]
+    pub async fn with_client(client: &Client, account: &AcmeAccount) -> Result<Acme> {
+        Ok(Acme(Mutex::new(Some((account.clone(), open(client, account).await?)))))
+    }
+
     async fn client(&self, account: &AcmeAccount) -> Result<Account> {
         let mut cached = self.0.lock().await;
         if let Some((_, client)) = cached.as_ref().filter(|(known, _)| known == account) {
             return Ok(client.clone());
         }
-        let client = open(account).await?;
+        let client = open(&Client::of(account).await?, account).await?;
         *cached = Some((account.clone(), client.clone()));
         Ok(client)
     }
@@ -38,47 +48,37 @@ impl Acme {
     async fn resume(&self, account: &AcmeAccount, url: &str) -> Result<Order> {
         Ok(self.client(account).await?.order(url.to_owned()).await?)
     }
-}
 
-async fn open(account: &AcmeAccount) -> Result<Account> {
-    let (url, directory) = (account.url.clone(), account.directory.clone());
-    Ok(builder(account).await?.from_parts(url, account.key[..].into(), directory).await?)
-}
-
-/// Updates the account's address at the CA, or creates the account if the CA does not know it.
-pub async fn register(
-    account: &mut AcmeAccount,
-    binding: Option<ExternalAccountKey>,
-) -> Result<()> {
-    let contact = format!("mailto:{}", account.email);
-    let contact = [contact.as_str()];
-    if !account.url.is_empty() && binding.is_none() {
-        let client = open(account).await?;
-        match client.update_contacts(&contact).await.map_err(HttpsError::from) {
-            Ok(()) => return check_profile(&client, &account.profile),
-            Err(HttpsError::Refused(_)) => {}
-            Err(error) => return Err(error),
+    /// Asks for the validation, unless it has begun. Returns the error of one that has failed at
+    /// once.
+    async fn request_validation(
+        &self,
+        account: &AcmeAccount,
+        url: &str,
+        method: Method,
+    ) -> Result<Option<Problem>> {
+        let mut order = self.resume(account, url).await?;
+        let mut authorizations = order.authorizations();
+        let missing = || no_challenge(method);
+        let mut authorization = authorizations.next().await.ok_or_else(missing)??;
+        if authorization.status != AuthorizationStatus::Pending {
+            return Ok(None);
+        }
+        let mut challenge = authorization.challenge(challenge_type(method)).ok_or_else(missing)?;
+        if challenge.status != ChallengeStatus::Pending {
+            return Ok(None);
+        }
+        match challenge.set_ready().await {
+            Ok(()) => Ok(None),
+            Err(Error::Api(problem)) => Ok(Some(problem)),
+            Err(error) => Err(error.into()),
         }
     }
-    let new = NewAccount {
-        contact: &contact,
-        terms_of_service_agreed: true,
-        only_return_existing: false,
-    };
-    let (client, credentials) =
-        builder(account).await?.create(&new, account.directory.clone(), binding.as_ref()).await?;
-    account.url = client.id().to_owned();
-    account.key = credentials.private_key().secret_pkcs8_der().to_vec().into();
-    check_profile(&client, &account.profile)
 }
 
-fn check_profile(client: &Account, profile: &str) -> Result<()> {
-    let mut known = Vec::from_iter(client.profiles().map(|profile| profile.name));
-    if profile.is_empty() || known.contains(&profile) {
-        return Ok(());
-    }
-    known.sort_unstable();
-    Err(invalid(short(&format!("the CA has no profile {profile}; it has: {}", known.join(", ")))))
+async fn open(client: &Client, account: &AcmeAccount) -> Result<Account> {
+    let (url, directory) = (account.url.clone(), account.directory.clone());
+    Ok(client.builder().from_parts(url, account.key[..].into(), directory).await?)
 }
 
 #[async_trait::async_trait]
@@ -100,16 +100,16 @@ impl Authority for Acme {
         Ok(self.client(account).await?.new_order(&order).await?.url().to_owned())
     }
 
-    async fn poll(&self, account: &AcmeAccount, url: &str) -> Result<Step> {
+    async fn poll(&self, account: &AcmeAccount, url: &str, method: Method) -> Result<Step> {
         let mut order = self.resume(account, url).await?;
         match order.state().status {
-            OrderStatus::Pending => challenge(&mut order).await,
+            OrderStatus::Pending => challenge(&mut order, method).await,
             OrderStatus::Ready => Ok(Step::Finalize),
             OrderStatus::Processing => Ok(Step::Wait),
             OrderStatus::Valid => Ok(order.certificate().await?.map_or(Step::Wait, Step::Issued)),
             OrderStatus::Invalid => {
                 // The challenge has the cause.
-                challenge(&mut order).await?;
+                challenge(&mut order, method).await?;
                 Err(HttpsError::Refused(
                     order.state().error.as_ref().map_or("the order is invalid".into(), describe),
                 ))
@@ -117,14 +117,14 @@ impl Authority for Acme {
         }
     }
 
-    async fn validate(&self, account: &AcmeAccount, url: &str) -> Result<()> {
-        let mut order = self.resume(account, url).await?;
-        let mut authorizations = order.authorizations();
-        let mut authorization = authorizations.next().await.ok_or_else(no_challenge)??;
-        let mut challenge =
-            authorization.challenge(ChallengeType::Http01).ok_or_else(no_challenge)?;
-        if challenge.status == ChallengeStatus::Pending {
-            challenge.set_ready().await?;
+    async fn validate(&self, account: &AcmeAccount, url: &str, method: Method) -> Result<()> {
+        let mut attempts = 1;
+        while let Some(problem) = self.request_validation(account, url, method).await? {
+            if attempts == VALIDATIONS_MAX {
+                return Err(Error::Api(problem).into());
+            }
+            attempts += 1;
+            sleep(VALIDATION_DELAY).await;
         }
         Ok(())
     }
@@ -142,15 +142,16 @@ impl Authority for Acme {
         })
     }
 
-    async fn check(&self, name: &str, token: &str) -> Option<String> {
+    async fn check(&self, name: &str, token: &str) -> Option<CheckProblem> {
         check::problem(name, token).await
     }
 }
 
 /// An order has one name, and so one authorization.
-async fn challenge(order: &mut Order) -> Result<Step> {
+async fn challenge(order: &mut Order, method: Method) -> Result<Step> {
+    let missing = || no_challenge(method);
     let mut authorizations = order.authorizations();
-    let mut authorization = authorizations.next().await.ok_or_else(no_challenge)??;
+    let mut authorization = authorizations.next().await.ok_or_else(missing)??;
     match authorization.status {
         AuthorizationStatus::Valid => return Ok(Step::Wait),
         AuthorizationStatus::Pending => {}
@@ -162,16 +163,31 @@ async fn challenge(order: &mut Order) -> Result<Step> {
             ));
         }
     }
-    let challenge = authorization.challenge(ChallengeType::Http01).ok_or_else(no_challenge)?;
+    let challenge = authorization.challenge(challenge_type(method)).ok_or_else(missing)?;
+    let key_authorization = challenge.key_authorization();
     Ok(Step::Challenge {
         token: challenge.token.clone(),
-        answer: challenge.key_authorization().as_str().to_owned(),
+        answer: match method {
+            Method::Http => key_authorization.as_str().to_owned(),
+            Method::Dns => key_authorization.dns_value(),
+        },
         is_validating: challenge.status != ChallengeStatus::Pending,
     })
 }
 
-fn no_challenge() -> HttpsError {
-    invalid("the CA offers no HTTP-01 challenge for this name; import a certificate")
+fn challenge_type(method: Method) -> ChallengeType {
+    match method {
+        Method::Http => ChallengeType::Http01,
+        Method::Dns => ChallengeType::Dns01,
+    }
+}
+
+fn no_challenge(method: Method) -> HttpsError {
+    let kind = match method {
+        Method::Http => "HTTP-01",
+        Method::Dns => "DNS-01",
+    };
+    invalid(format!("the CA offers no {kind} challenge for this name; import a certificate"))
 }
 
 fn identifier(chain: &str) -> Result<CertificateIdentifier<'static>> {
@@ -192,10 +208,6 @@ fn describe(problem: &Problem) -> String {
     short(problem.detail.as_deref().unwrap_or(kind(problem))) + advice
 }
 
-fn short(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(TEXT_CHARS_MAX).collect()
-}
-
 fn cause(error: &(dyn std::error::Error + 'static)) -> String {
     short(&skep_ca::error_text::cause(error))
 }
@@ -204,7 +216,7 @@ impl From<Error> for HttpsError {
     fn from(error: Error) -> HttpsError {
         match error {
             Error::Api(problem) if kind(&problem) == "badNonce" => {
-                HttpsError::Unavailable(describe(&problem))
+                HttpsError::Busy { peer: "the CA", detail: describe(&problem), seconds: 1 }
             }
             Error::Api(problem) => HttpsError::Refused(describe(&problem)),
             Error::Other(error) => {

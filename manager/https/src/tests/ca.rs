@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    net::Ipv4Addr,
     ops::Range,
     time::{Duration, UNIX_EPOCH},
 };
@@ -14,15 +15,18 @@ use skep_proto::skep::{AcmeAccount, ProxyCommand};
 use tokio::time::sleep;
 use tonic::Status;
 
+use super::name_servers::Zones;
 use crate::{
     HttpsError, Nodes,
-    authority::{Authority, Step, Window},
+    authority::{Authority, CheckProblem, Method, Step, Window},
     error::Result,
     schedule::{DAY, HOUR},
     seconds,
 };
 
 const LATENCY: Duration = Duration::from_millis(100);
+/// The address of all names.
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 pub struct Outside {
     pub clock: Clock,
@@ -45,6 +49,8 @@ pub struct State {
     pub are_daemons_away: bool,
     pub limited_until: i64,
     pub refusals: usize,
+    pub busy_until: i64,
+    pub zones: Zones,
     /// Renewal windows by chain.
     pub windows: BTreeMap<String, Range<i64>>,
     /// The last command and the file of each daemon.
@@ -63,12 +69,24 @@ impl State {
 
 impl Outside {
     /// A request has its effect even if the caller never gets the answer.
-    async fn request<T>(&self, handle: impl FnOnce(MutexGuard<'_, State>, i64) -> T) -> T {
+    pub async fn request<T>(&self, handle: impl FnOnce(MutexGuard<'_, State>, i64) -> T) -> T {
         sleep(LATENCY).await;
         let answer = handle(self.state.lock(), seconds(self.clock.now()));
         sleep(LATENCY).await;
         answer
     }
+}
+
+fn answer(url: &str) -> String {
+    format!("answer-{url}")
+}
+
+/// A certificate for nine days.
+pub fn sign(request: &[u8], now: i64) -> String {
+    let mut request = CertificateSigningRequestParams::from_der(&request.into()).unwrap();
+    set_validity(&mut request.params, now..now + 9 * DAY);
+    let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
+    request.signed_by(&issuer).unwrap().pem()
 }
 
 pub fn set_validity(params: &mut CertificateParams, times: Range<i64>) {
@@ -87,10 +105,17 @@ impl Authority for Outside {
                     seconds: state.limited_until - now,
                 });
             }
+            if now < state.busy_until {
+                return Err(HttpsError::Busy {
+                    peer: "the CA",
+                    detail: "later".into(),
+                    seconds: 60,
+                });
+            }
             let url = state.orders.len().to_string();
             let step = Ok(Step::Challenge {
                 token: url.clone(),
-                answer: name.into(),
+                answer: answer(&url),
                 is_validating: false,
             });
             state.orders.push(Order {
@@ -104,18 +129,21 @@ impl Authority for Outside {
         .await
     }
 
-    async fn poll(&self, _: &AcmeAccount, url: &str) -> Result<Step> {
+    async fn poll(&self, _: &AcmeAccount, url: &str, _: Method) -> Result<Step> {
         self.request(|mut state, _| state.order(url).step.clone()).await
     }
 
-    async fn validate(&self, _: &AcmeAccount, url: &str) -> Result<()> {
+    async fn validate(&self, _: &AcmeAccount, url: &str, method: Method) -> Result<()> {
         self.request(|mut state, _| {
             let name = state.order(url).name.clone();
-            let is_answered = state.resolves(&name)
-                && state
-                    .daemons
-                    .values()
-                    .all(|(command, _)| command.challenges.get(url) == Some(&name));
+            let is_answered = match method {
+                Method::Http => {
+                    let mut commands = state.daemons.values().map(|(command, _)| command);
+                    state.resolves(&name)
+                        && commands.all(|command| command.challenges.get(url) == Some(&answer(url)))
+                }
+                Method::Dns => state.zones.proves(&name, &answer(url)),
+            };
             state.order(url).step = if is_answered {
                 Ok(Step::Finalize)
             } else {
@@ -128,10 +156,7 @@ impl Authority for Outside {
 
     async fn finalize(&self, _: &AcmeAccount, url: &str, request: &[u8]) -> Result<()> {
         self.request(|mut state, now| {
-            let mut request = CertificateSigningRequestParams::from_der(&request.into()).unwrap();
-            set_validity(&mut request.params, now..now + 9 * DAY);
-            let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
-            state.order(url).step = Ok(Step::Issued(request.signed_by(&issuer).unwrap().pem()));
+            state.order(url).step = Ok(Step::Issued(sign(request, now)));
             Ok(())
         })
         .await
@@ -145,9 +170,12 @@ impl Authority for Outside {
         })
     }
 
-    async fn check(&self, name: &str, _: &str) -> Option<String> {
+    async fn check(&self, name: &str, _: &str) -> Option<CheckProblem> {
         self.request(|state, _| {
-            (state.is_behind_nat || !state.resolves(name)).then(|| "port 80 is closed".into())
+            (state.is_behind_nat || !state.resolves(name)).then(|| CheckProblem {
+                address: Some(ADDRESS.into()),
+                text: "port 80 is closed".into(),
+            })
         })
         .await
     }

@@ -1,8 +1,12 @@
 use std::time::Duration;
 
+use skep_proto::swarmkit::{Node, NodeStatus, node_status::State};
 use skep_work::{Activity, failures};
 
-use super::world::{START, World, pass};
+use super::{
+    ca::ADDRESS,
+    world::{START, World, pass},
+};
 use crate::{
     authority::Step,
     requests,
@@ -130,4 +134,35 @@ async fn a_refused_write_is_recorded_until_the_first_success_and_causes_no_secon
     assert_eq!(failures::current(), []);
     pass(MINUTE).await;
     assert_eq!((world.orders("a.org").len(), world.served_chains().await.len()), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_ca_is_a_failure_only_after_an_hour() {
+    let world = World::new().await;
+    world.outside.state.lock().busy_until = START + 30 * MINUTE;
+    world.deploy("web", &["skep.https=a.org"]).await;
+    pass(20 * MINUTE).await;
+    world.assert_says("a.org", "is pending: the CA is busy: later");
+    pass(12 * MINUTE).await;
+    world.assert_says("a.org", "is valid");
+
+    world.outside.state.lock().busy_until = START + DAY;
+    world.request(|tx| requests::renew(tx, "a.org")).await.unwrap();
+    pass(50 * MINUTE).await;
+    assert_eq!(world.list()[0].sentence(), "the certificate of a.org is renewing");
+    pass(20 * MINUTE).await;
+    world.assert_says("a.org", "the CA is busy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_of_the_name_that_is_down_is_named() {
+    let world = World::new().await;
+    let status =
+        NodeStatus { state: State::Down.into(), addr: ADDRESS.to_string(), ..Default::default() };
+    let node = Node { id: "dead".into(), status: Some(status), ..Default::default() };
+    world.store.update(|tx| tx.create(node)).await.unwrap();
+    world.deploy("web", &["skep.https=bad.org"]).await;
+    pass(10).await;
+    world.assert_says("bad.org", "which is down; start it, or remove that address");
+    assert!(!world.list()[0].sentence().contains("port 80"));
 }

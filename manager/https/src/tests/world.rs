@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ca::Outside;
-use crate::{Https, error::Result, listing, proxies::Proxies};
+use crate::{Https, authority::Authority, error::Result, listing, proxies::Proxies};
 
 /// The beginning of 2026.
 pub const START: i64 = 1_767_225_600;
@@ -29,6 +29,7 @@ pub const START: i64 = 1_767_225_600;
 pub struct World {
     pub store: Store,
     pub outside: Arc<Outside>,
+    pub authority: Arc<dyn Authority>,
     leader: Option<AbortOnDropHandle<()>>,
     solo: Option<Solo>,
 }
@@ -65,7 +66,13 @@ impl World {
         let now = move || UNIX_EPOCH + Duration::from_secs(START.unsigned_abs()) + began.elapsed();
         let store = Store::new(Arc::new(now), StdRng::seed_from_u64(1));
         let outside = Arc::new(Outside { clock: Clock::from_fn(now), state: Default::default() });
-        let mut world = World { solo: Some(lead_alone(&store)), store, outside, leader: None };
+        let mut world = World {
+            solo: Some(lead_alone(&store)),
+            store,
+            authority: outside.clone(),
+            outside,
+            leader: None,
+        };
         for id in ["edge", "slow", "inner"] {
             world
                 .store
@@ -89,17 +96,21 @@ impl World {
 
     /// Ends the loops wherever they are, and starts them without their memory.
     pub fn change_leader(&mut self) {
+        self.leader = Some(AbortOnDropHandle::new(tokio::spawn(self.https().run())));
+    }
+
+    pub fn https(&self) -> Https {
         let outside = &self.outside;
         // These daemons never restart, and a month has a million repetitions.
         let proxies =
             Proxies { repeat_interval: Duration::from_secs(3600), ..Proxies::new(outside.clone()) };
-        let https = Https {
+        Https {
             store: self.store.clone(),
             clock: outside.clock.clone(),
             proxies: Arc::new(proxies),
-            authority: outside.clone(),
-        };
-        self.leader = Some(AbortOnDropHandle::new(tokio::spawn(https.run())));
+            authority: self.authority.clone(),
+            dns: outside.clone(),
+        }
     }
 
     pub fn refuse_writes(&mut self, refuses: bool) {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use skep_control::query::QueryPool;
-use skep_https::{Https, HttpsError, listing, requests};
+use skep_https::{Https, HttpsError, listing, requests, route_problems};
 use skep_proto::skep::{
-    AcmeAccount, CertificateChange, ImportCertificateRequest, ListCertificatesRequest,
-    ListCertificatesResponse, RemoveCertificateRequest, RenewCertificateRequest,
+    AcmeAccount, AddDnsZoneRequest, CertificateChange, ImportCertificateRequest,
+    ListCertificatesRequest, ListCertificatesResponse, ListDnsZonesRequest, ListDnsZonesResponse,
+    OrderWildcardRequest, RemoveCertificateRequest, RemoveDnsZoneRequest, RenewCertificateRequest,
     SetAcmeAccountRequest, certificates_server::Certificates,
 };
 use skep_raft_group::RaftGroup;
@@ -47,18 +48,21 @@ impl Certificates for CertificatesService {
     ) -> Reply<ListCertificatesResponse> {
         let (request, now, warnings) =
             (request.into_inner(), self.https.now(), self.https.delivery_problems());
-        let checks_ports = request.checks_ports;
+        let probed = request.checks_ports.then(|| request.clone());
         let listed = self.queries.run(move |view| {
             let account = skep_resources::https::account(&view).ok().flatten();
             Ok(ListCertificatesResponse {
                 certificates: listing::list(&view, &request, now),
                 warnings,
+                route_warnings: route_problems::warnings(&view, &request),
                 account: account.map(|account| AcmeAccount { key: Default::default(), ..account }),
             })
         });
         let mut reply = listed.await?.into_inner();
-        if checks_ports {
-            self.https.check_ports(&mut reply.certificates).await;
+        if let Some(request) = probed {
+            let names = self.https.check_ports(&mut reply.certificates);
+            let ((), paths) = tokio::join!(names, self.https.check_path_ports(&request));
+            reply.route_warnings.extend(paths);
         }
         Ok(Response::new(reply))
     }
@@ -90,5 +94,31 @@ impl Certificates for CertificatesService {
         request: Request<RemoveCertificateRequest>,
     ) -> Reply<CertificateChange> {
         self.write(|tx| requests::remove(tx, request.get_ref())).await
+    }
+
+    async fn order_wildcard(
+        &self,
+        request: Request<OrderWildcardRequest>,
+    ) -> Reply<CertificateChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.order_wildcard(&request.get_ref().name).await?))
+    }
+
+    async fn add_dns_zone(&self, request: Request<AddDnsZoneRequest>) -> Reply<CertificateChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.add_zone(request.into_inner()).await?))
+    }
+
+    async fn list_dns_zones(&self, _: Request<ListDnsZonesRequest>) -> Reply<ListDnsZonesResponse> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.list_zones()))
+    }
+
+    async fn remove_dns_zone(
+        &self,
+        request: Request<RemoveDnsZoneRequest>,
+    ) -> Reply<CertificateChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.remove_zone(&request.get_ref().name).await?))
     }
 }

@@ -33,6 +33,11 @@ pub struct Lab {
 impl Lab {
     /// The daemons run, and are in no swarm. `/var/lib/root.pem` verifies issued certificates.
     pub async fn start(count: u8) -> Option<Lab> {
+        Lab::start_with_resolver(count, "127.0.0.1:53").await
+    }
+
+    /// The CA looks names up at this server.
+    pub async fn start_with_resolver(count: u8, resolver: &str) -> Option<Lab> {
         let machines = Machine::start(count).await?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
         let (traefik, pebble) =
@@ -54,7 +59,7 @@ impl Lab {
         write_ca_files(first);
         first.sh(&format!(
             "PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 \
-             {pebble}/pebble -config pebble.json -dnsserver 127.0.0.1:53 > pebble.log 2>&1 &"
+             {pebble}/pebble -config pebble.json -dnsserver {resolver} > pebble.log 2>&1 &"
         ));
         let root = first.sh_until(
             "curl -sk --noproxy '*' https://127.0.0.1:15000/roots/0 | tee root.pem",
@@ -112,6 +117,21 @@ impl Lab {
         name: &str,
         status: u16,
     ) -> Result<Vec<u8>, Box<dyn Error>> {
+        let (response, certificate) = self.request(machine, name, "/hostname", "")?;
+        if !response.starts_with(&format!("HTTP/1.0 {status}")) {
+            return Err(response.into());
+        }
+        Ok(certificate)
+    }
+
+    /// Returns the whole response, and the certificate. Each of the headers ends with CRLF.
+    pub fn request(
+        &self,
+        machine: &Machine,
+        name: &str,
+        path: &str,
+        headers: &str,
+    ) -> Result<(String, Vec<u8>), Box<dyn Error>> {
         let tcp = TcpStream::connect_timeout(&(machine.host().addr(), 443).into(), ANSWER_TIMEOUT)?;
         tcp.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         tcp.set_nodelay(true)?;
@@ -119,13 +139,12 @@ impl Lab {
             ClientConnection::new(self.tls.clone(), name.to_owned().try_into()?)?,
             tcp,
         );
-        stream.write_all(format!("GET /hostname HTTP/1.0\r\nHost: {name}\r\n\r\n").as_bytes())?;
+        stream.write_all(
+            format!("GET {path} HTTP/1.0\r\nHost: {name}\r\n{headers}\r\n").as_bytes(),
+        )?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
-        if !response.starts_with(&format!("HTTP/1.0 {status}")) {
-            return Err(response.into());
-        }
-        Ok(stream.conn.peer_certificates().unwrap()[0].to_vec())
+        Ok((response, stream.conn.peer_certificates().unwrap()[0].to_vec()))
     }
 
     #[track_caller]

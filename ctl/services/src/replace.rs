@@ -18,10 +18,15 @@ use skep_ctl_operations::{
 };
 use skep_deployer::{
     names::{OWN_LABELS, STACK_LABEL, with_suffix},
-    payload::{Payload, StoredPayload},
+    payload::{Kind, Payload, StoredPayload},
     references::container,
 };
-use skep_objects::{cron::is_scheduled, service::is_job};
+use skep_objects::{
+    cron::is_scheduled,
+    htpasswd,
+    https_route::{password_secret, set_password_secret},
+    service::is_job,
+};
 use skep_proto::{
     skep::SpecChange,
     swarmkit::{Service, ServiceSpec},
@@ -62,6 +67,10 @@ impl Replace {
             return session.output.line("No changes.");
         }
         let services = users(&session, &old).await?;
+        if services.iter().flat_map(|service| &service.spec).any(|spec| has_users(spec, &old)) {
+            htpasswd::users(&data)
+                .map_err(|why| Failure::Invalid(format!("a route uses this secret: {why}")))?;
+        }
         let all = payloads::list(&connection, old.payload.kind, Selection::default()).await?;
         let name = next_name(&old.payload.name, all.iter().map(|stored| &*stored.payload.name));
         let mut new = Payload { name, data, ..old.payload.clone() };
@@ -76,7 +85,7 @@ impl Replace {
         let (mut updated, mut failures) = (Vec::new(), Vec::new());
         for service in &services {
             let edit = async |_: &Service, spec: &mut ServiceSpec| {
-                redirect(spec, &old.id, &id, &new.name);
+                redirect(spec, &old, &id, &new.name);
                 Ok(())
             };
             match change(&connection, service.name(), edit).await {
@@ -110,8 +119,7 @@ async fn preview(session: &mut Session, services: &[Service]) -> Result<(), Fail
 async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, Failure> {
     let services = Service::list(&session.connection, Selection::default()).await;
     let mut services = services.map_err(Failure::call("list services"))?;
-    services
-        .retain(|service| redirect(&mut service.spec.clone().unwrap_or_default(), &old.id, "", ""));
+    services.retain(|service| redirect(&mut service.spec.clone().unwrap_or_default(), old, "", ""));
     if services.is_empty() {
         let noun = old.payload.kind.noun();
         let why = format!("no service uses this {noun}; name the version in use, or remove it");
@@ -129,15 +137,23 @@ async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, F
     Ok(services)
 }
 
+/// Whether the service's route has its users in this secret.
+fn has_users(spec: &ServiceSpec, stored: &StoredPayload) -> bool {
+    stored.payload.kind == Kind::Secret && password_secret(spec) == Some(&stored.payload.name)
+}
+
 /// Points the references to one secret or config at another. Returns whether there were any.
-fn redirect(spec: &mut ServiceSpec, old_id: &str, new_id: &str, new_name: &str) -> bool {
-    let Some(container) = spec.task.as_deref_mut().and_then(container) else { return false };
+fn redirect(spec: &mut ServiceSpec, old: &StoredPayload, new_id: &str, new_name: &str) -> bool {
+    let mut is_used = has_users(spec, old);
+    if is_used {
+        set_password_secret(spec, new_name);
+    }
+    let Some(container) = spec.task.as_deref_mut().and_then(container) else { return is_used };
     let secrets =
         container.secrets.iter_mut().map(|secret| (&mut secret.secret_id, &mut secret.secret_name));
     let configs =
         container.configs.iter_mut().map(|config| (&mut config.config_id, &mut config.config_name));
-    let mut is_used = false;
-    for (id, name) in secrets.chain(configs).filter(|(id, _)| *id == old_id) {
+    for (id, name) in secrets.chain(configs).filter(|(id, _)| **id == old.id) {
         (*id, *name, is_used) = (new_id.to_owned(), new_name.to_owned(), true);
     }
     is_used

@@ -174,6 +174,8 @@ fn placements<'r>(
 
 fn certificates(reply: &mut skep::ListCertificatesResponse, scope: &Scope<'_>) {
     reply.account = None;
+    reply.route_warnings.retain(|warning| scope.may_for_service(View, &warning.service_id));
+    reply.route_warnings.iter_mut().for_each(|warning| scope.scrub(&mut warning.text));
     reply.certificates.retain(|summary| scope.may_for_service(View, &summary.service_id));
     for summary in &mut reply.certificates {
         summary.route_problems.iter_mut().for_each(|text| scope.scrub(text));

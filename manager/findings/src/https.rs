@@ -3,11 +3,14 @@
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::counted, title,
 };
-use skep_https::{NO_RUNNING_PROXY, listing};
+use skep_https::{
+    NO_RUNNING_PROXY, listing,
+    route_problems::{self, Kind},
+};
 use skep_objects::node::machines;
 use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
 
-use super::{Facts, LISTED_MAX, pairs::has_frozen_engine};
+use super::{Facts, LISTED_MAX, objects, pairs::has_frozen_engine};
 
 const ID: Id = Id::Https;
 
@@ -33,6 +36,21 @@ pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
         ));
     }
     found
+}
+
+/// Routes that refuse everybody, and routes whose requests go elsewhere.
+pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
+    let problems = facts.tables.map(route_problems::all).unwrap_or_default();
+    let findings = problems.into_iter().take(LISTED_MAX).map(|problem| {
+        let (severity, title) = match problem.kind {
+            Kind::Refused => (Severity::Problem, title!("requests do not reach the service")),
+            Kind::Bypassed => (Severity::Problem, title!("an option of the route has no effect")),
+            Kind::Hidden => (Severity::Warning, title!("another route takes the requests")),
+        };
+        Finding::new(Id::SiteRoute, severity, title, problem.text, "See docs/guides/https.md.")
+            .objects([objects::service(problem.service)])
+    });
+    findings.collect()
 }
 
 fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {

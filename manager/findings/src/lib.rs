@@ -27,6 +27,7 @@ mod overlays;
 mod pairs;
 mod planned_stops;
 mod plugins;
+mod proxies;
 mod restarts;
 mod rollouts;
 mod safe_advice;
@@ -107,7 +108,11 @@ const CHECKS: &[Check] = &[
     plugins::missing,
     plugins::cluster_volumes,
     https::host_names,
+    https::routes,
     sites::sites,
+    proxies::options,
+    proxies::shared_addresses,
+    proxies::routers,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

@@ -3,12 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_diagnosis::{ActionKind, Finding, Id, Severity, finding::shortened, title};
-use skep_https::site_checks::{Planned, planned};
-use skep_objects::names;
+use skep_https::{
+    ports,
+    site_checks::{Planned, planned},
+};
+use skep_objects::{containers::is_running, names};
 use skep_proto::{
     skep::{SiteFailure, site_failure::Fault},
-    swarmkit::{Node, Service},
+    swarmkit::{Node, Service, Task},
 };
+use skep_store::{By, Tables};
+use skep_usage::Samples;
 
 use super::{Facts, LISTED_MAX, actions, objects};
 
@@ -41,14 +46,31 @@ pub fn sites(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     let findings = groups.into_iter().filter_map(|((_, service_id), failures)| {
-        finding(tables.get_text::<Service>(service_id)?, &failures, &plan)
+        let service = tables.get_text::<Service>(service_id)?;
+        finding(service, &failures, &plan, port_advice(tables, samples, service))
     });
     findings.take(LISTED_MAX).collect()
 }
 
-fn finding(service: &Service, failures: &[Reported<'_>], plan: &Planned) -> Option<Finding> {
+/// The corrected label, if the service's image exposes another port than the default one.
+fn port_advice(tables: &Tables, samples: &Samples, service: &Service) -> Option<String> {
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+    let exposed =
+        tasks.filter(|task| is_running(task)).find_map(|task| samples.exposed_port(tables, task));
+    ports::advice(service.spec.as_ref()?, exposed?)
+}
+
+fn finding(
+    service: &Service,
+    failures: &[Reported<'_>],
+    plan: &Planned,
+    port_advice: Option<String>,
+) -> Option<Finding> {
     let first = failures.first()?.1;
-    let (fault, advice) = explained(first);
+    let (mut fault, advice) = explained(first);
+    if let Some(port_advice) = port_advice.filter(|_| first.status == 502) {
+        fault = format!("{fault}; {port_advice}");
+    }
     let alike =
         failures.iter().filter(|(_, at)| (at.fault, at.status) == (first.fault, first.status));
     let hosts = BTreeSet::from_iter(alike.clone().map(|(_, failure)| failure.name.as_str()));
@@ -112,7 +134,7 @@ mod tests {
     use skep_proto::{
         skep::NodeReport,
         swarmkit::{
-            ContainerSpec, EndpointSpec, Mount, PortConfig, ServiceSpec, Task, TaskSpec, TaskState,
+            ContainerSpec, EndpointSpec, Mount, PortConfig, ServiceSpec, TaskSpec, TaskState,
             TaskStatus, task_spec::Runtime,
         },
     };
@@ -188,5 +210,10 @@ mod tests {
             "service web: requests for web.org through the proxy on a, b get the status 502"
         );
         assert_eq!(with_objects(found), ["site-down Problem: id-web"]);
+
+        let exposed_ports = [(running(&site("web"), "a").id, 3000)].into();
+        reports.put(id("a").into(), NodeReport { exposed_ports, ..Default::default() });
+        let detail = fail_at("b").remove(0).detail;
+        assert!(detail.ends_with("port 3000, so set skep.https=web.org:3000"), "{detail}");
     }
 }

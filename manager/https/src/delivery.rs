@@ -81,6 +81,7 @@ async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
             Kind::Task,
             Kind::Node,
             Kind::Resource,
+            Kind::Secret,
         ]));
         let (began, now) = (Instant::now(), https.now());
         let plan =

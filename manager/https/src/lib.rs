@@ -5,32 +5,41 @@
 //! `traefik` make the file, [`listing`] explains each name, [`site_checks`] says what the nodes
 //! request, and [`requests`] has the operator's transactions.
 //!
-//! The leader runs two loops: `renewals` with its `job`s and `order`s, and `delivery`. Only `acme`
-//! reaches outside the swarm.
+//! The leader runs three loops: `renewals` with its `job`s and `order`s, `delivery`, and the
+//! cleanup of `dns`. Only `acme` and `dns` reach outside the swarm.
 
 #![forbid(unsafe_code)]
 
 mod account;
 mod acme;
+mod adoption;
 mod authority;
+mod chain;
 mod changes;
 mod delivery;
+mod dns;
 mod error;
 mod job;
 pub mod listing;
 mod obstacles;
 mod order;
 mod pem;
+pub mod ports;
 mod proxies;
 mod renewals;
 pub mod requests;
+pub mod route_problems;
+mod routers;
 mod routes;
 mod schedule;
+pub mod simulated;
 pub mod site_checks;
 mod sites;
 #[cfg(test)]
 mod tests;
 mod traefik;
+mod transport;
+mod wildcards;
 
 use std::{
     sync::Arc,
@@ -40,7 +49,7 @@ use std::{
 use skep_ca::Clock;
 use skep_store::Store;
 
-pub use self::{error::HttpsError, obstacles::NO_RUNNING_PROXY, proxies::Nodes};
+pub use self::{adoption::names_without_certificate, error::HttpsError, obstacles::NO_RUNNING_PROXY, proxies::Nodes};
 
 /// The parts that the loops and the service share. Cheap to clone.
 #[derive(Clone)]
@@ -49,6 +58,7 @@ pub struct Https {
     clock: Clock,
     proxies: Arc<proxies::Proxies>,
     authority: Arc<dyn authority::Authority>,
+    dns: Arc<dyn dns::Dns>,
 }
 
 impl Https {
@@ -57,14 +67,15 @@ impl Https {
             store,
             clock,
             proxies: Arc::new(proxies::Proxies::new(nodes)),
-            authority: Arc::new(acme::Acme::default()),
+            authority: simulated::authority().unwrap_or_else(|| Arc::new(acme::Acme::default())),
+            dns: Arc::new(dns::Network::default()),
         }
     }
 
     /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the
     /// store.
     pub async fn run(self) {
-        tokio::join!(renewals::run(&self), delivery::run(&self));
+        tokio::join!(renewals::run(&self), delivery::run(&self), dns::cleanup::run(&self));
     }
 
     /// The time in seconds since 1970.

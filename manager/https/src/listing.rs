@@ -14,11 +14,13 @@ use skep_resources::https as stored;
 use skep_store::Tables;
 
 use crate::{
+    adoption,
     obstacles::{proxy_obstacle, route_obstacle, router_obstacle},
     requests::RECORDS_MAX,
-    schedule::{self, DAY, lifetime},
+    schedule,
     sites::Sites,
     time_text,
+    wildcards::is_ordered_wildcard,
 };
 
 /// The names that the request selects, in order.
@@ -49,7 +51,7 @@ pub fn list(
 
 /// Whether so little of the certificate's lifetime is left that somebody must act.
 pub fn is_urgent(issued: &IssuedCertificate, now: i64) -> bool {
-    issued.not_after - now < (lifetime(issued) / 6).min(7 * DAY)
+    now > schedule::urgent_at(issued)
 }
 
 fn summary(
@@ -62,12 +64,13 @@ fn summary(
     let new = SiteCertificate { name: name.to_owned(), ..Default::default() };
     let record = sites.wildcard(name, now).or(sites.records.get(name)).unwrap_or(&new);
     let (owner, is_ordered) = (sites.owners.get(name), sites.is_ordered(record, now));
-    if owner.is_none() && (record.issued.is_none() || record.name != name) {
+    let stands_alone = record.issued.is_some() || is_ordered_wildcard(record);
+    if owner.is_none() && (!stands_alone || record.name != name) {
         return None;
     }
     let mut summary = CertificateSummary {
         name: name.to_owned(),
-        source: record.source,
+        source: if is_ordered_wildcard(record) { Source::Ordered.into() } else { record.source },
         issued: record.issued.clone().map(|issued| IssuedCertificate {
             chain: String::new(),
             key: String::new(),
@@ -84,6 +87,16 @@ fn summary(
     }
     if summary.status() != Status::Unused {
         summary.problems = problems(record, &summary, obstacle, now);
+        if record.name == name {
+            summary.problems.extend(adoption::obstacle(&sites.traefiks, sites.tables, record));
+        }
+    }
+    // The name uses an expiring wildcard, and the order of its own certificate fails.
+    if let Some(replacement) = sites.records.get(name).filter(|_| record.name != name)
+        && replacement.failures > 0
+        && sites.is_ordered(replacement, now)
+    {
+        summary.problems.push(format!("its own order has failed: {}", replacement.error));
     }
     if let Some(service) = owner {
         summary.service_id.clone_from(&service.id);
@@ -115,7 +128,7 @@ fn status(record: &SiteCertificate, is_ordered: bool, is_blocked: bool, now: i64
     } else if left <= 0 {
         Status::Expired
     } else if !is_ordered {
-        if left < (lifetime(issued) / 3).min(30 * DAY) { Status::Expiring } else { Status::Valid }
+        if now > schedule::replacement_at(issued) { Status::Expiring } else { Status::Valid }
     } else if now >= record.renew_at && is_failing || is_urgent(issued, now) {
         Status::Expiring
     } else if now >= record.renew_at || record.is_requested {
@@ -143,6 +156,10 @@ fn problems(
     found.extend(
         [&record.check_problem, &record.error].into_iter().filter(|text| !text.is_empty()).cloned(),
     );
+    found.dedup();
+    if adoption::is_unproven(record) && !record.check_problem.is_empty() && now < record.renew_at {
+        found.push(format!("to try a renewal now, run 'skep certificate renew {}'", record.name));
+    }
     if !found.is_empty() && summary.next_order_at > now {
         found.push(format!("the next order is at {}", time_text(summary.next_order_at)));
     }
@@ -165,14 +182,18 @@ fn record_obstacle(sites: &Sites<'_>, record: &SiteCertificate) -> Option<String
 
 /// Why no name gets an order.
 pub(crate) fn order_obstacle(sites: &Sites<'_>) -> Option<String> {
-    proxy_obstacle(sites).or_else(|| match stored::account(sites.tables) {
+    proxy_obstacle(sites).or_else(|| account_obstacle(sites.tables))
+}
+
+pub(crate) fn account_obstacle(tables: &Tables) -> Option<String> {
+    match stored::account(tables) {
         Ok(Some(_)) => None,
         Ok(None) => Some(
             "the swarm has no account at a CA; run 'skep certificate account --email ADDRESS'"
                 .into(),
         ),
         Err(error) => Some(error.to_string()),
-    })
+    }
 }
 
 /// What would keep requests from a service with this spec.
@@ -195,7 +216,8 @@ pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
     }
     let owners = Sites::of(tables).owners;
     let conflict = |site: &https::Site| {
-        let owner = owners.get(&site.name).filter(|owner| owner.id != service.id)?;
+        let owner = owners.get(&site.name).filter(|_| site.path.is_empty());
+        let owner = owner.filter(|owner| owner.id != service.id)?;
         Some(format!(
             "the requests for {} go to {}, which has that name too",
             site.name,

@@ -3,30 +3,20 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::join_all;
-use skep_objects::containers::{container_id, is_running, reporter};
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand},
-    swarmkit::{Node, Service},
+    swarmkit::{Service, Task},
 };
+use skep_store::Tables;
 use tokio::{sync::watch, time::timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 
-use crate::{
-    Https, HttpsError,
-    error::Result,
-    listing,
-    sites::{Sites, is_relevant},
-};
+use crate::{Https, HttpsError, error::Result, listing, route_problems, sites::is_relevant};
 
 /// A daemon that has restarted answers challenges again within this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// The CA may ask any proxy. A node that is away for longer than this delays no order.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// A node needs 2 s to find that a task does not answer.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The names whose ports one request checks.
-const PROBES_MAX: usize = 32;
 
 /// The daemons that are linked to this manager.
 #[async_trait::async_trait]
@@ -38,6 +28,11 @@ pub trait Nodes: Send + Sync {
         command: ProxyCommand,
         file: Bytes,
     ) -> std::result::Result<(), Status>;
+
+    /// The port of a task, if its node says that the container exposes exactly one.
+    async fn exposed_port(&self, _tables: &Tables, _task: &Task) -> Option<u16> {
+        None
+    }
 }
 
 /// Answers by token.
@@ -126,56 +121,15 @@ impl Https {
         let request =
             ListCertificatesRequest { service_id: service.id.clone(), ..Default::default() };
         let mut summaries = listing::list(&view, &request, self.now());
-        self.check_ports(&mut summaries).await;
+        let ((), ports) =
+            tokio::join!(self.check_ports(&mut summaries), self.check_path_ports(&request));
+        let routes = route_problems::warnings(&view, &request).into_iter().chain(ports);
         summaries
             .iter()
             .map(CertificateSummary::sentence)
             .chain(listing::conflicts(&view, service))
+            .chain(routes.map(|warning| warning.text))
             .chain(self.delivery_problems())
             .collect()
-    }
-
-    /// Connects from a proxy to a task of each name, and adds what is wrong to its summary.
-    pub async fn check_ports(&self, summaries: &mut [CertificateSummary]) {
-        if summaries.is_empty() {
-            return;
-        }
-        let view = self.store.view();
-        let sites = Sites::of(&view);
-        let checks = summaries.iter_mut().take(PROBES_MAX).map(|summary| async {
-            let problem = self.port_problem(&sites, &summary.service_id, &summary.name).await;
-            summary.route_problems.extend(problem);
-        });
-        join_all(checks).await;
-    }
-
-    async fn port_problem(
-        &self,
-        sites: &Sites<'_>,
-        service_id: &str,
-        name: &str,
-    ) -> Option<String> {
-        let routes = sites.routes(sites.tables.get_text::<Service>(service_id)?);
-        let addr = *routes.iter().find(|(host, _)| host == name)?.1.first()?;
-        let proxy = sites.proxy_tasks().find(|task| is_running(task))?;
-        let command = ProxyCommand {
-            container_ids: vec![container_id(proxy)?.to_owned()],
-            probe_address: addr.to_string(),
-            ..Default::default()
-        };
-        let daemon_id = reporter(sites.tables.get_text::<Node>(&proxy.node_id)?);
-        let status =
-            timeout(PROBE_TIMEOUT, self.proxies.nodes.proxy(daemon_id, command, Bytes::new()))
-                .await
-                .ok()?
-                .err()?;
-        (status.code() == Code::Aborted).then(|| {
-            format!(
-                "the proxy cannot connect to port {} of the service ({}); the program must \
-                 listen on 0.0.0.0, and another port is written as skep.https={name}:PORT",
-                addr.port(),
-                status.message()
-            )
-        })
     }
 }

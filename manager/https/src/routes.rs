@@ -1,11 +1,15 @@
-//! The addresses to which proxies send the requests for a name.
+//! Skep's routes: who is let in, and the addresses to which proxies send the requests.
 
 use std::net::SocketAddr;
 
 use skep_objects::{
     containers::is_running,
+    htpasswd,
     https::{self, Site},
+    https_route::{self, Claim, Redirect, RouteOptions},
+    labels::InvalidLabel,
     service::networks,
+    settings::ServiceSettings,
     task::{is_on_lost_node, is_wanted},
 };
 use skep_proto::{
@@ -15,9 +19,41 @@ use skep_proto::{
 
 use crate::sites::{Sites, container, tasks};
 
+/// Lower than the default of users' routers, which is the length of their rule, so that those keep
+/// their requests. They often give 1 to a fallback.
+const NAME_PRIORITY: usize = 2;
+
+/// An entry of `skep.https`, with the addresses of the tasks.
+pub struct Route {
+    pub site: Site,
+    pub addrs: Vec<SocketAddr>,
+}
+
+/// What applies to all routes of a service.
+pub struct Policy {
+    pub options: RouteOptions,
+    /// Lines of `htpasswd`; empty if the service has no password.
+    pub users: Vec<String>,
+}
+
+/// The priority of a route in Traefik. The longer path wins.
+pub fn priority(path: &str) -> usize {
+    NAME_PRIORITY + path.matches('/').count()
+}
+
 impl<'t> Sites<'t> {
-    /// The names of a service that Skep routes to it, with the addresses of its tasks.
-    pub fn routes(&self, service: &Service) -> Vec<(String, Vec<SocketAddr>)> {
+    /// If it fails, the service's routes must refuse everybody.
+    pub fn policy(&self, service: &Service) -> Result<Policy, InvalidLabel> {
+        let options = ServiceSettings::of_service(service).route_options()?;
+        let users = match &options.password {
+            Some(secret) => htpasswd::stored_users(self.tables, secret)?,
+            None => Vec::new(),
+        };
+        Ok(Policy { options, users })
+    }
+
+    /// The names and paths of a service that Skep routes to it.
+    pub fn routes(&self, service: &Service) -> Vec<Route> {
         let Some(spec) = service.spec.as_ref().filter(|spec| https::is_routed(spec)) else {
             return Vec::new();
         };
@@ -27,7 +63,7 @@ impl<'t> Sites<'t> {
             let port = site.port(spec);
             let old_port = old_sites
                 .iter()
-                .find(|old| old.name == site.name)
+                .find(|old| old.name == site.name && old.path == site.path)
                 .zip(service.previous_spec.as_ref())
                 .map(|(old, spec)| old.port(spec));
             // An update may change the port together with the image.
@@ -36,15 +72,38 @@ impl<'t> Sites<'t> {
             let mut addrs =
                 Vec::from_iter(tasks.iter().filter_map(|task| self.address(task, port_of(task))));
             addrs.sort_unstable();
-            (site.name, addrs)
+            Route { site, addrs }
         };
-        let is_own =
-            |site: &Site| self.owners.get(&site.name).is_some_and(|owner| owner.id == service.id);
-        https::sites(spec).into_iter().filter(is_own).map(route).collect()
+        let sites = https::sites(spec).into_iter();
+        sites.filter(|site| self.has(service, &site.clone().into())).map(route).collect()
+    }
+
+    /// The redirects of a service that Skep makes.
+    pub fn redirects(&self, service: &Service) -> Vec<Redirect> {
+        let all = service.spec.iter().flat_map(https_route::redirects);
+        let claim = |entry: &Redirect| Claim { name: entry.from.clone(), path: String::new() };
+        all.filter(|entry| self.has(service, &claim(entry))).collect()
+    }
+
+    /// Whether the list of certificates shows the name with this service.
+    pub fn is_owner(&self, service: &Service, name: &str) -> bool {
+        self.owners.get(name).is_some_and(|owner| owner.id == service.id)
+    }
+
+    fn has(&self, service: &Service, claim: &Claim) -> bool {
+        self.claims.get(claim).is_some_and(|owner| owner.id == service.id)
+    }
+
+    /// The service to which Skep's routes send a request.
+    pub fn receiver(&self, name: &str, path: &str) -> Option<&'t Service> {
+        let whole = Claim { name: name.to_owned(), path: String::new() };
+        let of_name = self.claims.range(whole..).take_while(|(claim, _)| claim.name == name);
+        let covering = of_name.filter(|(claim, _)| claim.covers(name, path));
+        covering.max_by_key(|(claim, _)| claim.path.len()).map(|(_, service)| *service)
     }
 
     /// A task that is leaving, or whose node is silent, serves only while there is no other.
-    fn serving_tasks(&self, service: &Service) -> Vec<&'t Task> {
+    pub fn serving_tasks(&self, service: &Service) -> Vec<&'t Task> {
         let running = tasks(self.tables, service)
             .filter(|task| is_running(task) && (is_wanted(task) || is_leaving(task)));
         let (best, others): (Vec<_>, _) =

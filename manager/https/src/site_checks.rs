@@ -5,7 +5,12 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
 };
 
-use skep_objects::{containers::is_running, https, task::is_on_lost_node};
+use skep_objects::{
+    containers::is_running,
+    https,
+    https_route::{Claim, is_protected},
+    task::is_on_lost_node,
+};
 use skep_proto::{
     skep::{SiteCheck, site_check::Certificate},
     swarmkit::{Service, Task, port_config::Protocol},
@@ -14,10 +19,13 @@ use skep_store::Tables;
 
 use crate::{
     requests::RECORDS_MAX,
-    sites::{Sites, container, is_valid, tasks},
+    routers::{Matcher, Routers},
+    sites::{Sites, is_valid, tasks},
 };
 
 const HTTPS_PORT: u32 = 443;
+/// The tasks of a protected route to which a node tries to connect; as many as the proxy tries.
+const TASK_ADDRESSES_MAX: usize = 4;
 
 /// What is requested at this time, and where.
 pub struct Planned {
@@ -35,28 +43,77 @@ pub fn planned(tables: &Tables, now: i64) -> Planned {
 }
 
 impl Sites<'_> {
-    /// One check for each name whose service has a running task. A service without one is stopped
-    /// on purpose, or has a finding of its own.
+    /// One check for each name and service with a running task. A service without one is stopped on
+    /// purpose, or has a finding of its own.
     pub fn checks(&self, now: i64) -> Vec<SiteCheck> {
+        let (routers, may_order) = (Routers::of(self), self.may_proxy_order());
+        let mut checks = BTreeMap::new();
+        let mut revisions = BTreeMap::new();
+        let of_routers = self.router_requests();
+        let of_routes =
+            self.services.iter().flat_map(|&service| self.route_requests(service, &routers));
+        for (service, mut check) in of_routers.into_iter().chain(of_routes) {
+            let revision = revisions.entry(&service.id).or_insert_with(|| self.revision(service));
+            let Some(revision) = *revision else { continue };
+            check.revision = revision;
+            check.service_id.clone_from(&service.id);
+            check.set_certificate(self.expected_certificate(&check.name, may_order, now));
+            checks.entry((check.name.clone(), &service.id)).or_insert(check);
+        }
+        checks.into_values().take(RECORDS_MAX).collect()
+    }
+
+    /// The requests for the names that users' routers serve.
+    fn router_requests(&self) -> Vec<(&Service, SiteCheck)> {
         let mut services = BTreeMap::<String, &Service>::new();
-        // Users' routers have a higher priority than those of Skep.
         for &service in &self.services {
             for name in service.spec.iter().flat_map(https::plain_router_names) {
                 services.entry(name).or_insert(service);
             }
         }
         for (name, &service) in &self.owners {
-            services.entry(name.clone()).or_insert(service);
+            if !service.spec.as_ref().is_some_and(https::is_routed) {
+                services.entry(name.clone()).or_insert(service);
+            }
         }
-        let (mut revisions, may_order) = (BTreeMap::new(), self.may_proxy_order());
-        let checks = services.into_iter().filter_map(|(name, service)| {
+        let requests = services.into_iter().filter_map(|(name, service)| {
             let path = https::checked_path(service.spec.as_ref()?)?;
-            let revision =
-                (*revisions.entry(service.id.clone()).or_insert_with(|| self.revision(service)))?;
-            let certificate = self.expected_certificate(&name, may_order, now).into();
-            Some(SiteCheck { name, path, service_id: service.id.clone(), certificate, revision })
+            Some((service, SiteCheck { name, path, ..Default::default() }))
         });
-        checks.take(RECORDS_MAX).collect()
+        requests.collect()
+    }
+
+    /// The requests for Skep's routes to a service, as far as they get there. A route that refuses
+    /// everybody has a finding of its own.
+    fn route_requests<'s>(
+        &self,
+        service: &'s Service,
+        routers: &Routers<'_>,
+    ) -> Vec<(&'s Service, SiteCheck)> {
+        let spec = service.spec.as_ref().filter(|_| self.policy(service).is_ok());
+        let Some((spec, asked)) = spec.and_then(|spec| Some((spec, https::checked_path(spec)?)))
+        else {
+            return Vec::new();
+        };
+        let requests = self.routes(service).into_iter().filter_map(|route| {
+            let claim = Claim::from(route.site);
+            let path = if claim.covers(&claim.name, &asked) {
+                asked.clone()
+            } else {
+                format!("{}{asked}", claim.path)
+            };
+            let mut request = Matcher::of_route(service, &claim.name, &claim.path);
+            request.path.clone_from(&path);
+            let receiver = self.receiver(&claim.name, &path)?;
+            if receiver.id != service.id || routers.hiding(&request).is_some() {
+                return None;
+            }
+            let count = if is_protected(spec) { TASK_ADDRESSES_MAX } else { 0 };
+            let task_addresses = route.addrs.iter().take(count).map(ToString::to_string).collect();
+            let check = SiteCheck { name: claim.name, path, task_addresses, ..Default::default() };
+            Some((service, check))
+        });
+        requests.collect()
     }
 
     /// The port within a running proxy to which visitors of port 443 get.
@@ -98,14 +155,8 @@ impl Sites<'_> {
 
     /// Whether a proxy has a resolver of its own, or a configuration file that may have one.
     fn may_proxy_order(&self) -> bool {
-        let mut containers =
-            self.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
-        containers.any(|traefik| {
-            let has = |text: &str| {
-                let mut words = traefik.command.iter().chain(&traefik.args).chain(&traefik.env);
-                words.any(|word| word.to_ascii_lowercase().contains(text))
-            };
-            has("certificatesresolvers") || !has("providers")
+        self.traefiks.options.iter().any(|options| {
+            options.has("certificatesresolvers") || !options.has("providers")
         })
     }
 }

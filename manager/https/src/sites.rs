@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use skep_objects::{
     containers::is_running,
     https::{self, is_proxy},
+    https_route::{self, Claim},
     service::is_job,
     task::{is_on_lost_node, is_on_worker, is_wanted},
+    traefik_tls,
 };
 use skep_proto::{
     skep::{CertificateSource as Source, SiteCertificate},
@@ -15,14 +17,20 @@ use skep_proto::{
 use skep_resources::ReadError;
 use skep_store::{By, Tables};
 
+use crate::adoption::Traefiks;
+
 pub struct Sites<'t> {
     pub tables: &'t Tables,
     pub proxies: Vec<&'t Service>,
+    pub traefiks: Traefiks<'t>,
     /// The proxies, and all services with names.
     pub services: Vec<&'t Service>,
     /// For a name that several services have, one that gets no requests.
     pub standbys: BTreeMap<String, &'t Service>,
-    /// The service of each name. If several have it, the oldest that is running.
+    /// The service to which Skep routes each name or path. If several have it, the oldest that is
+    /// running.
+    pub claims: BTreeMap<Claim, &'t Service>,
+    /// The service of each name, chosen in the same way. One with the whole name comes first.
     pub owners: BTreeMap<String, &'t Service>,
     pub records: BTreeMap<String, SiteCertificate>,
     pub unreadable: Vec<ReadError>,
@@ -45,32 +53,25 @@ impl<'t> Sites<'t> {
                 created_at.nanos,
             )
         });
-        let proxies =
+        let proxies: Vec<_> =
             services.iter().copied().filter(|service| is_proxy_service(tables, service)).collect();
         let mut sites = Sites {
             tables,
+            traefiks: Traefiks::of(tables, &proxies),
             proxies,
             services: services.clone(),
             standbys: BTreeMap::new(),
+            claims: BTreeMap::new(),
             owners: BTreeMap::new(),
             records: BTreeMap::new(),
             unreadable: Vec::new(),
         };
+        sites.add_claims(&services);
         for service in &services {
-            for site in service.spec.iter().flat_map(https::sites) {
-                let owner = sites.owners.entry(site.name.clone()).or_insert(service);
-                if owner.id != service.id
-                    && is_serving(tables, service)
-                    && service.spec.as_ref().is_some_and(https::is_routed)
-                {
-                    sites.standbys.insert(site.name, service);
-                }
-            }
-        }
-        for service in &services {
-            for (name, resolver) in service.spec.iter().flat_map(https::resolver_names) {
-                if sites.replaces_resolver(resolver) {
-                    sites.owners.entry(name).or_insert(service);
+            let Some(spec) = &service.spec else { continue };
+            for tls in traefik_tls::names(spec, &sites.traefiks.options) {
+                if tls.resolver.is_some_and(|resolver| sites.traefiks.lack_resolver(&resolver)) {
+                    sites.owners.entry(tls.name).or_insert(service);
                 }
             }
         }
@@ -85,16 +86,29 @@ impl<'t> Sites<'t> {
         sites
     }
 
-    /// Whether Skep orders for the routers that name this resolver: no proxy defines it itself.
-    fn replaces_resolver(&self, resolver: &str) -> bool {
-        let plain = |text: &str| text.to_ascii_lowercase().replace('_', ".");
-        let option = plain(&format!("certificatesresolvers.{resolver}."));
-        let containers =
-            self.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
-        let mut words = containers.flat_map(|container| {
-            container.command.iter().chain(&container.args).chain(&container.env)
-        });
-        !self.proxies.is_empty() && !words.any(|word| plain(word).contains(&option))
+    /// Of the services that have a name or a path, the first one gets it.
+    fn add_claims(&mut self, services: &[&'t Service]) {
+        let mut of_paths = Vec::new();
+        for &service in services {
+            let Some(spec) = &service.spec else { continue };
+            let is_routed = https::is_routed(spec);
+            for claim in https_route::claims(spec) {
+                if is_routed {
+                    self.claims.entry(claim.clone()).or_insert(service);
+                }
+                if !claim.path.is_empty() {
+                    of_paths.push((claim.name, service));
+                    continue;
+                }
+                let owner = self.owners.entry(claim.name.clone()).or_insert(service);
+                if owner.id != service.id && is_routed && is_serving(self.tables, service) {
+                    self.standbys.insert(claim.name, service);
+                }
+            }
+        }
+        for (name, service) in of_paths {
+            self.owners.entry(name).or_insert(service);
+        }
     }
 
     /// The proxies that run or are about to, on nodes that are up.
@@ -105,15 +119,6 @@ impl<'t> Sites<'t> {
             .filter(|task| !is_on_lost_node(self.tables, task))
     }
 
-    /// The wildcard certificate that a name uses, if it has no valid one of its own.
-    pub fn wildcard(&self, name: &str, now: i64) -> Option<&SiteCertificate> {
-        if self.records.get(name).is_some_and(|record| is_valid(record, now) || record.is_requested)
-        {
-            return None;
-        }
-        self.records.get(&format!("*.{}", name.split_once('.')?.1))
-    }
-
     /// Whether the leader orders certificates for the name.
     pub fn is_ordered(&self, record: &SiteCertificate, now: i64) -> bool {
         let is_wanted = match record.source() {
@@ -121,11 +126,11 @@ impl<'t> Sites<'t> {
             Source::Adopted => true,
             Source::Uploaded => false,
         };
-        record.is_requested || is_wanted && self.wildcard(&record.name, now).is_none()
+        record.is_requested || is_wanted && !self.is_covered(&record.name, now)
     }
 }
 
-fn is_serving(tables: &Tables, service: &Service) -> bool {
+pub fn is_serving(tables: &Tables, service: &Service) -> bool {
     tasks(tables, service).any(|task| is_running(task) && is_wanted(task))
 }
 
@@ -137,12 +142,11 @@ pub fn is_valid(record: &SiteCertificate, now: i64) -> bool {
 pub fn is_relevant(service: &Service) -> bool {
     service.spec.iter().chain(&service.previous_spec).any(|spec| is_proxy(spec.task.as_deref()))
         || skep_objects::labels::has(service, skep_objects::labels::HTTPS)
-        || service.spec.iter().any(|spec| !https::resolver_names(spec).is_empty())
-        || service.spec.iter().any(|spec| !https::plain_router_names(spec).is_empty())
+        || service.spec.iter().any(traefik_tls::has_routers)
 }
 
 /// During an update that removes the mount, old tasks still have it.
-fn is_proxy_service(tables: &Tables, service: &Service) -> bool {
+pub fn is_proxy_service(tables: &Tables, service: &Service) -> bool {
     let [is, was] = [&service.spec, &service.previous_spec]
         .map(|spec| spec.as_ref().is_some_and(|spec| is_proxy(spec.task.as_deref())));
     !is_job(service) && (is || was && proxy_tasks(tables, service).next().is_some())

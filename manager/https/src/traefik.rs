@@ -1,16 +1,22 @@
-//! The file for Traefik's file provider. Of users' text, it has only validated host names.
+//! The file for Traefik's file provider, which reads it as a template. Of users' text, it has only
+//! validated host names, paths, addresses and lines of `htpasswd`.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_objects::https::{CHALLENGE_ADDRESS, CHALLENGE_PATH};
+use skep_objects::{
+    https::{CHALLENGE_ADDRESS, CHALLENGE_PATH, Site},
+    https_route::{Backend, Redirect},
+    proxy::without_gateways,
+};
 
-use crate::sites::{Sites, is_valid};
+use crate::{
+    routes::{Policy, Route, priority},
+    sites::{Sites, is_valid},
+};
 
 /// Higher than the default of any router, which is the length of its rule.
 const CHALLENGE_PRIORITY: u32 = 1_000_000;
-/// Lower than that default, so that users' routers for paths of the same name keep their requests.
-const SITE_PRIORITY: u32 = 2;
 
 /// JSON, which is also YAML.
 pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
@@ -20,20 +26,18 @@ pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
         "serversTransports": { "skep": { "forwardingTimeouts": { "dialTimeout": "2s" } } },
     });
     add_challenges(&mut http);
-    let services = BTreeMap::from_iter(sites.owners.values().map(|service| (&service.id, service)));
-    for (name, addrs) in services.values().flat_map(|service| sites.routes(service)) {
-        let id = format!("skep-{}", name.replace('.', "_"));
-        http["routers"][&id] = json!({
-            "rule": format!("Host(`{name}`)"),
-            "priority": SITE_PRIORITY,
-            "middlewares": ["skep-retry"],
-            "service": id,
-            "tls": {},
-        });
-        let balancer = &mut http["services"][&id]["loadBalancer"];
-        balancer["serversTransport"] = "skep".into();
-        if !addrs.is_empty() {
-            balancer["servers"] = addrs.iter().map(server).collect();
+    let services = BTreeMap::from_iter(sites.claims.values().map(|service| (&service.id, service)));
+    for service in services.values() {
+        let policy = sites.policy(service).ok();
+        let guards = policy.as_ref().map(|policy| add_guards(&mut http, &service.id, policy));
+        for route in sites.routes(service) {
+            let id = add_closed_route(&mut http, &route.site);
+            if let (Some(policy), Some(guards)) = (&policy, &guards) {
+                open_route(&mut http, &id, &route, policy, guards.clone());
+            }
+        }
+        for redirect in sites.redirects(service) {
+            add_redirect(&mut http, &redirect);
         }
     }
     let mut file = Value::from_iter([("http", http)]);
@@ -42,6 +46,96 @@ pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
         file["tls"]["certificates"] = certificates.into();
     }
     format!("# Written by skepd. Put your own settings into other files.\n{file:#}\n").into_bytes()
+}
+
+/// The name of a router and of its service. Different names and paths get different ones.
+fn route_id(name: &str, path: &str) -> String {
+    let escaped = path.chars().map(|c| match c {
+        '/' => "__".to_owned(),
+        'a'..='z' | '0'..='9' | '-' => c.to_string(),
+        _ => format!("_{:02x}", u32::from(c)),
+    });
+    format!("skep-{}{}", name.replace('.', "_"), String::from_iter(escaped))
+}
+
+/// Adds the middlewares that keep visitors out of a service, and returns their names.
+fn add_guards(http: &mut Value, service_id: &str, policy: &Policy) -> Vec<String> {
+    let mut names = Vec::new();
+    let mut add = |kind: &str, middleware: Value| {
+        let name = format!("skep-{kind}-{service_id}");
+        http["middlewares"][&name] = middleware;
+        names.push(name);
+    };
+    if !policy.options.allowed.is_empty() {
+        // Without a strategy, Traefik judges the connection, and no header.
+        let allowed = without_gateways(&policy.options.allowed);
+        let ranges = Vec::from_iter(allowed.iter().map(ToString::to_string));
+        add("allow", json!({ "ipAllowList": { "sourceRange": ranges } }));
+    }
+    if !policy.users.is_empty() {
+        add("password", json!({ "basicAuth": { "users": policy.users, "removeHeader": true } }));
+    }
+    names
+}
+
+/// Adds a route that answers 503, and returns its ID. It keeps the requests from a shorter path.
+fn add_closed_route(http: &mut Value, Site { name, path, .. }: &Site) -> String {
+    let id = route_id(name, path);
+    let rule = if path.is_empty() {
+        format!("Host(`{name}`)")
+    } else {
+        format!("Host(`{name}`) && (Path(`{path}`) || PathPrefix(`{path}/`))")
+    };
+    http["routers"][&id] =
+        json!({ "rule": rule, "priority": priority(path), "service": id, "tls": {} });
+    http["services"][&id]["loadBalancer"]["serversTransport"] = "skep".into();
+    id
+}
+
+/// Gives a route its tasks, behind these middlewares.
+fn open_route(
+    http: &mut Value,
+    id: &str,
+    route: &Route,
+    Policy { options, .. }: &Policy,
+    mut middlewares: Vec<String>,
+) {
+    if options.strips_path && !route.site.path.is_empty() {
+        let name = format!("{id}-strip");
+        http["middlewares"][&name] = json!({ "stripPrefix": { "prefixes": [route.site.path] } });
+        middlewares.push(name);
+    }
+    middlewares.push("skep-retry".to_owned());
+    http["routers"][id]["middlewares"] = middlewares.into();
+    let balancer = &mut http["services"][id]["loadBalancer"];
+    if options.is_sticky {
+        balancer["sticky"]["cookie"] = json!({ "secure": true, "httpOnly": true });
+    }
+    let scheme = match options.backend {
+        Backend::Http => "http",
+        Backend::H2c => "h2c",
+    };
+    if !route.addrs.is_empty() {
+        let server = |addr| json!({ "url": format!("{scheme}://{addr}") });
+        balancer["servers"] = route.addrs.iter().map(server).collect();
+    }
+}
+
+fn add_redirect(http: &mut Value, Redirect { from, to }: &Redirect) {
+    let id = route_id(from, "");
+    let middleware = format!("{id}-redirect");
+    http["middlewares"][&middleware]["redirectRegex"] = json!({
+        "regex": "^[^/]*//[^/]*/?(.*)$",
+        "replacement": format!("https://{to}/${{1}}"),
+        "permanent": true,
+    });
+    http["routers"][&id] = json!({
+        "rule": format!("Host(`{from}`)"),
+        "priority": priority(""),
+        "middlewares": [middleware],
+        "service": "noop@internal",
+        "tls": {},
+    });
 }
 
 /// A redirect to HTTPS wins over any router, so challenges are also answered with TLS.
@@ -54,11 +148,8 @@ fn add_challenges(http: &mut Value) {
     http["routers"]["skep-acme"] = router.clone();
     router["tls"] = json!({});
     http["routers"]["skep-acme-tls"] = router;
-    http["services"]["skep-acme"]["loadBalancer"]["servers"] = json!([server(CHALLENGE_ADDRESS)]);
-}
-
-fn server(addr: impl std::fmt::Display) -> Value {
-    json!({ "url": format!("http://{addr}") })
+    let server = json!({ "url": format!("http://{CHALLENGE_ADDRESS}") });
+    http["services"]["skep-acme"]["loadBalancer"]["servers"] = json!([server]);
 }
 
 /// Traefik may choose any certificate that has a name. So an expired one is left out if one of its

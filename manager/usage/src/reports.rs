@@ -55,11 +55,21 @@ impl Reports {
         report.anonymous_volumes.retain(|volume| volume.task_id.len() <= ID_BYTES_MAX);
         report.anonymous_volumes.truncate(VOLUMES_MAX);
         report.anonymous_volumes.shrink_to_fit();
+        report.exposed_ports = std::mem::take(&mut report.exposed_ports)
+            .into_iter()
+            .filter(|(task_id, _)| task_id.len() <= ID_BYTES_MAX)
+            .take(TASKS_MAX)
+            .collect();
         report.site_failures.retain(|failure| {
             failure.name.len() <= TEXT_CHARS_MAX && failure.service_id.len() <= ID_BYTES_MAX
         });
         report.site_failures.truncate(SITES_MAX);
         report.site_failures.shrink_to_fit();
+        if let Some(shared) = &mut report.proxy_shared_address {
+            for text in [&mut shared.address, &mut shared.detail] {
+                *text = text.chars().take(TEXT_CHARS_MAX).collect();
+            }
+        }
         if let Some(overlays) = &mut report.overlays {
             let failures = &mut overlays.failures;
             failures.retain(|one| one.node_id.len().max(one.network_id.len()) <= ID_BYTES_MAX);
@@ -119,6 +129,12 @@ impl Samples {
     pub fn of_task(&self, tables: &Tables, task: &Task) -> Option<ResourceUsage> {
         let tasks = &self.of_node(tables.get_text::<Node>(&task.node_id)?)?.tasks;
         tasks[tasks.binary_search_by(|sample| sample.task_id.cmp(&task.id)).ok()?].usage
+    }
+
+    /// The port of a task whose container exposes exactly one.
+    pub fn exposed_port(&self, tables: &Tables, task: &Task) -> Option<u16> {
+        let report = self.of_node(tables.get_text::<Node>(&task.node_id)?)?;
+        u16::try_from(*report.exposed_ports.get(&task.id)?).ok()
     }
 
     /// Why a node has no samples, and what to do.

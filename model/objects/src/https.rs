@@ -19,16 +19,25 @@ const DEFAULT_PORT: u16 = 80;
 const NAME_BYTES_MAX: usize = 253;
 const DNS_LABEL_BYTES_MAX: usize = 63;
 const PATH_BYTES_MAX: usize = 200;
+/// Each one raises the priority of a route, which must stay below that of users' routers.
+const PATH_SEGMENTS_MAX: usize = 8;
 
 /// One entry of the label `skep.https`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site {
     /// A valid host name in lower case.
     pub name: String,
+    /// Such as `/api`, without a slash at its end; empty for the whole name. It is safe in a rule.
+    pub path: String,
     port: Option<u16>,
 }
 
 impl Site {
+    /// Whether the label names the container's port.
+    pub fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
     /// The container's port: that of the label, else the only published one, else 80.
     pub fn port(&self, spec: &ServiceSpec) -> u16 {
         let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
@@ -52,7 +61,7 @@ pub fn host_name(text: &str) -> Result<String, InvalidValue> {
     let has_domain =
         name.rsplit_once('.').is_some_and(|(_, last)| last.starts_with(char::is_alphabetic));
     let advice = if name.contains('*') {
-        "write each name; an imported wildcard certificate is used for those that it covers"
+        "write each name; a wildcard certificate is used for those that it covers"
     } else if !name.is_ascii() {
         "write it in its ASCII form, which begins with xn--"
     } else if name.len() <= NAME_BYTES_MAX && has_domain && name.split('.').all(is_label) {
@@ -65,10 +74,10 @@ pub fn host_name(text: &str) -> Result<String, InvalidValue> {
 
 pub(crate) fn parse_sites(text: &str) -> Result<Vec<Site>, InvalidValue> {
     let mut sites: Vec<Site> = Vec::new();
-    for word in text.split([',', ' ', '\t', '\r', '\n']).filter(|word| !word.is_empty()) {
+    for word in words(text) {
         let site = parse_site(word)?;
-        if sites.iter().any(|other| other.name == site.name) {
-            return Err(InvalidValue::new(format!("write {} only once", site.name)));
+        if sites.iter().any(|other| other.name == site.name && other.path == site.path) {
+            return Err(InvalidValue::new(format!("write {}{} only once", site.name, site.path)));
         }
         if sites.len() == NAMES_MAX {
             return Err(InvalidValue::new(format!("write at most {NAMES_MAX} names")));
@@ -81,14 +90,53 @@ pub(crate) fn parse_sites(text: &str) -> Result<Vec<Site>, InvalidValue> {
     Ok(sites)
 }
 
+/// The entries of a label that is a list.
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split([',', ' ', '\t', '\r', '\n']).filter(|word| !word.is_empty())
+}
+
 fn parse_site(word: &str) -> Result<Site, InvalidValue> {
-    let Some((name, port)) = word.split_once(':').filter(|_| !word.contains('/')) else {
-        return Ok(Site { name: host_name(word)?, port: None });
+    if word.contains("://") {
+        return Err(InvalidValue::new(format!("write {} without https://", shown(word))));
+    }
+    let (authority, path) = word.split_at(word.find('/').unwrap_or(word.len()));
+    let (name, port) = match authority.split_once(':') {
+        None => (authority, None),
+        Some((name, port)) => {
+            let Ok(port @ 1..) = port.parse::<u16>() else {
+                let advice = "write the container's port as in shop.example.org:8080";
+                return Err(InvalidValue::new(advice));
+            };
+            (name, Some(port))
+        }
     };
-    let Ok(port @ 1..) = port.parse::<u16>() else {
-        return Err(InvalidValue::new("write the container's port as in shop.example.org:8080"));
+    Ok(Site { name: host_name(name)?, path: parse_path(path)?, port })
+}
+
+fn parse_path(text: &str) -> Result<String, InvalidValue> {
+    let path = text.strip_suffix('/').unwrap_or(text);
+    let segments = Vec::from_iter(path.split('/').skip(1));
+    let is_plain = |segment: &&str| {
+        !["", ".", ".."].contains(segment)
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
     };
-    Ok(Site { name: host_name(name)?, port: Some(port) })
+    let advice = if path.contains(':') {
+        "write the port before it, as in example.org:8080/api".to_owned()
+    } else if !segments.iter().all(is_plain) {
+        "write one such as /api with letters, digits and -._~; it includes all paths below it"
+            .to_owned()
+    } else if segments.len() > PATH_SEGMENTS_MAX || path.len() > PATH_BYTES_MAX {
+        format!("write at most {PATH_SEGMENTS_MAX} segments and {PATH_BYTES_MAX} characters")
+    } else {
+        return Ok(path.to_owned());
+    };
+    Err(InvalidValue::new(format!("{} is not a valid path; {advice}", shown(text))))
+}
+
+/// The label with `port` in each entry that has none, as `skep.https=VALUE`.
+pub fn label_with_port(spec: &ServiceSpec, port: u16) -> String {
+    let entry = |site: Site| format!("{}:{}{}", site.name, site.port.unwrap_or(port), site.path);
+    format!("{}={}", labels::HTTPS, Vec::from_iter(sites(spec).into_iter().map(entry)).join(","))
 }
 
 /// The entries of the label; none if it is invalid.
@@ -122,20 +170,6 @@ pub fn is_routed(spec: &ServiceSpec) -> bool {
     labels::text(spec, labels::HTTPS).is_some() && router_labels(spec).next().is_none()
 }
 
-/// The names of the service's Traefik routers that ask for a certificate, each with its resolver.
-pub fn resolver_names(spec: &ServiceSpec) -> Vec<(String, &str)> {
-    if is_disabled(spec) {
-        return Vec::new();
-    }
-    let options = std::collections::BTreeMap::from_iter(router_labels(spec));
-    let routers = options.iter().filter_map(|(key, resolver)| {
-        let rule = options.get(&format!("{}.rule", key.strip_suffix(".tls.certresolver")?))?;
-        let names = traefik_rule::hosts(rule)?.into_iter().flat_map(host_name);
-        Some(names.map(|name| (name, resolver.trim())))
-    });
-    routers.flatten().take(NAMES_MAX).collect()
-}
-
 /// The names in the rules of all Traefik routers of the service.
 pub fn router_names(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let rules = router_labels(spec).filter(|(key, _)| key.ends_with(".rule"));
@@ -150,12 +184,13 @@ pub fn plain_router_names(spec: &ServiceSpec) -> Vec<String> {
     hosts.flat_map(host_name).take(NAMES_MAX).collect()
 }
 
-fn is_disabled(spec: &ServiceSpec) -> bool {
+/// Whether Traefik is told to ignore the service.
+pub fn is_disabled(spec: &ServiceSpec) -> bool {
     labels::text(spec, "traefik.enable").map(labels::boolean) == Some(Ok(false))
 }
 
 /// The labels of HTTP routers, with keys such as `web.rule`. Traefik reads them without case.
-fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
+pub fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
     const PREFIX: &str = "traefik.http.routers.";
     spec.annotations.iter().flat_map(|annotations| &annotations.labels).filter_map(
         |(key, value)| {
@@ -184,6 +219,16 @@ mod tests {
     }
 
     #[test]
+    fn a_name_can_have_several_paths() {
+        let sites = parse_sites("a.org/ a.org:81/API/v1/ a.org/.well-known/matrix").unwrap();
+        let read = sites.iter().map(|site| (&*site.path, site.port));
+        assert_eq!(
+            Vec::from_iter(read),
+            [("", None), ("/API/v1", Some(81)), ("/.well-known/matrix", None)]
+        );
+    }
+
+    #[test]
     fn the_path_of_a_check_stays_a_path() {
         assert_eq!(check_path("/up?full=1"), Ok(Some("/up?full=1".into())));
         assert_eq!(check_path("Off"), Ok(None));
@@ -198,7 +243,16 @@ mod tests {
             ("true", "such as shop"),
             (",", "such as shop"),
             ("https://a.org", "without https://"),
-            ("a.org/api", "without a path"),
+            ("/api", "not a valid host name"),
+            ("a.org/api:80", "port before it"),
+            ("a.org/api/*", "all paths below"),
+            ("a.org//api", "not a valid path"),
+            ("a.org/a/../b", "not a valid path"),
+            ("a.org/%61", "not a valid path"),
+            ("a.org/a`)||Path(`", "not a valid path"),
+            ("a.org/{{env}}", "not a valid path"),
+            ("a.org/1/2/3/4/5/6/7/8/9", "at most 8"),
+            ("a.org/api a.org:81/api/", "a.org/api only once"),
             ("192.0.2.1", "not a valid"),
             ("127.0x1", "not a valid"),
             ("a..org", "not a valid"),

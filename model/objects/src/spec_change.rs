@@ -2,7 +2,7 @@
 
 use skep_proto::{skep::SpecChange, swarmkit::ServiceSpec};
 
-use crate::{autoscale, sticky};
+use crate::{autoscale, https_route, sticky};
 
 /// The spec that is stored when a service goes from `current` to `asked`.
 pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChange) -> ServiceSpec {
@@ -16,5 +16,6 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
     if change != SpecChange::Update {
         sticky::keep_label(current, &mut spec);
     }
+    https_route::hide_from_older_leaders(&mut spec);
     spec
 }

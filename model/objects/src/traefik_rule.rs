@@ -1,7 +1,71 @@
-//! The host names in the rule of a Traefik router.
+//! The host names and paths in the rule of a Traefik router.
 
 /// Brackets within brackets in a rule.
 const DEPTH_MAX: usize = 8;
+/// Each `&&` between brackets multiplies them.
+const ALTERNATIVES_MAX: usize = 256;
+
+/// One way in which a request can match a rule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Alternative<'r> {
+    /// `None` for any name.
+    pub host: Option<&'r str>,
+    /// The beginning of the request's path; empty for any.
+    pub path: &'r str,
+    /// Whether it has further conditions, and so takes only some of these requests.
+    pub is_partial: bool,
+}
+
+impl<'r> Alternative<'r> {
+    fn and(self, other: Alternative<'r>) -> Alternative<'r> {
+        Alternative {
+            host: self.host.or(other.host),
+            path: if other.path.len() > self.path.len() { other.path } else { self.path },
+            is_partial: self.is_partial
+                || other.is_partial
+                || self.host.is_some() && other.host.is_some(),
+        }
+    }
+}
+
+/// The alternatives of a rule; `None` if it cannot be read.
+pub fn alternatives(rule: &str) -> Option<Vec<Alternative<'_>>> {
+    nested_alternatives(rule, DEPTH_MAX)
+}
+
+fn nested_alternatives(rule: &str, depth: usize) -> Option<Vec<Alternative<'_>>> {
+    let depth = depth.checked_sub(1)?;
+    let mut all = Vec::new();
+    for part in split(rule, "||")? {
+        let mut found = vec![Alternative::default()];
+        for term in split(part, "&&")? {
+            let choices = term_alternatives(term, depth)?;
+            if all.len() + found.len() * choices.len() > ALTERNATIVES_MAX {
+                return None;
+            }
+            let combined =
+                found.iter().flat_map(|left| choices.iter().map(move |right| left.and(*right)));
+            found = combined.collect();
+        }
+        all.extend(found);
+    }
+    Some(all)
+}
+
+fn term_alternatives<'r>(term: &'r str, depth: usize) -> Option<Vec<Alternative<'r>>> {
+    let (name, arguments) = term.trim().strip_suffix(')')?.split_once('(')?;
+    let any = Alternative::default();
+    let each = |make: &dyn Fn(&'r str) -> Alternative<'r>| -> Option<Vec<Alternative<'r>>> {
+        split(arguments, ",")?.into_iter().map(|text| unquoted(text).map(make)).collect()
+    };
+    match name.trim().to_ascii_lowercase().as_str() {
+        "" => nested_alternatives(arguments, depth),
+        "host" => each(&|host| Alternative { host: Some(host), ..any }),
+        "pathprefix" => each(&|path| Alternative { path, ..any }),
+        "path" => each(&|path| Alternative { path, is_partial: true, ..any }),
+        _ => Some(vec![Alternative { is_partial: true, ..any }]),
+    }
+}
 
 /// The host names of which a request must have one to match the rule; `None` if the rule does not
 /// ensure that.
@@ -17,7 +81,9 @@ fn nested_hosts(rule: &str, depth: usize) -> Option<Vec<&str>> {
             let (name, arguments) = term.trim().strip_suffix(')')?.split_once('(')?;
             match name.trim() {
                 "" => nested_hosts(arguments, depth),
-                "Host" => split(arguments, ",")?.into_iter().map(unquoted).collect(),
+                "Host" | "host" | "HOST" => {
+                    split(arguments, ",")?.into_iter().map(unquoted).collect()
+                }
                 _ => None,
             }
         })?);
@@ -55,6 +121,27 @@ fn split<'r>(rule: &'r str, separator: &str) -> Option<Vec<&'r str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_is_expanded_into_its_alternatives() {
+        let shown = |rule: &str| {
+            let one = |found: Alternative<'_>| {
+                let mark = if found.is_partial { "?" } else { "" };
+                format!("{}{}{mark}", found.host.unwrap_or("*"), found.path)
+            };
+            alternatives(rule).map(|all| Vec::from_iter(all.into_iter().map(one)).join(" "))
+        };
+        for (rule, expected) in [
+            ("Host(`a`) || host(`b`)", "a b"),
+            ("(Host(`a`) || Host(`b`)) && PathPrefix(`/x`)", "a/x b/x"),
+            ("Host(`a`) && (Path(`/x`) || PathPrefix(`/y`))", "a/x? a/y"),
+            ("Host(`a`) && !PathPrefix(`/x`)", "a?"),
+            ("PathPrefix(`/`) || HostRegexp(`.+`)", "*/ *?"),
+        ] {
+            assert_eq!(shown(rule).as_deref(), Some(expected), "{rule}");
+        }
+        assert_eq!(shown(&["(Path(`/a`) || Path(`/b`))"; 9].join(" && ")), None);
+    }
 
     #[test]
     fn every_alternative_of_a_rule_needs_a_host() {

@@ -15,6 +15,7 @@ use crate::{
     quote::{bare, shown},
     service::{is_job_spec, starts_first},
     settings::{self, SETTINGS, ServiceSettings, Setting},
+    traefik_options::TraefikOptions,
     volumes::{is_per_task, mounts, of_slot},
 };
 
@@ -40,6 +41,10 @@ pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
         );
     }
     warnings.extend(role_without_socket(spec));
+    if crate::https::is_proxy(spec.task.as_deref()) {
+        warnings.extend(TraefikOptions::of(spec).and_then(|options| options.ignored()));
+    }
+    warnings.extend(port_beside_protection(spec));
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 1);
     let is_delayed = matches!(ServiceSettings::of(spec).leaving_time(), Ok(Some(_)));
     if is_single && !starts_first(spec) && is_delayed && !crate::https::is_routed(spec) {
@@ -93,6 +98,19 @@ fn without_effect(spec: &ServiceSpec, setting: &Setting) -> Option<String> {
     container.labels.contains_key(label).then(|| {
         format!("label {label} has no effect on a container; set it on the service (deploy.labels in a Compose file)")
     })
+}
+
+fn port_beside_protection(spec: &ServiceSpec) -> Option<String> {
+    if !crate::https_route::is_protected(spec) {
+        return None;
+    }
+    let mut ports = crate::https::sites(spec).into_iter().map(|site| u32::from(site.port(spec)));
+    let published = &spec.endpoint.as_ref()?.ports;
+    let port = ports.find(|port| published.iter().any(|config| config.target_port == *port))?;
+    Some(format!(
+        "port {port} is also published, where no password and no address is checked; write it \
+         into skep.https, and do not publish it"
+    ))
 }
 
 fn role_without_socket(spec: &ServiceSpec) -> Option<String> {

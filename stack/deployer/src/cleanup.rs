@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use skep_objects::htpasswd;
 use skep_proto::{
     skep::{Deployment, StackContent},
     swarmkit::{Network, Service},
@@ -100,6 +101,10 @@ impl Unused {
                 Kind::Secret => stored.id.parse().ok().map(By::ReferencedSecret),
                 Kind::Config => stored.id.parse().ok().map(By::ReferencedConfig),
             })
+        });
+        self.payloads.retain(|stored| {
+            let routed = htpasswd::services(tables, &stored.id);
+            routed.into_iter().all(|service| stack_of(&**service) == Some(stack))
         });
         self.networks
             .retain(|network| !is_used(network.id.parse().ok().map(By::ReferencedNetwork)));

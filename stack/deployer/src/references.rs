@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use skep_objects::https_route::{password_secret, set_password_secret};
 use skep_proto::swarmkit::{
     Config, ContainerSpec, Network, Secret, ServiceSpec, TaskSpec,
     privileges::credential_spec::Source, task_spec::Runtime,
@@ -169,6 +170,9 @@ pub(crate) fn rename(
             name.clone_from(new);
         }
     };
+    if let Some(new) = password_secret(spec).and_then(|name| secrets.get(name)) {
+        set_password_secret(spec, new);
+    }
     let Some(container) = spec.task.as_deref_mut().and_then(container) else { return };
     container.secrets.iter_mut().for_each(|s| rename(secrets, &mut s.secret_name));
     container.configs.iter_mut().for_each(|c| rename(configs, &mut c.config_name));
@@ -180,7 +184,8 @@ pub(crate) fn rename(
 /// The names of all networks, secrets and configs that a service refers to. Its spec must have
 /// names in place of IDs.
 pub fn names_used(spec: &ServiceSpec) -> NamesUsed {
-    let (secrets, mut configs) = payload_names(spec);
+    let (mut secrets, mut configs) = payload_names(spec);
+    secrets.extend(password_secret(spec).map(str::to_owned));
     let mut networks: Vec<_> = spec.networks.iter().map(|network| network.target.clone()).collect();
     let mut task = spec.task.clone();
     if let Some(task) = &mut task {

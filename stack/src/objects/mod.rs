@@ -14,6 +14,7 @@ mod payloads;
 mod ports;
 mod references;
 mod resources;
+mod route;
 mod security;
 mod service;
 mod stack;

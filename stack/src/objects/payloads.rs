@@ -76,7 +76,7 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
 }
 
 /// Reads the payload from `file`, `environment` or `content`.
-fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
+pub fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
     let sources = [object.get("file"), object.get("environment"), object.get("content")];
     let data = match sources {
         [Some(file), None, None] => read_file(stack, file.text()?, &file),

@@ -6,7 +6,7 @@ use skep_shapes::{
     TaskSpec,
 };
 
-use super::{container, deploy, networks, ports, resources, stack::Stack};
+use super::{container, deploy, networks, ports, resources, route, stack::Stack};
 use crate::{
     Error,
     forms::{Entry, platform},
@@ -55,7 +55,9 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
         }),
         networks: Vec::new(),
     };
-    spec.try_into().map_err(|error| service.refuse(error))
+    let mut spec = swarmkit::ServiceSpec::try_from(spec).map_err(|error| service.refuse(error))?;
+    route::resolve(stack, service, &mut spec)?;
+    Ok(spec)
 }
 
 fn check_name(name: &str, service: &Entry) -> Result<(), Error> {

@@ -8,6 +8,7 @@ mod files;
 mod limits;
 mod notes;
 mod objects;
+mod routes;
 mod uploads;
 
 use std::{collections::BTreeMap, fs, path::PathBuf};

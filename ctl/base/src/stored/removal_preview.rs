@@ -1,7 +1,7 @@
 //! `rm --dry-run` for secrets, configs and networks.
 
-use skep_objects::cluster_volumes;
-use skep_proto::swarmkit::{ListVolumesRequest, Service, Volume, task_spec::Runtime};
+use skep_objects::{cluster_volumes, https_route::password_secret};
+use skep_proto::swarmkit::{ListVolumesRequest, Secret, Service, Volume, task_spec::Runtime};
 
 use super::all_done;
 use crate::{
@@ -24,7 +24,12 @@ pub(super) async fn print<S: Stored>(
     for name in names {
         let what = format!("{} {}", S::NOUN, one_line(name));
         let object = resolve::<S>(&session.connection, name).await;
-        match object.map(|object| first_user(&services, &volumes, object.id())) {
+        let user = |object: S| {
+            let secret_name = (S::NOUN == Secret::NOUN).then(|| object.name());
+            first_user(&services, &volumes, object.id())
+                .or_else(|| route_of(&services, secret_name?))
+        };
+        match object.map(user) {
             Ok(None) => session.output.line(format!("Would remove {what}"))?,
             Ok(Some(user)) => {
                 failures.push(Failure::Invalid(format!("cannot remove {what}: {user} uses it")))
@@ -43,6 +48,13 @@ fn first_user(services: &[Service], volumes: &[Volume], id: &str) -> Option<Stri
         volume.spec.iter().flat_map(|spec| &spec.secrets).any(|reference| reference.secret == id)
     };
     Some(format!("volume {}", cluster_volumes::name(volumes.iter().find(has_secret)?)))
+}
+
+/// The first service whose route has its users in this secret.
+fn route_of(services: &[Service], secret_name: &str) -> Option<String> {
+    let has_it =
+        |service: &&Service| service.spec.as_ref().and_then(password_secret) == Some(secret_name);
+    Some(format!("service {}", services.iter().find(has_it)?.name()))
 }
 
 fn uses(service: &Service, id: &str) -> bool {

@@ -9,9 +9,11 @@ use skep_ctl_base::{
     wait::{Progress, Stop, Wait},
 };
 use skep_ctl_operations::wait::WaitOptions;
-use skep_objects::labels;
+use skep_objects::{https::router_labels, labels};
 use skep_proto::{
-    skep::{CertificateSummary, ListCertificatesRequest, certificate_summary::Status},
+    skep::{
+        CertificateSummary, ListCertificatesRequest, RouteWarning, certificate_summary::Status,
+    },
     swarmkit::Service,
 };
 use tonic::Code;
@@ -22,14 +24,16 @@ use super::{list, warn};
 const ORDER_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub async fn of_service(connection: &Connection, service: &Service, wait: &WaitOptions) {
+    let request = ListCertificatesRequest { service_id: service.id.clone(), ..Default::default() };
     if labels::has(service, labels::HTTPS) {
-        print(
-            connection,
-            ListCertificatesRequest { service_id: service.id.clone(), ..Default::default() },
-            wait,
-        )
-        .await;
+        print(connection, request, wait).await;
+    } else if service.spec.iter().any(|spec| router_labels(spec).next().is_some()) {
+        warn_of_routes(list(connection, request).await.unwrap_or_default().route_warnings);
     }
+}
+
+fn warn_of_routes(warnings: Vec<RouteWarning>) {
+    warn(&Vec::from_iter(warnings.into_iter().map(|warning| warning.text)));
 }
 
 pub async fn of_stack(connection: &Connection, stack: &str, wait: &WaitOptions) {
@@ -70,6 +74,7 @@ async fn print(connection: &Connection, mut request: ListCertificatesRequest, wa
     if !reply.certificates.is_empty() {
         warn(&reply.warnings);
     }
+    warn_of_routes(reply.route_warnings);
 }
 
 async fn first_orders(

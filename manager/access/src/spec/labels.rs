@@ -1,6 +1,8 @@
 //! Labels that Skep, Docker or a proxy act on.
 
 use skep_objects::{
+    htpasswd,
+    https_route::password_secret,
     labels::{API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
     quote::bare,
     settings,
@@ -39,6 +41,11 @@ impl Checker<'_> {
             if !self.has(Feature::ProxyLabels) {
                 self.proxy_label(key, value)?;
             }
+        }
+        if let Some(secret) =
+            password_secret(spec).and_then(|name| htpasswd::secret(self.tables, name))
+        {
+            self.secret(&secret.id)?;
         }
         self.host_names(spec)
     }

@@ -13,6 +13,8 @@ mod names;
 mod networks;
 mod proxy;
 mod resources;
+#[cfg(test)]
+mod route_tests;
 mod task;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::is_alive;
+use skep_objects::{htpasswd, task::is_alive};
 use skep_proto::swarmkit::{Service, Task, Volume};
 use skep_store::{By, Object as _, Tables};
 
@@ -38,11 +38,18 @@ pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
 /// tasks restart with it.
 fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
     let current = tables.find::<Service>(reference.clone());
+    let of_routes = match &reference {
+        By::ReferencedSecret(id) => htpasswd::services(tables, id.as_str()),
+        _ => Vec::new(),
+    };
+    let of_routes =
+        Vec::from_iter(of_routes.into_iter().filter(|service| !service.matches(&reference)));
     let is_stable_user = move |service: &&Arc<Service>| {
         let stable = Service { spec: service.previous_spec.clone(), ..Service::default() };
         stable.matches(&reference) && !service.matches(&reference)
     };
-    current.chain(skep_resources::canary::services(tables).filter(is_stable_user)).map(|service| {
+    let stable = skep_resources::canary::services(tables).filter(is_stable_user);
+    current.chain(of_routes).chain(stable).map(|service| {
         let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.map_or(service.id.as_str(), |annotations| &annotations.name)
     })

@@ -3,6 +3,7 @@
 
 mod answer;
 mod broken;
+mod exposed_ports;
 mod forward;
 mod request;
 mod sample;

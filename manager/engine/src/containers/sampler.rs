@@ -19,6 +19,7 @@ use tokio::{
 
 use super::{
     broken::{self, BrokenContainers},
+    exposed_ports,
     sample::Sample,
 };
 use crate::{
@@ -65,6 +66,7 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
                 overlays: old.overlays.take(),
                 engine_silent_seconds,
                 site_failures: std::mem::take(&mut old.site_failures),
+                proxy_shared_address: old.proxy_shared_address.take(),
                 ..next
             }
         });
@@ -138,7 +140,14 @@ impl Sampler {
         let (disk, image_disk) = (space(&folders.data).await, space(&folders.images).await);
         let anonymous_volumes = anonymous::in_list(&listed, &folders.data).await;
         self.folders = Some(folders);
-        Ok(NodeReport { tasks, disk, image_disk, anonymous_volumes, ..Default::default() })
+        Ok(NodeReport {
+            tasks,
+            disk,
+            image_disk,
+            anonymous_volumes,
+            exposed_ports: exposed_ports::in_list(&listed).collect(),
+            ..Default::default()
+        })
     }
 }
 

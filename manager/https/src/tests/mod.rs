@@ -1,7 +1,13 @@
 //! Both loops with the real store, in virtual time.
 
+mod adoption;
 mod ca;
+mod cloudflare;
+mod dns;
 mod imports;
+mod limits;
+mod name_servers;
 mod orders;
+mod route_options;
 mod routes;
 mod world;

@@ -1,17 +1,25 @@
 //! Sends commands about volumes and proxies over a node's link.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use skep_proto::skep::{
-    ContainerCall, NodeCommand, ProxyCommand, VolumeCommand, container_frame::Kind,
+use skep_proto::{
+    skep::{ContainerCall, NodeCommand, ProxyCommand, VolumeCommand, container_frame::Kind},
+    swarmkit::Task,
 };
+use skep_store::Tables;
 use skep_volumes::{Data, Nodes};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::links::Links;
 
 /// Well below the limit for a message.
 const FRAME_BYTES: usize = 32 << 10;
+/// Nodes report their containers every 5 s.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(6);
+const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[async_trait::async_trait]
 impl Nodes for Links {
@@ -43,6 +51,20 @@ impl skep_https::Nodes for Links {
         let mut answer =
             self.call_with_data(daemon_id, command, stream::iter(frames).map(Ok).boxed()).await?;
         answer.try_next().await.map(drop)
+    }
+
+    async fn exposed_port(&self, tables: &Tables, task: &Task) -> Option<u16> {
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        loop {
+            let samples = self.samples();
+            let port = samples.exposed_port(tables, task);
+            // A task that has just started is in no report yet.
+            let is_reported = port.is_some() || samples.of_task(tables, task).is_some();
+            if is_reported || Instant::now() >= deadline {
+                return port;
+            }
+            sleep(REPORT_POLL_INTERVAL).await;
+        }
     }
 }
 

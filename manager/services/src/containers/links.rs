@@ -93,6 +93,10 @@ impl Drop for EndOfCall {
 }
 
 impl Links {
+    pub(super) fn samples(&self) -> skep_usage::Samples {
+        self.0.reports.samples()
+    }
+
     /// Links that store their reports in `reports`, and end at `stop`.
     pub fn new(reports: Reports, stop: CancellationToken) -> Links {
         Links(Arc::new(Inner {

@@ -9,6 +9,7 @@ use skep_deployer::{
     payload::{Kind, Payload},
     references::{by_id, container, without_missing},
 };
+use skep_objects::{https_route::password_secret, labels::HTTPS_PASSWORD};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{ChangeAction, SpecChange},
@@ -32,8 +33,11 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     let kind = skep_deployer::spec_change(&plan.changes);
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
-        let (whole, existing) =
+        let (whole, mut existing) =
             (plan.with_ids(tables, spec)?, by_id(&without_missing(spec, tables), tables)?);
+        if password_secret(spec).is_some_and(|name| creates_secret(plan, name)) {
+            existing.annotations.get_or_insert_default().labels.remove(HTTPS_PASSWORD);
+        }
         let old = tables.find_one::<Service>(By::Name(change.name.clone()));
         let old = old.filter(|_| change.action() == ChangeAction::Update).map(|old| &**old);
         service_spec(tables, old, whole, &existing, kind)
@@ -68,6 +72,12 @@ pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), C
     Ok(Checker::new(tables, stack)
         .with_names()
         .deployment(networks, specs.iter().map(|(old, spec)| (*old, spec)))?)
+}
+
+fn creates_secret(plan: &Plan, name: &str) -> bool {
+    plan.writes.iter().any(|write| {
+        matches!(write, Write::CreatePayload(new) if new.kind == Kind::Secret && new.name == name)
+    })
 }
 
 fn new_payload(payload: &Payload) -> Result<(), ControlError> {

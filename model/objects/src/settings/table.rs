@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use skep_proto::{
     local_data::LOCAL_DATA_LABEL,
     lost_nodes::{LOST_AFTER_LABEL, NodeShare},
@@ -23,6 +24,7 @@ use crate::{
     backups::{self, Retention},
     cron::is_scheduled,
     https,
+    https_route::{self, Backend, Redirect},
     labels::InvalidLabel,
     service::is_job,
     sticky::is_sticky_in,
@@ -37,12 +39,61 @@ settings! {
     }
 
     HTTPS = "skep.https", https: Vec<https::Site> = https::parse_sites {
-        help: "Serve these host names over HTTPS, each from this port of the containers",
-        form: Named("NAME[:PORT],…"),
+        help: "Serve these host names, or paths of them, over HTTPS from this port of the containers",
+        form: Named("NAME[:PORT][/PATH],…"),
         option: option("https", "HTTPS"),
         since: Since::Certificates,
         validate: Some(|settings| settings.check_https()),
         without_skep: "get no renewed certificates, and lose their route when a task is replaced",
+    }
+    HTTPS_STRIP = "skep.https-strip", https_strip: bool = parse::boolean {
+        help: "Remove the path of skep.https from each request",
+        form: Switch,
+        option: option("https-strip", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
+    }
+    HTTPS_REDIRECT = "skep.https-redirect", https_redirect: Vec<Redirect> = https_route::parse_redirects {
+        help: "Redirect these host names permanently, with path and query",
+        form: Named("FROM=TO,…"),
+        option: option("https-redirect", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
+    }
+    HTTPS_PASSWORD = "skep.https-password", https_password: String = https_route::parse_secret_name {
+        help: "Ask visitors for a password from this secret, which has the lines of htpasswd",
+        form: Named("SECRET"),
+        option: option("https-password", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
+    }
+    HTTPS_ALLOW = "skep.https-allow", https_allow: Vec<IpNet> = https_route::parse_allowed {
+        help: "Refuse visitors that connect from other addresses or networks than these",
+        form: Named("ADDRESS,…"),
+        option: option("https-allow", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
+    }
+    HTTPS_STICKY = "skep.https-sticky", https_sticky: bool = parse::boolean {
+        help: "Keep each visitor at one task, with a cookie",
+        form: Switch,
+        option: option("https-sticky", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
+    }
+    HTTPS_BACKEND = "skep.https-backend", https_backend: Backend = https_route::parse_backend {
+        help: "Protocol of the containers; h2c is HTTP/2 without TLS",
+        form: Named("http|h2c"),
+        default: "http",
+        option: option("https-backend", "HTTPS"),
+        needs: Some(names::HTTPS),
+        since: Since::Certificates,
+        validate: Some(route_options),
     }
     HTTPS_CHECK = "skep.https-check", https_check: Option<String> = https::check_path {
         help: "Request this path to check the service's host names through each proxy",
@@ -346,6 +397,10 @@ settings! {
 
 const fn option(long: &'static str, heading: &'static str) -> Option<CliOption> {
     Some(CliOption { long, heading })
+}
+
+fn route_options(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
+    settings.route_options().map(drop)
 }
 
 fn canaries(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {

@@ -124,6 +124,7 @@ pub fn new_service(
     nameservers::check_new(None, spec)?;
     let mut spec = spec.clone();
     skep_objects::autoscale::keep_replicas(&mut spec, None);
+    skep_objects::https_route::hide_from_older_leaders(&mut spec);
     let mut service = Service {
         id,
         spec: Some(spec),

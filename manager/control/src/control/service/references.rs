@@ -1,7 +1,7 @@
 //! What a service refers to must be there when it is written.
 
 use prost::Message;
-use skep_objects::{network::is_ingress, quote::shown};
+use skep_objects::{htpasswd, https_route::password_secret, network::is_ingress, quote::shown};
 use skep_proto::swarmkit::{
     Config, Network, Secret, ServiceSpec, privileges::credential_spec::Source, task_spec::Runtime,
 };
@@ -19,6 +19,10 @@ const TASK_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2 - (96 << 10);
 /// Secrets, configs and networks exist, and no network is the ingress network. SwarmKit lets
 /// networks through that are not there: the tasks then wait for ever.
 pub(super) fn exist(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
+    if let Some(secret) = password_secret(spec) {
+        htpasswd::stored_users(tables, secret)
+            .map_err(|invalid| ControlError::argument(invalid.to_string()))?;
+    }
     let Some(task) = &spec.task else { return Ok(()) };
     let mut bytes = task.encoded_len();
     for attachment in spec.networks.iter().chain(&task.networks) {

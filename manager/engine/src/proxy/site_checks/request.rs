@@ -3,7 +3,7 @@
 
 use std::{
     io::{self, ErrorKind, Read as _, Write as _},
-    net::{Ipv4Addr, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -21,6 +21,9 @@ const BODY_TIMEOUT: Duration = Duration::from_millis(500);
 const BODY_BYTES_MAX: usize = 128 << 10;
 const FAILED_STATUSES: [u32; 4] = [500, 502, 503, 504];
 const NOT_FOUND: u32 = 404;
+const BAD_GATEWAY: u32 = 502;
+/// The same as the proxy's.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const USER_AGENT: &str = "skep-site-check";
 
 type Stream = StreamOwned<ClientConnection, TcpStream>;
@@ -45,6 +48,9 @@ pub fn failure(port: u16, check: &SiteCheck) -> Option<SiteFailure> {
     if FAILED_STATUSES.contains(&status) {
         return Some(failed(Fault::Status, status));
     }
+    if are_unreachable(&check.task_addresses) {
+        return Some(failed(Fault::Status, BAD_GATEWAY));
+    }
     let is_judged = match check.certificate() {
         Certificate::Unchecked => false,
         Certificate::Stored => true,
@@ -53,6 +59,16 @@ pub fn failure(port: u16, check: &SiteCheck) -> Option<SiteFailure> {
     };
     let chain = stream.conn.peer_certificates().filter(|_| is_judged)?;
     certificate::fault(chain, &server_name, SystemTime::now()).map(|fault| failed(fault, status))
+}
+
+/// The proxy answers 401 or 403 without asking the service. If no task accepts a connection, the
+/// visitors that it lets in get 502.
+fn are_unreachable(task_addresses: &[String]) -> bool {
+    let accepts = |text: &String| {
+        let addr = text.parse::<SocketAddr>();
+        addr.is_ok_and(|addr| TcpStream::connect_timeout(&addr, DIAL_TIMEOUT).is_ok())
+    };
+    !task_addresses.is_empty() && !task_addresses.iter().any(accepts)
 }
 
 fn fault_of(error: &io::Error, check: &SiteCheck) -> Option<Fault> {
@@ -156,6 +172,15 @@ mod tests {
             let expected = ["GET /up?a=b HTTP/1.1", "Host: a.org", "User-Agent: skep-site-check"];
             assert_eq!(server.join().unwrap()[..3], expected);
         }
+    }
+
+    #[test]
+    fn behind_a_password_one_task_must_accept_connections() {
+        let task = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (open, closed) = (task.local_addr().unwrap().to_string(), "127.0.0.1:0".to_owned());
+        assert!(!are_unreachable(&[]));
+        assert!(!are_unreachable(&[closed.clone(), open]));
+        assert!(are_unreachable(&[closed]));
     }
 
     #[test]

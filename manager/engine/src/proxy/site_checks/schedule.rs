@@ -28,10 +28,16 @@ const REPORTED_MAX: usize = 200;
 
 #[derive(Default)]
 pub struct Schedule {
-    /// By the host name.
-    sites: BTreeMap<String, Site>,
+    sites: BTreeMap<Key, Site>,
     last_start: Option<Instant>,
     last_routine_start: Option<Instant>,
+}
+
+/// The host name and the ID of the service. Services can share a name, each with its paths.
+type Key = (String, String);
+
+fn key(check: &SiteCheck) -> Key {
+    (check.name.clone(), check.service_id.clone())
 }
 
 struct Site {
@@ -64,15 +70,15 @@ impl Schedule {
     pub fn replace(&mut self, checks: Vec<SiteCheck>, now: Instant) {
         let mut before = std::mem::take(&mut self.sites);
         for check in checks {
-            let site = match before.remove(&check.name) {
+            let site = match before.remove(&key(&check)) {
                 Some(site) if site.check == check => site,
-                Some(site) if site.check.service_id == check.service_id => {
+                Some(site) => {
                     let due_at = site.due_at.min(now + FIRST_DELAY);
                     Site { check, due_at, is_routine: false, ..site }
                 }
-                _ => Site::new(check, now),
+                None => Site::new(check, now),
             };
-            self.sites.insert(site.check.name.clone(), site);
+            self.sites.insert(key(&site.check), site);
         }
     }
 
@@ -97,7 +103,7 @@ impl Schedule {
         let is_ready = |site: &&Site| self.ready_at(site).is_some_and(|at| at <= now);
         let next = self.sites.values().filter(is_ready).min_by_key(|site| site.due_at)?;
         let check = next.check.clone();
-        let site = self.sites.get_mut(&check.name)?;
+        let site = self.sites.get_mut(&key(&check))?;
         (site.started_at, self.last_start) = (Some(now), Some(now));
         if site.is_routine {
             self.last_routine_start = Some(now);
@@ -113,7 +119,7 @@ impl Schedule {
 
     /// Records the result of a request.
     pub fn finish(&mut self, check: &SiteCheck, failure: Option<SiteFailure>, now: Instant) {
-        let Some(site) = self.sites.get_mut(&check.name) else { return };
+        let Some(site) = self.sites.get_mut(&key(check)) else { return };
         let Some(started_at) = site.started_at.take() else { return };
         let Some(failure) = failure else {
             site.is_routine = site.check == *check;

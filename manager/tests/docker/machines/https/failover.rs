@@ -6,10 +6,12 @@ use skep_testkit::wait::until_blocking;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
-use super::lab::Lab;
+use super::{
+    lab::Lab,
+    site::{self, SHOP},
+};
 use crate::docker::support::ENGINE_LIMIT;
 
-const SHOP: &str = "shop.example.org";
 /// Nobody asks for its renewal.
 const BLOG: &str = "blog.example.org";
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -40,6 +42,7 @@ fn under_load(lab: &Lab, machines: usize, work: impl FnOnce()) {
             targets.cycle().take_while(|_| !over.is_cancelled()).map(|(machine, name)| {
                 thread::sleep(REQUEST_INTERVAL);
                 lab.get(machine, name, 200)
+                    .and_then(|_| if name == SHOP { site::visit(lab, machine) } else { Ok(()) })
                     .err()
                     .map(|error| format!("{}: {error}", machine.host().name()))
             });
@@ -83,6 +86,8 @@ mod timed {
             );
         }
         assert_eq!(lab.orders(), 1);
+        site::deploy(&lab);
+        site::check_options(&lab);
 
         first.sh(&format!("skep certificate account --profile short && skep service update --https {SHOP}:8080,{BLOG}:8080 web"));
         let blog =
@@ -91,7 +96,8 @@ mod timed {
             for step in ["/order-plz", "/authZ", "/chalZ", "/finalize-order", "/certZ"] {
                 kill_leader_at(&lab, step);
             }
-            first.sh("skep service update --env-add A=1 --update-parallelism 2 web");
+            let update = "skep service update --env-add A=1 --update-parallelism 2";
+            first.sh(&format!("{update} api & {update} web && wait $!"));
             first.sh("skep service update --env-add A=2 --update-order start-first --canary 1 web");
             first.sh("skep service promote web");
             lab.wait_for_renewal(BLOG, &blog[0]);

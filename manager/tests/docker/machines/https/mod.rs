@@ -1,5 +1,8 @@
 //! HTTPS with real engines, Traefik and Pebble.
 
+mod dns;
 mod failover;
 pub mod lab;
 mod one_machine;
+mod options;
+mod site;

@@ -1,0 +1,128 @@
+//! Connects from a proxy to the port of a route, and says how to correct it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use skep_objects::{
+    containers::{container_id, is_running, reporter},
+    https, names,
+};
+use skep_proto::{
+    skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand, RouteWarning},
+    swarmkit::{Node, Service, ServiceSpec},
+};
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::{Https, route_problems::is_selected, routes::Route, sites::Sites};
+
+/// A node needs 2 s to find that a task does not answer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The names, and the paths, whose ports one request checks.
+const PROBES_MAX: usize = 32;
+
+/// The corrected label, if a route of the spec has the default port and the image exposes another.
+pub fn advice(spec: &ServiceSpec, exposed: u16) -> Option<String> {
+    let is_wrong = |site: &https::Site| !site.has_port() && site.port(spec) != exposed;
+    https::sites(spec).iter().any(is_wrong).then(|| {
+        let label = https::label_with_port(spec, exposed);
+        format!("the image exposes port {exposed}, so set {label}")
+    })
+}
+
+impl Https {
+    /// Connects from a proxy to a task of each name, and adds what is wrong to its summary.
+    pub async fn check_ports(&self, summaries: &mut [CertificateSummary]) {
+        if summaries.is_empty() {
+            return;
+        }
+        let view = self.store.view();
+        let sites = Sites::of(&view);
+        let checks = summaries.iter_mut().take(PROBES_MAX).map(|summary| async {
+            let problem = self.name_problem(&sites, &summary.service_id, &summary.name).await;
+            summary.route_problems.extend(problem);
+        });
+        join_all(checks).await;
+    }
+
+    /// The same for the other routes of the selected services: their paths of a name.
+    pub async fn check_path_ports(&self, request: &ListCertificatesRequest) -> Vec<RouteWarning> {
+        let view = self.store.view();
+        let sites = Sites::of(&view);
+        let mut checks = Vec::new();
+        for &service in &sites.services {
+            if !request.names.is_empty() || !is_selected(service, request) {
+                continue;
+            }
+            let mut summarized = Vec::new();
+            for route in sites.routes(service) {
+                let name = &route.site.name;
+                if sites.is_owner(service, name) && !summarized.contains(name) {
+                    summarized.push(name.clone());
+                } else if checks.len() < PROBES_MAX {
+                    checks.push(self.path_warning(&sites, service, route));
+                }
+            }
+        }
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    async fn name_problem(
+        &self,
+        sites: &Sites<'_>,
+        service_id: &str,
+        name: &str,
+    ) -> Option<String> {
+        let service = sites.tables.get_text::<Service>(service_id)?;
+        let route = sites.routes(service).into_iter().find(|route| route.site.name == name)?;
+        self.port_problem(sites, service, &route).await
+    }
+
+    async fn path_warning(
+        &self,
+        sites: &Sites<'_>,
+        service: &Service,
+        route: Route,
+    ) -> Option<RouteWarning> {
+        let problem = self.port_problem(sites, service, &route).await?;
+        let text = format!("service {}: {problem}", names::service(service));
+        Some(RouteWarning { service_id: service.id.clone(), text })
+    }
+
+    async fn port_problem(
+        &self,
+        sites: &Sites<'_>,
+        service: &Service,
+        Route { site, addrs }: &Route,
+    ) -> Option<String> {
+        let addr = *addrs.first()?;
+        let proxy = sites.proxy_tasks().find(|task| is_running(task))?;
+        let command = ProxyCommand {
+            container_ids: vec![container_id(proxy)?.to_owned()],
+            probe_address: addr.to_string(),
+            ..Default::default()
+        };
+        let daemon_id = reporter(sites.tables.get_text::<Node>(&proxy.node_id)?);
+        let probe = self.proxies.nodes.proxy(daemon_id, command, Bytes::new());
+        let status = timeout(PROBE_TIMEOUT, probe).await.ok()?.err()?;
+        if status.code() != Code::Aborted {
+            return None;
+        }
+        let task = sites.serving_tasks(service).first().copied().filter(|_| !site.has_port());
+        let exposed = match task {
+            Some(task) => self.proxies.nodes.exposed_port(sites.tables, task).await,
+            None => None,
+        };
+        let corrected = exposed.and_then(|port| advice(service.spec.as_ref()?, port));
+        let advice = corrected.unwrap_or_else(|| {
+            format!(
+                "the program must listen on 0.0.0.0, and another port is written as \
+                 skep.https={}:PORT{}",
+                site.name, site.path
+            )
+        });
+        let (port, error) = (addr.port(), status.message());
+        Some(format!("the proxy cannot connect to port {port} of the service ({error}); {advice}"))
+    }
+}

@@ -1,0 +1,303 @@
+//! The options of Skep's route to a service, and the names and paths that the service takes.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use skep_input::InvalidValue;
+use skep_proto::swarmkit::ServiceSpec;
+
+use crate::{
+    https::{self, NAMES_MAX, host_name, words},
+    labels::{self, InvalidLabel},
+    quote::{bare, shown},
+    settings::ServiceSettings,
+};
+
+/// The list is in the file of each proxy.
+const ADDRESSES_MAX: usize = 200;
+/// The labels that keep visitors out.
+const PROTECTIONS: [&str; 2] = [labels::HTTPS_PASSWORD, labels::HTTPS_ALLOW];
+const OTHER_OPTIONS: [&str; 4] =
+    [labels::HTTPS_STRIP, labels::HTTPS_REDIRECT, labels::HTTPS_STICKY, labels::HTTPS_BACKEND];
+/// With such a label, Traefik routes to the service by itself, if need be with its default rule.
+const TRAEFIK_ROUTES: [&str; 3] =
+    ["traefik.http.routers.", "traefik.http.services.", "traefik.tcp."];
+
+/// The protocol between the proxy and the containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Backend {
+    /// HTTP/1.1.
+    #[default]
+    Http,
+    /// HTTP/2 without TLS.
+    H2c,
+}
+
+/// One entry of the label `skep.https-redirect`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Redirect {
+    /// A valid host name in lower case.
+    pub from: String,
+    /// A valid host name in lower case.
+    pub to: String,
+}
+
+/// The options of a service's route. They apply to each entry of `skep.https`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RouteOptions {
+    /// Whether the entry's path is removed from requests.
+    pub strips_path: bool,
+    /// The name of the secret with the users.
+    pub password: Option<String>,
+    /// The addresses that may connect; empty for all.
+    pub allowed: Vec<IpNet>,
+    /// Whether a cookie keeps each visitor at one task.
+    pub is_sticky: bool,
+    /// The protocol of the containers.
+    pub backend: Backend,
+}
+
+/// A name or a path of it, whose requests a service asks for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// A valid host name in lower case.
+    pub name: String,
+    /// Empty for the whole name.
+    pub path: String,
+}
+
+impl Claim {
+    /// Whether this includes a path of a name. A query may follow the path.
+    pub fn covers(&self, name: &str, path: &str) -> bool {
+        let rest = path.strip_prefix(&self.path).filter(|_| self.name == name);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+    }
+}
+
+impl From<https::Site> for Claim {
+    fn from(site: https::Site) -> Claim {
+        Claim { name: site.name, path: site.path }
+    }
+}
+
+impl std::fmt::Display for Claim {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}{}", self.name, self.path)
+    }
+}
+
+impl ServiceSettings<'_> {
+    /// Fails if an option is invalid, or if Traefik's own labels would bypass it.
+    pub fn route_options(&self) -> Result<RouteOptions, InvalidLabel> {
+        let options = RouteOptions {
+            strips_path: self.https_strip.checked()?.unwrap_or_default(),
+            password: self.https_password.checked()?,
+            allowed: self.https_allow.checked()?.unwrap_or_default(),
+            is_sticky: self.https_sticky.checked()?.unwrap_or_default(),
+            backend: self.https_backend.checked()?.unwrap_or_default(),
+        };
+        check_traefik_labels(self.spec)?;
+        let redirects = self.https_redirect.checked()?.unwrap_or_default();
+        let Some(sites) = self.https.checked()? else { return Ok(options) };
+        if options.strips_path && sites.iter().all(|site| site.path.is_empty()) {
+            let why = "skep.https has no path; write one as in example.org/api";
+            return Err(self.https_strip.invalid(why));
+        }
+        for Redirect { from, .. } in &redirects {
+            if sites.iter().any(|site| site.name == *from && site.path.is_empty()) {
+                let why = format!("remove {from} from skep.https; it still gets a certificate");
+                return Err(self.https_redirect.invalid(why));
+            }
+        }
+        Ok(options)
+    }
+}
+
+fn check_traefik_labels(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
+    let is_set = |label: &&'static str| labels::text(spec, label).is_some();
+    let (label, starts) = match PROTECTIONS.into_iter().find(is_set) {
+        Some(label) => (label, &TRAEFIK_ROUTES[..]),
+        None => match OTHER_OPTIONS.into_iter().find(is_set) {
+            Some(label) => (label, &TRAEFIK_ROUTES[..1]),
+            None => return Ok(()),
+        },
+    };
+    let mut keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
+    let is_route =
+        |key: &&String| starts.iter().any(|start| key.to_ascii_lowercase().starts_with(start));
+    keys.find(is_route).map_or(Ok(()), |key| {
+        let key = bare(key);
+        let why = format!("it does not apply to a route of Traefik's labels; remove it or {key}");
+        Err(InvalidLabel::new(label, why))
+    })
+}
+
+/// The entries of `skep.https`, and the names that are redirected.
+pub fn claims(spec: &ServiceSpec) -> Vec<Claim> {
+    let redirected =
+        redirects(spec).into_iter().map(|entry| Claim { name: entry.from, path: String::new() });
+    https::sites(spec).into_iter().map(Claim::from).chain(redirected).collect()
+}
+
+/// The entries of the label; none if it is invalid, or without `skep.https`.
+pub fn redirects(spec: &ServiceSpec) -> Vec<Redirect> {
+    let text = labels::text(spec, labels::HTTPS).and(labels::text(spec, labels::HTTPS_REDIRECT));
+    text.and_then(|text| parse_redirects(text).ok()).unwrap_or_default()
+}
+
+/// Whether a password or a list of addresses keeps visitors out.
+pub fn is_protected(spec: &ServiceSpec) -> bool {
+    PROTECTIONS.iter().any(|label| labels::text(spec, label).is_some())
+}
+
+/// Gives `skep.https` of a protected service a slash, if it has none.
+///
+/// Leaders that know neither paths nor protection refuse such a label, and make no route for one
+/// that is stored. Without it, they would publish the service to everybody.
+pub fn hide_from_older_leaders(spec: &mut ServiceSpec) {
+    if !is_protected(spec) || https::sites(spec).is_empty() {
+        return;
+    }
+    let text = spec.annotations.as_mut().and_then(|all| all.labels.get_mut(labels::HTTPS));
+    if let Some(text) = text.filter(|text| !text.contains('/')) {
+        *text = Vec::from_iter(words(text).map(|word| format!("{word}/"))).join(",");
+    }
+}
+
+/// The name of the secret with the service's users.
+pub fn password_secret(spec: &ServiceSpec) -> Option<&str> {
+    labels::text(spec, labels::HTTPS_PASSWORD)
+}
+
+/// Replaces the name of that secret.
+pub fn set_password_secret(spec: &mut ServiceSpec, name: &str) {
+    let all = &mut spec.annotations.get_or_insert_default().labels;
+    all.insert(labels::HTTPS_PASSWORD.to_owned(), name.to_owned());
+}
+
+/// The text is not repeated in the error: it may be a password.
+pub(crate) fn parse_secret_name(text: &str) -> Result<String, InvalidValue> {
+    let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if text.is_empty() || !is_name {
+        return Err(InvalidValue::new("write the name of a secret with lines from 'htpasswd -nB'"));
+    }
+    Ok(text.to_owned())
+}
+
+pub(crate) fn parse_redirects(text: &str) -> Result<Vec<Redirect>, InvalidValue> {
+    let form = || InvalidValue::new("write FROM=TO, such as www.example.org=example.org");
+    let mut all: Vec<Redirect> = Vec::new();
+    for word in words(text) {
+        let (from, to) = word.split_once('=').ok_or_else(form)?;
+        let redirect = Redirect { from: host_name(from)?, to: host_name(to)? };
+        if all.iter().any(|other| other.from == redirect.from) {
+            return Err(InvalidValue::new(format!("redirect {} only once", redirect.from)));
+        }
+        if all.len() == NAMES_MAX {
+            return Err(InvalidValue::new(format!("write at most {NAMES_MAX} redirects")));
+        }
+        all.push(redirect);
+    }
+    if let Some(again) = all.iter().find(|first| all.iter().any(|next| next.from == first.to)) {
+        let why = format!("{} is redirected too; write the final name", again.to);
+        return Err(InvalidValue::new(why));
+    }
+    if all.is_empty() { Err(form()) } else { Ok(all) }
+}
+
+pub(crate) fn parse_allowed(text: &str) -> Result<Vec<IpNet>, InvalidValue> {
+    const FORM: &str = "write addresses or networks, such as 192.0.2.7, 2001:db8::/32";
+    let network = |word: &str| {
+        let parsed = word.parse::<IpNet>().or_else(|_| word.parse::<IpAddr>().map(IpNet::from));
+        let parsed = parsed
+            .map_err(|_| InvalidValue::new(format!("{} is not an address; {FORM}", shown(word))))?;
+        Ok(parsed.trunc())
+    };
+    let all = words(text).map(network).collect::<Result<Vec<_>, InvalidValue>>()?;
+    match all.len() {
+        0 => Err(InvalidValue::new(FORM)),
+        1..=ADDRESSES_MAX => Ok(all),
+        _ => Err(InvalidValue::new(format!("write at most {ADDRESSES_MAX} entries"))),
+    }
+}
+
+pub(crate) fn parse_backend(text: &str) -> Result<Backend, InvalidValue> {
+    match text.to_ascii_lowercase().as_str() {
+        "http" => Ok(Backend::Http),
+        "h2c" => Ok(Backend::H2c),
+        _ => Err(InvalidValue::new("write http, or h2c for HTTP/2 without TLS, as gRPC uses it")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::Annotations;
+
+    use super::*;
+
+    /// The labels are separated by `;`.
+    fn spec(text: &str) -> ServiceSpec {
+        let pairs = text.split(';').filter_map(|label| label.split_once('='));
+        let labels = pairs.map(|(key, value)| (key.into(), value.into())).collect();
+        let annotations = Some(Annotations { labels, ..Default::default() });
+        ServiceSpec { annotations, ..Default::default() }
+    }
+
+    #[test]
+    fn options_are_read_as_people_write_them() {
+        let spec = spec(
+            "skep.https=a.org/api;skep.https-strip=yes;skep.https-backend=H2C;\
+             skep.https-allow=10.1.2.3/8, 2001:db8::1\r\n;skep.https-redirect=WWW.a.org.=a.org",
+        );
+        let options = ServiceSettings::of(&spec).route_options().unwrap();
+        let allowed = Vec::from_iter(options.allowed.iter().map(IpNet::to_string));
+        assert_eq!(allowed, ["10.0.0.0/8", "2001:db8::1/128"]);
+        assert_eq!((options.strips_path, options.backend), (true, Backend::H2c));
+        let claimed = Vec::from_iter(claims(&spec).iter().map(Claim::to_string));
+        assert_eq!(claimed, ["a.org/api", "www.a.org"]);
+    }
+
+    #[test]
+    fn a_wrong_option_is_refused() {
+        for (labels, advice) in [
+            ("skep.https-strip=true", "has no path"),
+            ("skep.https-redirect=www.a.org", "FROM=TO"),
+            ("skep.https-redirect=", "FROM=TO"),
+            ("skep.https-redirect=b.org=https://a.org", "without https://"),
+            ("skep.https-redirect=b.org=a.org${1}", "not a valid host name"),
+            ("skep.https-redirect=b.org=b.org", "final name"),
+            ("skep.https-redirect=b.org=c.org,c.org=b.org", "final name"),
+            ("skep.https-redirect=b.org=a.org,b.org=c.org", "only once"),
+            ("skep.https-redirect=a.org=b.org", "remove a.org from skep.https"),
+            ("skep.https-password=", "name of a secret"),
+            ("skep.https-password=ann:hunter2", "name of a secret"),
+            ("skep.https-allow=", "write addresses"),
+            ("skep.https-allow=10.0.0.0/33", "not an address"),
+            ("skep.https-allow=office.example.org", "not an address"),
+            ("skep.https-backend=https", "h2c"),
+            ("skep.https-sticky=true;traefik.http.routers.a.rule=x", "does not apply"),
+            ("skep.https-password=a;Traefik.HTTP.routers.a.rule=x", "does not apply"),
+            ("skep.https-allow=::1;traefik.http.services.a.loadbalancer=x", "does not apply"),
+        ] {
+            let spec = spec(&format!("skep.https=a.org;{labels}"));
+            let text = ServiceSettings::of(&spec).validate().unwrap_err().to_string();
+            assert!(text.contains(advice) && !text.contains("hunter2"), "{labels}: {text}");
+        }
+    }
+
+    #[test]
+    fn the_label_of_a_protected_service_gets_a_slash() {
+        for (labels, stored) in [
+            ("skep.https=a.org", "a.org"),
+            ("skep.https=a.org, b.org:81,;skep.https-password=users", "a.org/,b.org:81/"),
+            ("skep.https=a.org;skep.https-allow=::1", "a.org/"),
+            ("skep.https=a.org, b.org/x;skep.https-allow=::1", "a.org, b.org/x"),
+        ] {
+            let mut spec = spec(labels);
+            let before = https::sites(&spec);
+            hide_from_older_leaders(&mut spec);
+            assert_eq!(labels::text(&spec, labels::HTTPS), Some(stored));
+            assert_eq!(https::sites(&spec), before);
+        }
+    }
+}

@@ -23,7 +23,8 @@ pub async fn next(mut watcher: Watcher, service_ids: &BTreeSet<String>) {
             change.object().is_some_and(|task| service_ids.contains(&task.service_id))
         }
         Event::Resource(change) => change.object().is_some_and(|resource| {
-            [AcmeAccount::KIND, DnsChallenge::KIND, SiteCertificate::KIND].contains(&&*resource.kind)
+            [AcmeAccount::KIND, DnsChallenge::KIND, SiteCertificate::KIND]
+                .contains(&&*resource.kind)
         }),
         Event::Node(change) => {
             let [old, new] = [&change.old, &change.new]

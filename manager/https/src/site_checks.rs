@@ -155,8 +155,9 @@ impl Sites<'_> {
 
     /// Whether a proxy has a resolver of its own, or a configuration file that may have one.
     fn may_proxy_order(&self) -> bool {
-        self.traefiks.options.iter().any(|options| {
-            options.has("certificatesresolvers") || !options.has("providers")
-        })
+        self.traefiks
+            .options
+            .iter()
+            .any(|options| options.has("certificatesresolvers") || !options.has("providers"))
     }
 }

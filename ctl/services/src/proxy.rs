@@ -1,5 +1,8 @@
 //! `skep proxy`: stock Traefik as an ordinary stack.
 
+use std::time::Duration;
+
+use ipnet::IpNet;
 use serde_json::json;
 use skep_ctl_base::{
     connect::Connection,
@@ -10,23 +13,24 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::dry_run::DryRun;
+use skep_input::{InvalidValue, duration::duration};
 use skep_objects::{
     https::{PROXY_FOLDER, router_names},
     labels, ports,
+    proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, STACK},
     service::networks,
 };
-use skep_proto::swarmkit::{Service, port_config::Protocol, task_spec::Runtime};
+use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol, task_spec::Runtime};
 
 use crate::{
     certificate::AccountOptions,
     stack::{Deploy, RolloutOptions},
 };
 
-/// The name of the stack and of its network.
-const NAME: &str = "skep-proxy";
-const SERVICE: &str = "skep-proxy_traefik";
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
 const ON_MANAGERS: &str = "node.role==manager";
+/// It rotates its files. With Docker's default, an access log grows until the disk is full.
+const ACCESS_LOG_DRIVER: &str = "local";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -75,6 +79,35 @@ struct StackOptions {
     /// Image of Traefik 3 [default: traefik:v3.7]
     #[arg(long, help_heading = "Proxy", value_name = "IMAGE")]
     image: Option<String>,
+    /// Believe X-Forwarded-For from these addresses or networks, such as a CDN's; replaces the
+    /// list, and 'none' empties it
+    #[arg(long, help_heading = "Proxy", value_name = "CIDR,…", value_parser = trusted_proxies)]
+    trusted_proxy: Vec<Networks>,
+    /// Log each request; see 'skep service logs skep-proxy_traefik' [default: false]
+    #[arg(long, help_heading = "Proxy", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    access_log: Option<bool>,
+    /// Time in which a request must arrive, with its body; 0 for no limit [default: 1h]
+    #[arg(long, help_heading = "Proxy", value_name = "DURATION", value_parser = duration)]
+    upload_timeout: Option<Duration>,
+    /// On machines with IPv6, add a bridge that keeps the address of such visitors [default: true]
+    #[arg(long, help_heading = "Proxy", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    ipv6_bridge: Option<bool>,
+}
+
+#[derive(Clone, Debug)]
+struct Networks(Vec<IpNet>);
+
+fn trusted_proxies(text: &str) -> Result<Networks, InvalidValue> {
+    if text == "none" {
+        return Ok(Networks(Vec::new()));
+    }
+    let words = text.split([',', ' ', '\r', '\n']).filter(|word| !word.is_empty());
+    let networks = words.map(proxy::network).collect::<Option<Vec<_>>>();
+    networks.filter(|all| !all.is_empty()).map(Networks).ok_or_else(|| {
+        InvalidValue::new(
+            "write addresses or networks, such as 192.0.2.0/24,2001:db8::/32, or none",
+        )
+    })
 }
 
 /// Runs a command of this group.
@@ -91,29 +124,27 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
 }
 
 impl Config {
-    async fn run(mut self, mut session: Session) -> Result<(), Failure> {
-        if let Some(current) = named(&session.connection, SERVICE).await? {
-            self.stack.keep(&current);
-            if has_additions(&current, &self.stack.file()) {
-                eprintln!("Warning: this lacks your changes to the proxy; edit your own file");
-            }
+    async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let current = named::<Service>(&session.connection, SERVICE).await?;
+        let spec = current.as_ref().and_then(|current| current.spec.as_ref());
+        if current.as_ref().is_some_and(has_additions) {
+            eprintln!("Warning: this lacks your changes to the proxy; edit your own file");
         }
-        session.output.raw(self.stack.file().as_bytes())
+        session.output.raw(self.stack.file(spec).as_bytes())
     }
 }
 
 impl Enable {
-    async fn run(mut self, session: Session) -> Result<(), Failure> {
+    async fn run(self, session: Session) -> Result<(), Failure> {
         let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
-        match named(&connection, SERVICE).await? {
-            Some(current) => {
-                if !self.force && !is_dry_run && has_additions(&current, &self.stack.file()) {
-                    let advice = "see them with --dry-run, and deploy your own file or use --force";
-                    let why = "the proxy has settings that this command would discard";
-                    return Err(Failure::Invalid(format!("{why}; {advice}")));
-                }
-                self.stack.keep(&current);
+        let current = named::<Service>(&connection, SERVICE).await?;
+        match &current {
+            Some(current) if !self.force && !is_dry_run && has_additions(current) => {
+                let advice = "see them with --dry-run, and deploy your own file or use --force";
+                let why = "the proxy has settings that this command would discard";
+                return Err(Failure::Invalid(format!("{why}; {advice}")));
             }
+            Some(_) => {}
             None => check_ports(&connection).await?,
         }
         if !self.account.is_given() {
@@ -123,8 +154,9 @@ impl Enable {
         }
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("proxy.yaml");
-        std::fs::write(&file, self.stack.file())?;
-        Deploy::of_file(file, NAME, self.rollout).run(session).await?;
+        let spec = current.and_then(|current| current.spec);
+        std::fs::write(&file, self.stack.file(spec.as_ref()))?;
+        Deploy::of_file(file, STACK, self.rollout).run(session).await?;
         if !is_dry_run {
             crate::certificate::report::of_routes(&connection).await;
         }
@@ -139,13 +171,15 @@ async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the service has more than `file` gives it: its options, one network, two mounts and two
-/// ports.
-fn has_additions(service: &Service, file: &str) -> bool {
+/// Whether the service has more than this command gives it: its options, one network, two mounts
+/// and two ports.
+fn has_additions(service: &Service) -> bool {
     let Some(spec) = &service.spec else { return false };
-    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
-    let Some(Runtime::Container(container)) = runtime else { return true };
-    container.args.iter().any(|option| !file.contains(option))
+    let Some(task) = &spec.task else { return true };
+    let Some(Runtime::Container(container)) = &task.runtime else { return true };
+    let arguments = ProxySettings::of(spec).arguments();
+    container.args.iter().any(|option| !arguments.contains(option))
+        || task.log_driver.as_ref().is_some_and(|driver| driver.name != ACCESS_LOG_DRIVER)
         || container.env.len() + container.configs.len() + container.secrets.len() > 0
         || networks(service).len() > 1
         || container.mounts.len() > 2
@@ -172,31 +206,46 @@ async fn check_ports(connection: &Connection) -> Result<(), Failure> {
 }
 
 impl StackOptions {
-    fn keep(&mut self, current: &Service) {
-        let Some(spec) = &current.spec else { return };
-        self.image =
-            self.image.take().or(labels::text(spec, "com.docker.stack.image").map(str::to_owned));
-        if let Some(placement) = spec.task.as_ref().and_then(|task| task.placement.as_ref())
-            && self.constraint.is_empty()
-        {
-            self.constraint.clone_from(&placement.constraints);
+    /// The Compose file. Options that were left out have their values from the current proxy.
+    fn file(&self, current: Option<&ServiceSpec>) -> String {
+        let image = current.and_then(|spec| labels::text(spec, "com.docker.stack.image"));
+        let placement = current.and_then(|spec| spec.task.as_ref()?.placement.as_ref());
+        let mut constraints = self.constraint.clone();
+        if constraints.is_empty() {
+            constraints.extend(placement.iter().flat_map(|at| at.constraints.iter().cloned()));
         }
-    }
+        if constraints.is_empty() {
+            constraints.push(ON_MANAGERS.to_owned());
+        }
 
-    fn file(&self) -> String {
-        let constraints = if self.constraint.is_empty() {
-            &vec![ON_MANAGERS.to_owned()]
-        } else {
-            &self.constraint
-        };
-
+        let settings = self.settings(current.map(ProxySettings::of).unwrap_or_default());
+        let arguments = settings.arguments().into_iter().map(|word| format!("      - {word}\n"));
+        let logging = format!("    logging: {{driver: {ACCESS_LOG_DRIVER}}}\n");
         let quoted = |value: serde_json::Value| value.to_string().replace('$', "$$");
         format!(
             include_str!("proxy.yaml.in"),
-            name = NAME,
+            name = STACK,
             folder = PROXY_FOLDER,
-            image = quoted(json!(self.image.as_deref().unwrap_or(DEFAULT_IMAGE))),
+            image = quoted(json!(self.image.as_deref().or(image).unwrap_or(DEFAULT_IMAGE))),
+            arguments = String::from_iter(arguments),
+            bridge_label = BRIDGE_LABEL,
+            has_bridge = settings.has_ipv6_bridge,
+            logging = if settings.has_access_log { logging.as_str() } else { "" },
             constraints = quoted(json!(constraints))
         )
+    }
+
+    fn settings(&self, kept: ProxySettings) -> ProxySettings {
+        let given = self.trusted_proxy.iter().flat_map(|networks| networks.0.iter().copied());
+        ProxySettings {
+            trusted_proxies: if self.trusted_proxy.is_empty() {
+                kept.trusted_proxies
+            } else {
+                given.collect()
+            },
+            has_access_log: self.access_log.unwrap_or(kept.has_access_log),
+            upload_timeout: self.upload_timeout.unwrap_or(kept.upload_timeout),
+            has_ipv6_bridge: self.ipv6_bridge.unwrap_or(kept.has_ipv6_bridge),
+        }
     }
 }

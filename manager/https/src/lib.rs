@@ -49,7 +49,10 @@ use std::{
 use skep_ca::Clock;
 use skep_store::Store;
 
-pub use self::{adoption::names_without_certificate, error::HttpsError, obstacles::NO_RUNNING_PROXY, proxies::Nodes};
+pub use self::{
+    adoption::names_without_certificate, error::HttpsError, obstacles::NO_RUNNING_PROXY,
+    proxies::Nodes,
+};
 
 /// The parts that the loops and the service share. Cheap to clone.
 #[derive(Clone)]

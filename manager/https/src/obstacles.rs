@@ -9,22 +9,27 @@ use skep_proto::{
 };
 use skep_store::Object as _;
 
-use crate::sites::{Sites, container};
+use crate::{adoption::Traefiks, sites::Sites};
 
 /// The beginning of the obstacle if the proxy has no running task.
 pub const NO_RUNNING_PROXY: &str = "no proxy is running";
 
 pub fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
     let Some(proxy) = sites.proxies.first() else {
-        return Some("the swarm has no proxy; run 'skep proxy enable --email ADDRESS'".into());
+        return Some(no_proxy(&sites.traefiks));
     };
     (!sites.proxy_tasks().any(is_running)).then(|| {
         format!("{NO_RUNNING_PROXY}; see 'skep service explain {}'", names::service(proxy))
     })
 }
 
+pub fn no_proxy(traefiks: &Traefiks<'_>) -> String {
+    let enable = || "run 'skep proxy enable --email ADDRESS'".to_owned();
+    format!("the swarm has no proxy; {}", traefiks.first_step().unwrap_or_else(enable))
+}
+
 pub fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
-    if let Some(problem) = sites.proxies.iter().find_map(|proxy| missing_option(proxy)) {
+    if let Some(problem) = missing_option(sites) {
         return Some(problem);
     }
     if https::is_routed(spec) {
@@ -59,12 +64,14 @@ pub fn router_obstacle(
 }
 
 /// Only the options of a Traefik without a configuration file can be checked.
-fn missing_option(proxy: &Service) -> Option<String> {
-    let traefik = container(proxy.spec.as_ref()?.task.as_deref())?;
-    let has = |start| traefik.args.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
-    (has("--providers.") && !has("--providers.file")).then(|| {
+fn missing_option(sites: &Sites<'_>) -> Option<String> {
+    sites.traefiks.iter().filter(|_| !sites.proxies.is_empty()).find_map(|(proxy, options)| {
         let name = names::service(proxy);
-        format!("{name} does not read Skep's file; give it --providers.file.directory")
+        if let Some(why) = options.ignored().filter(|_| options.has_lost_its_routes()) {
+            return Some(format!("in {name}, {why}"));
+        }
+        let advice = options.lacks_file_provider().then(|| options.file_provider_advice())?;
+        Some(format!("{name} does not read Skep's file; {advice}"))
     })
 }
 
@@ -106,11 +113,7 @@ fn proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
 
 /// Traefik skips a service that lacks one of these, and says so only in its log.
 fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
-    let containers =
-        sites.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
-    let needs_enable = containers
-        .flat_map(|container| &container.args)
-        .any(|option| option.to_ascii_lowercase().ends_with("exposedbydefault=false"));
+    let needs_enable = sites.traefiks.options.iter().any(|options| !options.reads_all_services());
     let labels = [
         ("traefik.enable=true", needs_enable && !has_label(spec, "traefik.enable")),
         ("traefik.http.routers.NAME.rule", !has_label(spec, ".rule")),

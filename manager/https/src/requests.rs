@@ -12,7 +12,8 @@ use skep_resources::{ReadError, RecordError, Typed as _, https::certificate, sav
 use skep_store::{By, Store, Tx};
 
 use crate::{
-    HttpsError,
+    HttpsError, adoption,
+    chain::{self, Incomplete},
     error::{Result, invalid},
     listing, pem, schedule,
     sites::Sites,
@@ -61,6 +62,16 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
         change.warnings.push(format!("skipped: {why}"));
         return Ok(change);
     }
+    match chain::check(tx, &issued, now)? {
+        Some(Incomplete::Harmful(why)) if request.is_adopted => {
+            change.warnings.push(format!("skipped: {why}"));
+            return Ok(change);
+        }
+        Some(Incomplete::Harmful(why)) => return Err(invalid(why)),
+        Some(Incomplete::Doubtful(why)) => change.warnings.push(why),
+        None => {}
+    }
+    let mut adopted = Vec::new();
     for name in &issued.names {
         let mut record = match certificate(tx, name)? {
             Some(record) => record,
@@ -87,7 +98,10 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
             ));
         }
         let is_renewed = request.is_adopted && !name.starts_with('*');
-        if !is_renewed {
+        if request.is_adopted && !is_renewed {
+            let advice = adoption::wildcard_advice(name);
+            change.warnings.push(format!("Skep does not renew {name} yet; {advice}"));
+        } else if !is_renewed {
             change.warnings.push(format!(
                 "Skep does not renew {name}; import the next certificate before {}",
                 time_text(issued.not_after)
@@ -99,6 +113,10 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
             save(tx, &record)?;
         }
         change.names.push(name.clone());
+        adopted.extend(is_renewed.then_some(record));
+    }
+    if request.is_adopted {
+        change.warnings.extend(adoption::warnings(tx, &adopted));
     }
     Ok(change)
 }
@@ -113,8 +131,8 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
     });
     let mut record =
         certificate(tx, name)?.or(new).ok_or_else(|| HttpsError::NotFound(bare(name)))?;
-    if name.starts_with('*') {
-        return Err(invalid("Skep cannot order wildcards; use 'skep certificate import'"));
+    if name.starts_with('*') && !crate::dns::has_zones(tx) {
+        return Err(invalid("a wildcard needs a zone; add it with 'skep certificate dns add'"));
     }
     if let Some(why) = listing::order_obstacle(&sites) {
         return Err(invalid(why));

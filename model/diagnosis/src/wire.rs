@@ -33,6 +33,8 @@ impl From<DiagnosisFinding> for Finding {
             DiagnosisSeverity::Warning => Severity::Warning,
             // A newer daemon may know others.
             DiagnosisSeverity::Unchecked | DiagnosisSeverity::Unspecified => Severity::Unchecked,
+            // A note is sent as fine, because older clients know no such severity.
+            DiagnosisSeverity::Fine if !finding.advice.is_empty() => Severity::Note,
             DiagnosisSeverity::Fine => Severity::Fine,
         };
         let id = Id::from(finding.id.as_str());
@@ -109,6 +111,14 @@ mod tests {
         assert_eq!(message.commands, ["skep node rm 'n 1'", "free -m"]);
         assert_eq!(message.object_ids, ["n1"]);
         assert_eq!(Finding::from(message), node_down());
+    }
+
+    #[test]
+    fn a_note_stays_a_note() {
+        let note = Finding { severity: Severity::Note, ..node_down() };
+        for finding in [note, Finding::fine(Id::Nodes, "all are ready")] {
+            assert_eq!(Finding::from(DiagnosisFinding::from(finding.clone())), finding);
+        }
     }
 
     #[test]

@@ -11,9 +11,9 @@ pub struct Content {
     pub warnings: Vec<String>,
 }
 
-pub fn read(text: &str) -> Result<Content, Failure> {
+pub fn read(file_name: &str, text: &str) -> Result<Content, Failure> {
     let file: Value = serde_json::from_str(text)
-        .map_err(|error| Failure::Invalid(format!("the file is not valid JSON: {error}")))?;
+        .map_err(|error| Failure::Invalid(format!("{file_name} is not valid JSON: {error}")))?;
     let mut content = Content::default();
     for resolver in file.as_object().into_iter().flat_map(|all| all.values()).chain([&file]) {
         let account = field(field(field(resolver, "account"), "registration"), "uri");
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn both_versions_are_read_without_staging_certificates() {
         let first = r#"{"Certificates": [{"Certificate": "YQ==", "Key": "Yg=="}]}"#;
-        assert_eq!(read(first).unwrap().certificates, ["a\nb"]);
+        assert_eq!(read("", first).unwrap().certificates, ["a\nb"]);
         let second = r#"{
             "le": {"Certificates": [{"certificate": "YQ==", "key": "Yg=="}]},
             "unused": {"Account": null, "Certificates": null},
@@ -59,7 +59,7 @@ mod tests {
                 "Certificates": [{"domain": {"main": "a.org"}, "certificate": "", "key": ""}]
             }
         }"#;
-        let content = read(second).unwrap();
+        let content = read("", second).unwrap();
         assert_eq!(content.certificates, ["a\nb"]);
         assert_eq!(content.warnings, ["skipped: a.org is from a staging CA"]);
     }

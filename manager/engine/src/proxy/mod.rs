@@ -1,7 +1,9 @@
 //! The side of a node that runs a proxy. It touches only containers that mount the proxy's folder.
 
+mod bridge;
 mod challenges;
 mod file;
+mod host_ipv6;
 mod site_checks;
 
 use std::{
@@ -16,7 +18,7 @@ use serde_json::Value;
 use skep_client::containers::FrameReceiver;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
-use skep_proto::skep::{NodeReport, ProxyCommand};
+use skep_proto::skep::{NodeReport, ProxyCommand, SharedAddress};
 use skep_work::Activity;
 use tokio::{
     sync::{Mutex, watch},
@@ -25,7 +27,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
-use tracing::warn;
+use tracing::{debug, warn};
 
 use self::{
     challenges::Challenges,
@@ -40,12 +42,15 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The leader repeats its command every few seconds while the node has a proxy.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The machine may get IPv6 later, or the operator may remove an obstacle.
+const BRIDGE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Proxy {
     engine: Engine,
     file: Arc<ProxyFile>,
     challenges: Challenges,
     site_checks: SiteChecks,
+    shared_address: watch::Sender<Option<SharedAddress>>,
     state: Mutex<State>,
 }
 
@@ -54,6 +59,8 @@ struct State {
     /// By the ID of the container.
     listeners: BTreeMap<String, AbortOnDropHandle<()>>,
     last_command_at: Option<Instant>,
+    /// The containers whose bridge was last checked, and when.
+    bridged: Option<(Vec<String>, Instant)>,
 }
 
 impl Proxy {
@@ -63,6 +70,7 @@ impl Proxy {
             file: Arc::new(ProxyFile::new(state_dir)),
             challenges: Challenges::default(),
             site_checks: SiteChecks::default(),
+            shared_address: watch::Sender::default(),
             state: Mutex::default(),
         }
     }
@@ -82,6 +90,10 @@ impl Proxy {
             self.site_checks.set_target(None);
             if self.file.exists() && self.is_unused(&state).await {
                 state.listeners.clear();
+                self.shared_address.send_replace(None);
+                if let Err(error) = bridge::remove(&self.engine).await {
+                    debug!(%error, "the proxy's bridge was not removed");
+                }
                 match self.with_file(ProxyFile::remove).await {
                     Ok(()) => Activity::ProxyKeyRemoval.succeeded(),
                     Err(status) => warn!(
@@ -94,9 +106,18 @@ impl Proxy {
         }
     }
 
-    /// Requests the sites through the proxy, and reports those that fail. Never returns.
+    /// Reports the sites that fail through the proxy, and visitors who lose their address. Never
+    /// returns.
     pub async fn check_sites(&self, report: watch::Sender<NodeReport>) {
-        self.site_checks.run(report).await;
+        let mut addresses = self.shared_address.subscribe();
+        addresses.mark_changed();
+        let reporting = async {
+            while addresses.changed().await.is_ok() {
+                let shared = addresses.borrow_and_update().clone();
+                report.send_modify(|report| report.proxy_shared_address = shared);
+            }
+        };
+        tokio::join!(self.site_checks.run(report.clone()), reporting);
     }
 
     pub async fn answer(
@@ -142,6 +163,8 @@ impl Proxy {
             }
             self.site_checks.replace(checks_digest, checks.unwrap_or_default().sites);
         }
+        // The ports close for a moment, so this comes before the leader orders certificates.
+        self.connect_bridge(&mut state, &container_ids).await;
         state.listeners.retain(|id, _| container_ids.contains(id));
         for id in container_ids {
             if !state.listeners.contains_key(&id) {
@@ -149,6 +172,22 @@ impl Proxy {
             }
         }
         self.check_through(&checked_container_id, checked_port).await
+    }
+
+    /// A failure is reported, and delays no route.
+    async fn connect_bridge(&self, state: &mut State, ids: &[String]) {
+        let last = state.bridged.as_ref();
+        if last.is_some_and(|(known, at)| known == ids && at.elapsed() < BRIDGE_INTERVAL) {
+            return;
+        }
+        let mut shared = None;
+        for id in ids {
+            let Ok(container) = self.container(id).await else { continue };
+            let found = bridge::connect(&self.engine, &container).await;
+            shared = shared.or(found);
+        }
+        self.shared_address.send_replace(shared);
+        state.bridged = Some((ids.to_vec(), Instant::now()));
     }
 
     /// Sets the proxy for the checks of sites. The ID is empty if there is none.

@@ -83,6 +83,10 @@ impl Simulation {
             Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {
                 self.run_with_faults(plan)?
             }
+            Scenario::Https => {
+                self.create_acme_account()?;
+                self.run_with_faults(plan)?
+            }
         }
 
         timeline::record("phase", "cleanup");

@@ -79,6 +79,9 @@ struct Options {
     /// Simulate cluster volumes and a secret driver, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes"])]
     plugins: bool,
+    /// Simulate proxies, host names and a CA, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins"])]
+    https: bool,
 }
 
 impl Options {
@@ -89,6 +92,7 @@ impl Options {
             (self.users, "--users"),
             (self.volumes, "--volumes"),
             (self.plugins, "--plugins"),
+            (self.https, "--https"),
         ];
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
     }
@@ -124,6 +128,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         Plan::with_volumes
     } else if options.plugins {
         Plan::with_plugins
+    } else if options.https {
+        Plan::with_https
     } else {
         Plan::new
     };

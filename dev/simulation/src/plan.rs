@@ -34,6 +34,8 @@ pub(crate) enum Scenario {
     Volumes,
     /// Services compete for cluster volumes, whose plugin is slow and fails.
     Plugins,
+    /// Services get, change and lose host names, which proxies serve.
+    Https,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -108,7 +110,7 @@ impl Plan {
         plan
     }
 
-    /// What the histories of local volumes and of cluster volumes have in common.
+    /// What the histories of local volumes, cluster volumes and HTTPS have in common.
     fn with_storage(seed: u64) -> Plan {
         use Operation::*;
         let mut plan = Plan::with_faults(seed);
@@ -141,6 +143,16 @@ impl Plan {
         let mut plan = Plan::with_storage(seed);
         plan.operations.extend([UseClusterVolume; 4].into_iter().chain([Update, Drain]));
         Plan { scenario: Scenario::Plugins, operation_interval: Duration::from_secs(1), ..plan }
+    }
+
+    /// A history with proxies and a CA, whatever the seed.
+    pub fn with_https(seed: u64) -> Plan {
+        use Operation::*;
+        let mut plan = Plan::with_storage(seed);
+        plan.operations.extend([UseHttps; 8].into_iter().chain([Update, Scale, Label]));
+        // A delay that began while the clock was ahead would outlast the history.
+        plan.faults.retain(|kind| !matches!(kind, FaultKind::ClockJump));
+        Plan { scenario: Scenario::Https, operation_interval: Duration::from_secs(1), ..plan }
     }
 
     fn with_faults(seed: u64) -> Plan {

@@ -18,6 +18,12 @@ fn a_few_random_histories_keep_all_invariants() {
 }
 
 #[test]
+fn proxies_get_their_routes_and_certificates_amid_faults() {
+    let text = run(&["--https", "--seed", "1"]);
+    assert!(text.contains("is issued") && text.contains("gets a new file"), "{text}");
+}
+
+#[test]
 fn a_run_that_would_check_nothing_or_ignore_an_option_is_refused() {
     for args in ["--seeds 0", "--cpu-time 0", "--seeds 1 --log debug", "--seed 1 --log skep=loud"] {
         let output = Command::new(env!("CARGO_BIN_EXE_skep-sim")).args(args.split(' ')).output();
@@ -46,6 +52,13 @@ mod slow {
     #[test]
     fn random_histories_keep_all_invariants() {
         let text = run(&["--first", "101", "--seeds", "1000", "--cpu-time", "45"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
+    fn random_histories_of_https_keep_all_invariants() {
+        let text =
+            run(&["--https", "--twice", "--first", "2", "--seeds", "100", "--cpu-time", "20"]);
         assert!(text.contains(" 0 failed"), "{text}");
     }
 

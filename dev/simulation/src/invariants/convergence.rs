@@ -52,6 +52,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
     check_workers(world, tables)?;
     super::secrets::check_at_rest(world, tables)?;
     super::cluster_volumes::check_at_rest(world)?;
+    super::https::check_at_rest(world, tables)?;
     check_stack(tables)
 }
 

@@ -12,6 +12,7 @@ mod cluster_volumes;
 pub mod convergence;
 mod durability;
 pub mod healing;
+mod https;
 mod jobs;
 mod leaving;
 mod liveness;
@@ -42,6 +43,7 @@ pub struct Invariants {
     restored_tasks: BTreeSet<String>,
 
     autoscaling: autoscaling::Autoscaling,
+    https: https::Https,
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
     secrets: secrets::Secrets,
@@ -78,6 +80,7 @@ impl Invariants {
             }
         }
         named("secrets", self.secrets.check(world))?;
+        named("https", self.https.check(world))?;
         named("volumes", self.volumes.check(world, &self.ledger.lock()))?;
         named("cluster_volumes", cluster_volumes::check(world))?;
         named("quorum_margin", self.quorum_margin.check(world))
@@ -87,6 +90,7 @@ impl Invariants {
         let change = &Change { world, old, new, restored: &self.restored_tasks };
         change.record();
         self.secrets.observe(change);
+        self.https.observe(change);
         named("durability", durability::check_change(change))?;
         access::check(change)?;
         named("liveness", self.liveness.check(change))?;

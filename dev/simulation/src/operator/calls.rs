@@ -12,8 +12,9 @@ use skep_proto::{
         AbortCanariesRequest, AcceptVolumeRequest, CancelVolumeOperationsRequest,
         DeploymentRequest, DeploymentRequestPart, DetachVolumeRequest, DrainRequest,
         MoveVolumesRequest, PinVolumeRequest, PromoteCanariesRequest, RebalanceRequest,
-        ReleaseSlotsRequest, RestoreRevisionRequest, SnapshotVolumeRequest, StartRunRequest,
-        TransferLeadershipRequest, UnpinVolumeRequest, deployments_client::DeploymentsClient,
+        ReleaseSlotsRequest, RenewCertificateRequest, RestoreRevisionRequest,
+        SnapshotVolumeRequest, StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
+        certificates_client::CertificatesClient, deployments_client::DeploymentsClient,
         local_volumes_client::LocalVolumesClient, moves_client::MovesClient,
         raft_admin_client::RaftAdminClient, workloads_client::WorkloadsClient,
     },
@@ -67,6 +68,7 @@ pub enum Request {
     UpdateVolume(Box<UpdateVolumeRequest>),
     DetachVolume(DetachVolumeRequest),
     RemoveVolume(String),
+    RenewCertificate(String),
 }
 
 impl Call {
@@ -196,6 +198,10 @@ impl Request {
             }
             Request::RemoveVolume(volume_id) => {
                 control.remove_volume(RemoveVolumeRequest { volume_id, force: false }).await?;
+            }
+            Request::RenewCertificate(name) => {
+                let request = RenewCertificateRequest { name };
+                CertificatesClient::new(channel).renew_certificate(request).await?;
             }
             Request::Promote(request) => {
                 workloads.promote_canaries(request).await?;

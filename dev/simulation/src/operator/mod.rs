@@ -4,6 +4,7 @@
 pub mod calls;
 pub mod cluster_volumes;
 pub mod features;
+pub mod https;
 pub mod ledger;
 mod members;
 pub mod specs;
@@ -70,6 +71,8 @@ pub enum Operation {
     AcceptVolume,
     /// Add a service with a cluster volume, or change the availability of one.
     UseClusterVolume,
+    /// Enable the proxy, add a service with host names, change them, or renew a certificate.
+    UseHttps,
 }
 
 impl Operation {
@@ -216,6 +219,7 @@ impl Operator {
                 None
             }
             Operation::AcceptVolume => volumes::accept(world, world.committed()?),
+            Operation::UseHttps => https::random_call(world, rng),
             Operation::Promote => members.set_role(NodeRole::Manager, world, rng),
             Operation::Demote => members.set_role(NodeRole::Worker, world, rng),
             Operation::Reinstall => members.reinstall(world, rng).and(None),
@@ -237,7 +241,10 @@ impl Operator {
             Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
             Phase::Random { .. } if self.is_pruning => calls.extend(volumes::stop_services(tables)),
             Phase::Random { .. } => calls.extend(cluster_volumes::detach_from_lost(world, tables)),
-            Phase::Repair => calls.extend(repairs(world, tables, self.scenario, self.number)),
+            Phase::Repair => {
+                calls.extend(repairs(world, tables, self.scenario, self.number));
+                calls.extend(https::repairs(world, tables, rng));
+            }
             Phase::Cleanup => {
                 calls.extend(cluster_volumes::remove_unused(tables));
                 calls.extend(tables.all::<Service>().map(|service| Call::remove_service(service)))

@@ -99,6 +99,7 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
         | Operation::Reinstall
         | Operation::PruneVolume
         | Operation::AcceptVolume
+        | Operation::UseHttps
         | Operation::Restore => return None,
     })
 }

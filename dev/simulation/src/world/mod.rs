@@ -4,12 +4,14 @@
 //! other, and then delivers what they have sent. So a kill drops exactly the tasks of one process,
 //! and a stall just leaves a machine out.
 
+pub mod acme;
 pub mod daemon;
 pub mod disk;
 mod host;
 pub mod load;
 pub mod network;
 pub mod plugins;
+pub mod proxies;
 mod sockets;
 pub mod volumes;
 pub mod worker;
@@ -70,6 +72,13 @@ impl Machine {
         }
     }
 
+    pub fn proxy(&self) -> Option<&proxies::ProxyNode> {
+        match &self.program {
+            Program::Daemon(_) => None,
+            Program::Worker(process) => process.proxy.as_ref(),
+        }
+    }
+
     pub fn is_daemon(&self) -> bool {
         matches!(self.program, Program::Daemon(_))
     }
@@ -101,6 +110,8 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub network: SharedNetwork,
     pub plugin: plugins::UnreliablePlugin,
+    /// Only histories about HTTPS have one.
+    pub ca: Option<Arc<acme::SimulatedCa>>,
     now: Duration,
     is_busy: bool,
     /// The newest state that any manager has applied.
@@ -113,14 +124,17 @@ impl World {
         let network = Arc::new(Mutex::new(Network::new(plan.latency, plan.rng("network"))));
         let daemons = plan.managers + plan.spare_daemons;
         let load = (plan.scenario == Scenario::Autoscaling).then(load::Load::default);
-        let machine = |id| {
+        let ca = (plan.scenario == Scenario::Https)
+            .then(|| acme::SimulatedCa::start(plan.workers, plan.duration));
+        let machine = |id: HostId| {
             let (name, program) = if id < daemons {
                 (format!("daemon-{}", id + 1), Program::Daemon(None))
             } else {
                 let disk = (plan.scenario == Scenario::Volumes).then(volumes::Disk::default);
+                let proxy = ca.as_ref().map(|ca| ca.nodes[id - daemons].clone());
                 (
                     format!("worker-{}", id + 1),
-                    Program::Worker(WorkerProcess::new(load.clone(), disk)),
+                    Program::Worker(WorkerProcess::new(load.clone(), disk, proxy)),
                 )
             };
             let rng = plan.rng(&name);
@@ -137,6 +151,7 @@ impl World {
                 storage: Default::default(),
                 fails_until: plan.duration,
             },
+            ca,
             machines,
             network,
             now: Duration::ZERO,
@@ -189,6 +204,9 @@ impl World {
             return Err(violation!("no_panic: {panic}"));
         }
         for machine in &self.machines {
+            if let Some((proxy, worker)) = machine.proxy().zip(machine.worker()) {
+                proxy.observe(worker);
+            }
             match machine.daemon().map(|process| process.daemon.state()) {
                 Some(State::Failed(error)) => {
                     return Err(violation!(

@@ -13,7 +13,8 @@ use skep_objects::node::GOSSIP_PORT;
 use skep_proto::swarmkit::{NodeCsiInfo, NodeDescription};
 
 use super::{
-    daemon::manager_addr, host::Host, load::Load, network::ip, plugins::PLUGIN, volumes::Disk,
+    daemon::manager_addr, host::Host, load::Load, network::ip, plugins::PLUGIN, proxies::ProxyNode,
+    volumes::Disk,
 };
 
 /// The memory of each worker.
@@ -24,12 +25,13 @@ pub struct WorkerProcess {
     fleet: Arc<OnceLock<Fleet>>,
     load: Option<Load>,
     pub disk: Option<Disk>,
+    pub proxy: Option<ProxyNode>,
 }
 
 impl WorkerProcess {
     /// With a load, it also reports usage, and with a disk its volume.
-    pub fn new(load: Option<Load>, disk: Option<Disk>) -> WorkerProcess {
-        WorkerProcess { fleet: Arc::default(), load, disk }
+    pub fn new(load: Option<Load>, disk: Option<Disk>, proxy: Option<ProxyNode>) -> WorkerProcess {
+        WorkerProcess { fleet: Arc::default(), load, disk, proxy }
     }
 
     /// Joins the swarm of the first machine, before any fault.
@@ -45,7 +47,7 @@ impl WorkerProcess {
             describe,
             ..FleetOptions::new(vec![manager_addr(0)], token)
         };
-        let (WorkerProcess { fleet, load, disk }, gossip) =
+        let (WorkerProcess { fleet, load, disk, proxy }, gossip) =
             (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
             let joined = Fleet::join(options, 1).await?;
@@ -54,6 +56,9 @@ impl WorkerProcess {
             }
             if let Some((disk, worker)) = disk.zip(joined.workers().first()) {
                 tokio::spawn(disk.serve(worker));
+            }
+            if let Some((proxy, worker)) = proxy.zip(joined.workers().first()) {
+                tokio::spawn(proxy.serve(worker));
             }
             let _ = fleet.set(joined);
             // The leader probes this port of a silent engine.

@@ -55,16 +55,32 @@ fn pem_is_read_as_people_save_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wildcard_covers_names_and_its_expiry_is_reported_early() {
+async fn a_wildcard_covers_the_names_one_level_below_it() {
     let world = World::new().await;
     import(&world, "*.a.org", false).await;
     world.deploy("web", &["skep.https=x.a.org,y.x.a.org"]).await;
-    pass(2 * HOUR + MINUTE).await;
-    world.assert_says("x.a.org", "is expiring: its validity ends at 2026-01-01T03:00:00Z; import");
+    pass(HOUR).await;
     assert_eq!([world.orders("x.a.org").len(), world.orders("y.x.a.org").len()], [0, 1]);
     assert!(!remove(&world, "*.a.org", false).await && remove(&world, "*.a.org", true).await);
     pass(5).await;
     world.assert_says("x.a.org", "is valid");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiring_wildcard_is_reported_early_and_blocks_no_order() {
+    let world = World::new().await;
+    import(&world, "*.a.org", false).await;
+    world.deploy("web", &["skep.https=x.a.org,bad.a.org"]).await;
+    pass(2 * HOUR + 2 * MINUTE).await;
+    assert_eq!(world.orders("x.a.org")[0] / MINUTE, 120);
+    world.assert_says("x.a.org", "is valid");
+    world
+        .assert_says("bad.a.org", "is expiring: its validity ends at 2026-01-01T03:00:00Z; import");
+    world.assert_says("bad.a.org", "its own order has failed: the CA says: no answer");
+    pass(HOUR).await;
+    world.deploy("new", &["skep.https=y.a.org"]).await;
+    pass(10).await;
+    world.assert_says("y.a.org", "is valid");
 }
 
 #[tokio::test(start_paused = true)]

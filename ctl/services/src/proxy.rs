@@ -66,6 +66,7 @@ pub struct Disable {
 
 /// Print the proxy's Compose file, to change and deploy it yourself
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep proxy config --access-log > proxy.yaml")]
 pub struct Config {
     #[command(flatten)]
     stack: StackOptions,

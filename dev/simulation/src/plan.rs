@@ -18,6 +18,8 @@ const VOLUMES_EVERY: u64 = 7;
 
 /// And the multiples of this among the rest have cluster volumes.
 const PLUGINS_EVERY: u64 = 11;
+/// And the multiples of this among the rest have HTTPS.
+const HTTPS_EVERY: u64 = 13;
 
 /// What a history is about.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,6 +80,8 @@ impl Plan {
             Plan::with_volumes(seed)
         } else if seed.is_multiple_of(PLUGINS_EVERY) {
             Plan::with_plugins(seed)
+        } else if seed.is_multiple_of(HTTPS_EVERY) {
+            Plan::with_https(seed)
         } else {
             plan.rollouts()
         }

@@ -5,10 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_objects::{autoscale, https, labels, traefik_rule::alternatives};
 use skep_proto::swarmkit::Service;
 
-use crate::{
-    routes,
-    sites::{Sites, container},
-};
+use crate::{routes, sites::Sites};
 
 /// The usual names of the entry point for HTTPS.
 const SECURE_ENTRY_POINTS: [&str; 2] = ["websecure", "https"];
@@ -84,15 +81,13 @@ impl<'t> Routers<'t> {
     pub fn of(sites: &Sites<'t>) -> Routers<'t> {
         let mut all = BTreeMap::<String, Vec<Matcher<'t>>>::new();
         // Several proxies may read different routers.
-        let [proxy] = sites.proxies[..] else { return Routers(all) };
-        let traefik = proxy.spec.as_ref().and_then(|spec| container(spec.task.as_deref()));
-        let has = |text: &str| {
-            let mut words = traefik.iter().flat_map(|found| found.args.iter().chain(&found.env));
-            words.any(|word| word.to_ascii_lowercase().replace('_', ".").contains(text))
+        let ([_], [options]) = (&sites.proxies[..], &sites.traefiks.options[..]) else {
+            return Routers(all);
         };
+        let has_tls = |name: &&str| options.has(&format!("entrypoints.{name}.http.tls"));
         let defaults = Defaults {
-            needs_enable: has("exposedbydefault=false"),
-            has_tls_entry_point: has(".http.tls"),
+            needs_enable: !options.reads_all_services(),
+            has_tls_entry_point: options.names_below("entrypoints").iter().any(has_tls),
         };
         for matcher in sites.services.iter().flat_map(|&service| matchers(service, defaults)) {
             all.entry(matcher.host.clone()).or_default().push(matcher);

@@ -1,7 +1,5 @@
 //! The options of Skep's route to a service, and the names and paths that the service takes.
 
-use std::net::IpAddr;
-
 use ipnet::IpNet;
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::ServiceSpec;
@@ -9,6 +7,7 @@ use skep_proto::swarmkit::ServiceSpec;
 use crate::{
     https::{self, NAMES_MAX, host_name, words},
     labels::{self, InvalidLabel},
+    proxy,
     quote::{bare, shown},
     settings::ServiceSettings,
 };
@@ -208,10 +207,8 @@ pub(crate) fn parse_redirects(text: &str) -> Result<Vec<Redirect>, InvalidValue>
 pub(crate) fn parse_allowed(text: &str) -> Result<Vec<IpNet>, InvalidValue> {
     const FORM: &str = "write addresses or networks, such as 192.0.2.7, 2001:db8::/32";
     let network = |word: &str| {
-        let parsed = word.parse::<IpNet>().or_else(|_| word.parse::<IpAddr>().map(IpNet::from));
-        let parsed = parsed
-            .map_err(|_| InvalidValue::new(format!("{} is not an address; {FORM}", shown(word))))?;
-        Ok(parsed.trunc())
+        proxy::network(word)
+            .ok_or_else(|| InvalidValue::new(format!("{} is not an address; {FORM}", shown(word))))
     };
     let all = words(text).map(network).collect::<Result<Vec<_>, InvalidValue>>()?;
     match all.len() {

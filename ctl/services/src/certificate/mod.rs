@@ -2,8 +2,8 @@
 
 mod account;
 mod acme_json;
-mod files;
 mod dns;
+mod files;
 mod import;
 mod order;
 mod remove;

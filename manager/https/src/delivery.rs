@@ -90,7 +90,9 @@ async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
         https.proxies.delivered.send_modify(|all| {
             all.retain(|id, _| plan.nodes.contains_key(id));
             for (id, node) in &plan.nodes {
-                all.entry(id.clone()).or_default().runs_proxy = !node.container_ids.is_empty();
+                let delivered = all.entry(id.clone()).or_default();
+                delivered.hostname.clone_from(&node.hostname);
+                delivered.runs_proxy = !node.container_ids.is_empty();
             }
         });
         changes::pause(began).await;
@@ -155,7 +157,7 @@ fn plan(tables: &Tables, now: i64) -> Plan {
     let seconds = left.filter(|left| *left > 0).fold(WAIT_SECONDS_MAX, i64::min);
     Plan {
         valid_for: Duration::from_secs(seconds.unsigned_abs()),
-        digest: digest(&SHA256, &file).as_ref().to_vec().into(),
+        digest: file_digest(&file),
         file: file.into(),
         checks_digest: digest(&SHA256, &checks.encode_to_vec()).as_ref().to_vec().into(),
         checks,
@@ -164,6 +166,10 @@ fn plan(tables: &Tables, now: i64) -> Plan {
         nodes,
         service_ids: sites.services.iter().map(|service| service.id.clone()).collect(),
     }
+}
+
+pub fn file_digest(file: &[u8]) -> Bytes {
+    digest(&SHA256, file).as_ref().to_vec().into()
 }
 
 /// Keeps the file and the challenges of one daemon current.
@@ -196,7 +202,13 @@ impl Worker for Delivery {
         let runs_proxy = !node.container_ids.is_empty();
         let challenges =
             if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };
-        let outcome = Delivered { runs_proxy, challenges, problem: problem.clone() };
+        let outcome = Delivered {
+            hostname: node.hostname.clone(),
+            runs_proxy,
+            digest: if problem.is_none() { plan.digest.clone() } else { Bytes::new() },
+            challenges,
+            problem: problem.clone(),
+        };
         proxies.delivered.send_if_modified(|all| {
             all.get_mut(id).is_some_and(|last| std::mem::replace(last, outcome) != *last)
         });

@@ -8,15 +8,27 @@ use skep_proto::{
     swarmkit::{Service, Task},
 };
 use skep_store::Tables;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
 use tonic::Status;
 
-use crate::{Https, HttpsError, error::Result, listing, route_problems, sites::is_relevant};
+use crate::{
+    Https, HttpsError,
+    delivery::file_digest,
+    error::Result,
+    listing, route_problems, routes,
+    sites::{Sites, is_relevant},
+    traefik,
+};
 
 /// A daemon that has restarted answers challenges again within this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// The CA may ask any proxy. A node that is away for longer than this delays no order.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// A proxy that works has a new file much sooner.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The daemons that are linked to this manager.
 #[async_trait::async_trait]
@@ -41,9 +53,19 @@ pub type Challenges = BTreeMap<String, String>;
 /// The outcome of the last delivery to a node.
 #[derive(Clone, Default, PartialEq)]
 pub struct Delivered {
+    pub hostname: String,
     pub runs_proxy: bool,
+    /// That of the file which the node has confirmed.
+    pub digest: Bytes,
     pub challenges: Challenges,
     pub problem: Option<String>,
+}
+
+impl Delivered {
+    fn unconfirmed(&self) -> String {
+        let silence = || format!("the proxy on {} has not confirmed its routes", self.hostname);
+        self.problem.clone().unwrap_or_else(silence)
+    }
 }
 
 pub struct Proxies {
@@ -110,6 +132,25 @@ impl Https {
         self.proxies.delivered.borrow().values().filter_map(|node| node.problem.clone()).collect()
     }
 
+    /// Waits until each running proxy has the current file. Returns why some do not.
+    pub async fn confirm_delivery(&self) -> Vec<String> {
+        let mut delivered = self.proxies.delivered.subscribe();
+        let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+        // Tasks may change meanwhile, and each file from now on is good enough.
+        let mut digests = Vec::new();
+        loop {
+            digests.push(file_digest(&traefik::file(&Sites::of(&self.store.view()), self.now())));
+            let problems = Vec::from_iter(
+                (delivered.borrow_and_update().values())
+                    .filter(|node| node.runs_proxy && !digests.contains(&node.digest))
+                    .map(Delivered::unconfirmed),
+            );
+            if problems.is_empty() || timeout_at(deadline, delivered.changed()).await.is_err() {
+                return problems;
+            }
+        }
+    }
+
     /// The state of a service's names, for `skep service explain`.
     pub async fn explain(&self, service_id: &str) -> Vec<String> {
         let view = self.store.view();
@@ -127,6 +168,7 @@ impl Https {
         summaries
             .iter()
             .map(CertificateSummary::sentence)
+            .chain(service.spec.as_ref().and_then(routes::protection_text))
             .chain(listing::conflicts(&view, service))
             .chain(routes.map(|warning| warning.text))
             .chain(self.delivery_problems())

@@ -36,6 +36,16 @@ pub struct Policy {
     pub users: Vec<String>,
 }
 
+/// What visitors need, if the service is not open to everybody.
+pub fn protection_text(spec: &ServiceSpec) -> Option<String> {
+    let options = ServiceSettings::of(spec).route_options().ok()?;
+    let password = options.password.map(|secret| format!("a password from the secret {secret}"));
+    let address =
+        (!options.allowed.is_empty()).then(|| "an address of skep.https-allow".to_owned());
+    let needs = Vec::from_iter(password.into_iter().chain(address));
+    (!needs.is_empty()).then(|| format!("visitors need {}", needs.join(" and ")))
+}
+
 /// The priority of a route in Traefik. The longer path wins.
 pub fn priority(path: &str) -> usize {
     NAME_PRIORITY + path.matches('/').count()

@@ -2,20 +2,22 @@
 
 use ipnet::IpNet;
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::ServiceSpec;
+use skep_proto::swarmkit::{ServiceSpec, task_spec::Runtime};
 
 use crate::{
     https::{self, NAMES_MAX, host_name, words},
     labels::{self, InvalidLabel},
     proxy,
     quote::{bare, shown},
-    settings::ServiceSettings,
+    settings::{self, ServiceSettings},
 };
 
 /// The list is in the file of each proxy.
 const ADDRESSES_MAX: usize = 200;
 /// The labels that keep visitors out.
-const PROTECTIONS: [&str; 2] = [labels::HTTPS_PASSWORD, labels::HTTPS_ALLOW];
+pub const PROTECTIONS: [&str; 2] = [labels::HTTPS_PASSWORD, labels::HTTPS_ALLOW];
+/// A label with so few edits from one of them was meant to be it.
+const TYPOS_MAX: usize = 3;
 const OTHER_OPTIONS: [&str; 4] =
     [labels::HTTPS_STRIP, labels::HTTPS_REDIRECT, labels::HTTPS_STICKY, labels::HTTPS_BACKEND];
 /// With such a label, Traefik routes to the service by itself, if need be with its default rule.
@@ -98,6 +100,7 @@ impl ServiceSettings<'_> {
         check_traefik_labels(self.spec)?;
         let redirects = self.https_redirect.checked()?.unwrap_or_default();
         let Some(sites) = self.https.checked()? else { return Ok(options) };
+        check_misplaced_protection(self.spec)?;
         if options.strips_path && sites.iter().all(|site| site.path.is_empty()) {
             let why = "skep.https has no path; write one as in example.org/api";
             return Err(self.https_strip.invalid(why));
@@ -131,6 +134,28 @@ fn check_traefik_labels(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
     })
 }
 
+/// Other unknown labels get a warning. Here the mistake would open the site to everybody.
+fn check_misplaced_protection(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
+    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
+    for label in PROTECTIONS.into_iter().filter(|label| labels::text(spec, label).is_none()) {
+        if matches!(runtime, Some(Runtime::Container(found)) if found.labels.contains_key(label)) {
+            let why = "set it on the service (deploy.labels), not on the container";
+            return Err(InvalidLabel::new(label, why));
+        }
+        let is_misspelled = |key: &&String| {
+            key.len().abs_diff(label.len()) <= TYPOS_MAX
+                && settings::find(key).is_none()
+                && strsim::damerau_levenshtein(&key.to_lowercase(), label) <= TYPOS_MAX
+        };
+        let mut keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
+        if let Some(key) = keys.find(is_misspelled) {
+            let why = format!("it is misspelled as {}; correct or remove that", shown(key));
+            return Err(InvalidLabel::new(label, why));
+        }
+    }
+    Ok(())
+}
+
 /// The entries of `skep.https`, and the names that are redirected.
 pub fn claims(spec: &ServiceSpec) -> Vec<Claim> {
     let redirected =
@@ -147,6 +172,43 @@ pub fn redirects(spec: &ServiceSpec) -> Vec<Redirect> {
 /// Whether a password or a list of addresses keeps visitors out.
 pub fn is_protected(spec: &ServiceSpec) -> bool {
     PROTECTIONS.iter().any(|label| labels::text(spec, label).is_some())
+}
+
+/// Keeps a password and allowed addresses when a service returns to a spec from before it had them.
+/// A failed release must not open the site. Traefik's own routers keep their own middlewares.
+pub fn keep_protection(current: &ServiceSpec, restored: &mut ServiceSpec) {
+    if !is_protected(current) || labels::text(restored, labels::HTTPS).is_none() {
+        return;
+    }
+    let mut kept = restored.clone();
+    for label in PROTECTIONS {
+        if let Some(value) = labels::text(current, label) {
+            let all = &mut kept.annotations.get_or_insert_default().labels;
+            all.entry(label.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+    if check_traefik_labels(&kept).is_ok() {
+        hide_from_older_leaders(&mut kept);
+        *restored = kept;
+    }
+}
+
+/// Whether visitors that a proxy lets in under `old` may be kept out under `new`.
+pub fn restricts_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let is_changed = |label: &&str| {
+        labels::text(new, label).is_some_and(|value| labels::text(old, label) != Some(value))
+    };
+    https::is_routed(old) && PROTECTIONS.iter().any(is_changed)
+}
+
+/// The warning for a change that leaves a site without a protection that it has.
+pub fn removed_protection(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let is_removed =
+        |label: &&str| labels::text(old, label).is_some() && labels::text(new, label).is_none();
+    let label = PROTECTIONS.into_iter().find(is_removed)?;
+    let claim = Claim::from(https::sites(new).into_iter().next()?);
+    let who = if is_protected(new) { "more visitors" } else { "everybody" };
+    Some(format!("this removes the label {label}, so Skep opens {claim} to {who}"))
 }
 
 /// Gives `skep.https` of a protected service a slash, if it has none.
@@ -207,8 +269,17 @@ pub(crate) fn parse_redirects(text: &str) -> Result<Vec<Redirect>, InvalidValue>
 pub(crate) fn parse_allowed(text: &str) -> Result<Vec<IpNet>, InvalidValue> {
     const FORM: &str = "write addresses or networks, such as 192.0.2.7, 2001:db8::/32";
     let network = |word: &str| {
-        proxy::network(word)
-            .ok_or_else(|| InvalidValue::new(format!("{} is not an address; {FORM}", shown(word))))
+        let network = proxy::network(word).ok_or_else(|| {
+            InvalidValue::new(format!("{} is not an address; {FORM}", shown(word)))
+        })?;
+        // A typo such as /2 for /32 would let a quarter of the internet in.
+        match word.parse::<IpNet>() {
+            Ok(written) if written != network => Err(InvalidValue::new(format!(
+                "{written} is unclear; write {} for the address, or {network} for the network",
+                written.addr()
+            ))),
+            _ => Ok(network),
+        }
     };
     let all = words(text).map(network).collect::<Result<Vec<_>, InvalidValue>>()?;
     match all.len() {
@@ -244,7 +315,7 @@ mod tests {
     fn options_are_read_as_people_write_them() {
         let spec = spec(
             "skep.https=a.org/api;skep.https-strip=yes;skep.https-backend=H2C;\
-             skep.https-allow=10.1.2.3/8, 2001:db8::1\r\n;skep.https-redirect=WWW.a.org.=a.org",
+             skep.https-allow=10.0.0.0/8, 2001:db8::1\r\n;skep.https-redirect=WWW.a.org.=a.org",
         );
         let options = ServiceSettings::of(&spec).route_options().unwrap();
         let allowed = Vec::from_iter(options.allowed.iter().map(IpNet::to_string));
@@ -271,6 +342,10 @@ mod tests {
             ("skep.https-allow=", "write addresses"),
             ("skep.https-allow=10.0.0.0/33", "not an address"),
             ("skep.https-allow=office.example.org", "not an address"),
+            ("skep.https-allow=192.0.2.7/2", "write 192.0.2.7 for the address"),
+            ("skep.https-pasword=hunter2", "misspelled"),
+            ("sekp.https_password=a", "misspelled"),
+            ("skep.https-allowed=::1", "misspelled"),
             ("skep.https-backend=https", "h2c"),
             ("skep.https-sticky=true;traefik.http.routers.a.rule=x", "does not apply"),
             ("skep.https-password=a;Traefik.HTTP.routers.a.rule=x", "does not apply"),
@@ -280,6 +355,28 @@ mod tests {
             let text = ServiceSettings::of(&spec).validate().unwrap_err().to_string();
             assert!(text.contains(advice) && !text.contains("hunter2"), "{labels}: {text}");
         }
+    }
+
+    #[test]
+    fn only_an_update_removes_a_protection_and_it_says_so() {
+        use skep_proto::skep::SpecChange::{Revert, Rollback, Update};
+
+        use crate::spec_change::stored_spec;
+
+        let open = spec("skep.https=a.org");
+        let closed = spec("skep.https=a.org/;skep.https-password=new;skep.https-allow=::1");
+        let with_router = spec("skep.https=a.org;traefik.http.routers.a.rule=x");
+        for change in [Rollback, Revert] {
+            assert_eq!(stored_spec(&closed, &open, change), closed);
+            assert_eq!(stored_spec(&closed, &with_router, change), with_router);
+            let earlier = spec("skep.https=a.org/;skep.https-password=old");
+            assert_eq!(password_secret(&stored_spec(&closed, &earlier, change)), Some("old"));
+        }
+        assert_eq!(stored_spec(&closed, &open, Update), open);
+        assert!(removed_protection(&closed, &open).unwrap().ends_with("a.org to everybody"));
+        assert_eq!(removed_protection(&closed, &spec("")), None);
+        assert!(restricts_access(&open, &closed) && !restricts_access(&closed, &closed));
+        assert!(!restricts_access(&closed, &open) && !restricts_access(&spec(""), &closed));
     }
 
     #[test]

@@ -89,7 +89,10 @@ impl ProxySettings {
             "global.checknewversion=false".to_owned(),
         ];
         if !self.trusted_proxies.is_empty() {
-            let trusted = without_gateways(&self.trusted_proxies);
+            let mut trusted = without_gateways(&self.trusted_proxies);
+            // The same networks in another order must not restart the proxy.
+            trusted.sort_unstable();
+            trusted.dedup();
             let list = Vec::from_iter(trusted.iter().map(IpNet::to_string)).join(",");
             options.extend(TRUSTED.map(|name| format!("{name}={list}")));
         }

@@ -15,6 +15,7 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
     }
     if change != SpecChange::Update {
         sticky::keep_label(current, &mut spec);
+        https_route::keep_protection(current, &mut spec);
     }
     https_route::hide_from_older_leaders(&mut spec);
     spec

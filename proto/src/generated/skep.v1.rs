@@ -1271,6 +1271,9 @@ pub struct ListCertificatesRequest {
     /// Also connect from a proxy to each service's port.
     #[prost(bool, tag = "4")]
     pub checks_ports: bool,
+    /// First wait until the proxies have the current routes. `warnings` then names those that do not.
+    #[prost(bool, tag = "5")]
+    pub waits_for_proxies: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListCertificatesResponse {

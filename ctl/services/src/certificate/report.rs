@@ -5,23 +5,26 @@ use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     wait::{Progress, Stop, Wait},
 };
 use skep_ctl_operations::wait::WaitOptions;
-use skep_objects::{https::router_labels, labels};
+use skep_objects::{https::router_labels, https_route::restricts_access, labels};
 use skep_proto::{
     skep::{
         CertificateSummary, ListCertificatesRequest, RouteWarning, certificate_summary::Status,
     },
-    swarmkit::Service,
+    swarmkit::{Service, ServiceSpec},
 };
+use tokio::time::sleep;
 use tonic::Code;
 
 use super::{list, warn};
 
 /// An order that takes longer continues without the command.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(45);
+/// Traefik reads a new file within this time.
+const RELOAD_DELAY: Duration = Duration::from_secs(1);
 
 pub async fn of_service(connection: &Connection, service: &Service, wait: &WaitOptions) {
     let request = ListCertificatesRequest { service_id: service.id.clone(), ..Default::default() };
@@ -30,6 +33,26 @@ pub async fn of_service(connection: &Connection, service: &Service, wait: &WaitO
     } else if service.spec.iter().any(|spec| router_labels(spec).next().is_some()) {
         warn_of_routes(list(connection, request).await.unwrap_or_default().route_warnings);
     }
+}
+
+/// Fails if a change keeps visitors out, and a proxy may still let them in.
+pub async fn confirm_restriction<'s>(
+    connection: &Connection,
+    mut changes: impl Iterator<Item = (&'s ServiceSpec, &'s ServiceSpec)>,
+    wait: &WaitOptions,
+) -> Result<(), Failure> {
+    if wait.is_detached() || !changes.any(|(old, new)| restricts_access(old, new)) {
+        return Ok(());
+    }
+    let request = ListCertificatesRequest { waits_for_proxies: true, ..Default::default() };
+    if let Some(problem) = list(connection, request).await?.warnings.first() {
+        return Err(Failure::Invalid(format!(
+            "the change is stored, but does not keep visitors out everywhere yet: {}",
+            one_line(problem)
+        )));
+    }
+    sleep(RELOAD_DELAY).await;
+    Ok(())
 }
 
 fn warn_of_routes(warnings: Vec<RouteWarning>) {

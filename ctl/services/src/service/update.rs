@@ -135,12 +135,20 @@ impl Update {
             check_scaling(&self.service, &service, &spec)?;
             return dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await;
         }
+        // During a canary update, the previous spec is not the one that this replaces.
+        let mut before = ServiceSpec::default();
+        let edit = async |service: &Service, spec: &mut ServiceSpec| {
+            before = service.spec.clone().unwrap_or_default();
+            edit(service, spec).await
+        };
         let service = change(&connection, &self.service, edit).await?;
         warnings::print(&connection, &service).await;
+        warnings::print_removed_protection(&before, &service);
         session.output.line(&self.service)?;
         self.wait.wait(&connection, &service, Operation::Update).await?;
         crate::certificate::report::of_service(&connection, &service, &self.wait).await;
-        Ok(())
+        let specs = service.spec.iter().map(|new| (&before, new));
+        crate::certificate::report::confirm_restriction(&connection, specs, &self.wait).await
     }
 
     /// A browser has no `docker login`, so the dashboard uses the login of the service.

@@ -3,6 +3,7 @@
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_objects::{
     backups::BackupPolicy,
+    https_route::removed_protection,
     labels,
     settings::{SETTINGS, Since},
     sticky,
@@ -126,6 +127,14 @@ pub fn print_second_rollback(service: &Service) {
             "Warning: this returns {name} to the release that the last rollback has left, which \
              may have failed; choose another with 'skep service history {name}' and 'rollback --to'"
         );
+    }
+}
+
+/// Warns that a change has opened a site.
+pub fn print_removed_protection(before: &ServiceSpec, service: &Service) {
+    let removed = service.spec.as_ref().and_then(|new| removed_protection(before, new));
+    if let Some(warning) = removed {
+        eprintln!("Warning: {warning}");
     }
 }
 

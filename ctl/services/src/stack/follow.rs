@@ -79,7 +79,9 @@ impl RolloutOptions {
         }
         follow(session, &request.stack, number, &plan.services, &self.wait).await?;
         crate::certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
-        Ok(())
+        let specs = plan.services.iter().filter_map(|one| one.old.as_ref().zip(one.new.as_ref()));
+        crate::certificate::report::confirm_restriction(&session.connection, specs, &self.wait)
+            .await
     }
 
     pub(crate) fn is_dry_run(&self) -> bool {

@@ -53,7 +53,7 @@ async fn update(zone: &DnsZone, name: &str, record: Record) -> Result<()> {
 
 /// The query is signed too, because a server with several views chooses one by the key.
 pub async fn ask(zone: &DnsZone, name: &str, kind: RecordType) -> Result<Message> {
-    send(zone, question(name, kind)?, &format!("answer for {name}")).await
+    send(zone, question(name, kind)?, &format!("give the records of {name}")).await
 }
 
 async fn send(zone: &DnsZone, mut message: Message, action: &str) -> Result<Message> {

@@ -46,8 +46,14 @@ impl Certificates for CertificatesService {
         &self,
         request: Request<ListCertificatesRequest>,
     ) -> Reply<ListCertificatesResponse> {
-        let (request, now, warnings) =
-            (request.into_inner(), self.https.now(), self.https.delivery_problems());
+        let request = request.into_inner();
+        let warnings = if request.waits_for_proxies {
+            self.queries.read_barrier().await?;
+            self.https.confirm_delivery().await
+        } else {
+            self.https.delivery_problems()
+        };
+        let now = self.https.now();
         let probed = request.checks_ports.then(|| request.clone());
         let listed = self.queries.run(move |view| {
             let account = skep_resources::https::account(&view).ok().flatten();

@@ -89,7 +89,7 @@ impl<'s> ServiceSettings<'s> {
         if self.https.checked()?.is_some() && is_job_spec(self.spec) {
             return Err(self.https.invalid("it does not apply to jobs; remove it"));
         }
-        Ok(())
+        self.route_options().map(drop)
     }
 
     fn check_backup(&self) -> Result<(), InvalidLabel> {

@@ -4,7 +4,11 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgMatches, Command};
-use skep_objects::settings::{SETTINGS, Setting, ValueForm};
+use skep_ctl_base::errors::Failure;
+use skep_objects::{
+    https_route::PROTECTIONS,
+    settings::{SETTINGS, Setting, ValueForm},
+};
 use skep_proto::swarmkit::ServiceSpec;
 
 /// Options that stand for labels.
@@ -15,6 +19,16 @@ pub struct LabelledOptions {
 }
 
 impl LabelledOptions {
+    /// An empty value removes a label. For a new service it is more likely an unset variable, which
+    /// must not leave the site open.
+    pub fn check_protection_of_new_service(&self) -> Result<(), Failure> {
+        let is_empty = |label: &&str| self.given.get(label).is_some_and(String::is_empty);
+        PROTECTIONS.into_iter().find(is_empty).map_or(Ok(()), |label| {
+            let option = label.trim_start_matches("skep.");
+            Err(Failure::Invalid(format!("--{option} is empty; give a value, or leave it out")))
+        })
+    }
+
     /// Writes what was given into the labels of `spec`.
     pub fn apply(&self, spec: &mut ServiceSpec) {
         for (&label, value) in &self.given {

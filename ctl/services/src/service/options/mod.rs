@@ -51,7 +51,7 @@ pub struct Options {
     #[command(flatten)]
     logging: logging::LoggingOptions,
     #[command(flatten)]
-    labelled: labelled::LabelledOptions,
+    pub labelled: labelled::LabelledOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -68,8 +68,15 @@ pub fn check_options(lab: &Lab) {
     first.sh("skep secret rm users");
     wait_for(BOB, 200);
 
-    first.sh("skep service update --detach --https-allow 203.0.113.7 api");
-    wait_for(&format!("{ANN}X-Forwarded-For: 203.0.113.7\r\n"), 403);
+    first.sh("skep service update --https-allow 203.0.113.7 api");
+    get(lab, first, API, &format!("{ANN}X-Forwarded-For: 203.0.113.7\r\n"), 403).unwrap();
+    first.sh("skep service rollback --detach api");
+    first.sh_until("skep service explain api", "and an address of skep.https-allow");
+    let last = lab.machines.last().unwrap();
+    last.stop_skepd();
+    first.refuses("skep service update --https-allow 203.0.113.8 api", 1, "not keep visitors out");
+    last.start_skepd(&[]);
+    first.refuses("skep service create --https a.org --https-password '' x", 1, "is empty");
     first.sh("skep service update --detach --https-allow 0.0.0.0/0 --https-sticky api");
     let response = wait_for(ANN, 200);
     let cookie = response.split("Set-Cookie: ").nth(1).and_then(|rest| rest.split(';').next());

@@ -308,7 +308,11 @@ async fn update(
         autoscale::keep_replicas(&mut spec, service.spec.as_ref().and_then(autoscale::replicas));
     }
     let mut warnings = warnings(of_image, &spec);
-    for compare in [autoscale::ignored_replicas, skep_objects::sticky::dropped_label] {
+    for compare in [
+        autoscale::ignored_replicas,
+        skep_objects::sticky::dropped_label,
+        skep_objects::https_route::removed_protection,
+    ] {
         if let Some(warning) = service.spec.as_ref().and_then(|stored| compare(stored, &spec)) {
             warnings.get_or_insert_default().push(warning);
         }

@@ -27,8 +27,8 @@ pub struct Sites<'t> {
     pub services: Vec<&'t Service>,
     /// For a name that several services have, one that gets no requests.
     pub standbys: BTreeMap<String, &'t Service>,
-    /// The service to which Skep routes each name or path. If several have it, the oldest that is
-    /// running.
+    /// The service to which Skep routes each name or path. If several have it, a protected one
+    /// comes first, and then the oldest that is running.
     pub claims: BTreeMap<Claim, &'t Service>,
     /// The service of each name, chosen in the same way. One with the whole name comes first.
     pub owners: BTreeMap<String, &'t Service>,
@@ -48,6 +48,8 @@ impl<'t> Sites<'t> {
             let created_at = service.meta.and_then(|meta| meta.created_at).unwrap_or_default();
             (
                 !service.spec.as_ref().is_some_and(https::is_routed),
+                // Otherwise the site would be open whenever that service has no task.
+                !service.spec.as_ref().is_some_and(https_route::is_protected),
                 !is_serving(tables, service),
                 created_at.seconds,
                 created_at.nanos,

@@ -59,7 +59,6 @@ pub fn list(
 fn restored(mut spec: ServiceSpec, current: &ServiceSpec) -> ServiceSpec {
     keep_scale_and_restarts(&mut spec, current);
     sticky::keep_label(current, &mut spec);
-    skep_objects::https_route::keep_protection(current, &mut spec);
     spec
 }
 

@@ -136,17 +136,22 @@ fn check_traefik_labels(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
 
 /// Other unknown labels get a warning. Here the mistake would open the site to everybody.
 fn check_misplaced_protection(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
-    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
+    let container = match spec.task.as_ref().and_then(|task| task.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => Some(&container.labels),
+        _ => None,
+    };
     for label in PROTECTIONS.into_iter().filter(|label| labels::text(spec, label).is_none()) {
-        if matches!(runtime, Some(Runtime::Container(found)) if found.labels.contains_key(label)) {
+        let is_similar = |key: &&String| {
+            key.starts_with(label)
+                || label.strip_prefix("skep.") == Some(key.as_str())
+                || key.len().abs_diff(label.len()) <= TYPOS_MAX
+                    && strsim::damerau_levenshtein(&key.to_lowercase(), label) <= TYPOS_MAX
+        };
+        if container.is_some_and(|all| all.keys().any(|key| is_similar(&key))) {
             let why = "set it on the service (deploy.labels), not on the container";
             return Err(InvalidLabel::new(label, why));
         }
-        let is_misspelled = |key: &&String| {
-            key.len().abs_diff(label.len()) <= TYPOS_MAX
-                && settings::find(key).is_none()
-                && strsim::damerau_levenshtein(&key.to_lowercase(), label) <= TYPOS_MAX
-        };
+        let is_misspelled = |key: &&String| is_similar(key) && settings::find(key).is_none();
         let mut keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
         if let Some(key) = keys.find(is_misspelled) {
             let why = format!("it is misspelled as {}; correct or remove that", shown(key));
@@ -174,8 +179,8 @@ pub fn is_protected(spec: &ServiceSpec) -> bool {
     PROTECTIONS.iter().any(|label| labels::text(spec, label).is_some())
 }
 
-/// Keeps a password and allowed addresses when a service returns to a spec from before it had them.
-/// A failed release must not open the site. Traefik's own routers keep their own middlewares.
+/// Keeps the current password and allowed addresses in an earlier spec. A failed release must not
+/// open the site, or bring a revoked password back. Traefik's own routers keep their middlewares.
 pub fn keep_protection(current: &ServiceSpec, restored: &mut ServiceSpec) {
     if !is_protected(current) || labels::text(restored, labels::HTTPS).is_none() {
         return;
@@ -184,7 +189,7 @@ pub fn keep_protection(current: &ServiceSpec, restored: &mut ServiceSpec) {
     for label in PROTECTIONS {
         if let Some(value) = labels::text(current, label) {
             let all = &mut kept.annotations.get_or_insert_default().labels;
-            all.entry(label.to_owned()).or_insert_with(|| value.to_owned());
+            all.insert(label.to_owned(), value.to_owned());
         }
     }
     if check_traefik_labels(&kept).is_ok() {
@@ -345,7 +350,8 @@ mod tests {
             ("skep.https-allow=192.0.2.7/2", "write 192.0.2.7 for the address"),
             ("skep.https-pasword=hunter2", "misspelled"),
             ("sekp.https_password=a", "misspelled"),
-            ("skep.https-allowed=::1", "misspelled"),
+            ("skep.https-allowlist=::1", "misspelled"),
+            ("https-password=a", "misspelled"),
             ("skep.https-backend=https", "h2c"),
             ("skep.https-sticky=true;traefik.http.routers.a.rule=x", "does not apply"),
             ("skep.https-password=a;Traefik.HTTP.routers.a.rule=x", "does not apply"),
@@ -370,7 +376,8 @@ mod tests {
             assert_eq!(stored_spec(&closed, &open, change), closed);
             assert_eq!(stored_spec(&closed, &with_router, change), with_router);
             let earlier = spec("skep.https=a.org/;skep.https-password=old");
-            assert_eq!(password_secret(&stored_spec(&closed, &earlier, change)), Some("old"));
+            assert_eq!(password_secret(&stored_spec(&closed, &earlier, change)), Some("new"));
+            assert_eq!(stored_spec(&open, &earlier, change), earlier);
         }
         assert_eq!(stored_spec(&closed, &open, Update), open);
         assert!(removed_protection(&closed, &open).unwrap().ends_with("a.org to everybody"));

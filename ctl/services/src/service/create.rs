@@ -95,7 +95,6 @@ impl Create {
             endpoint: Some(EndpointSpec::default()),
             ..ServiceSpec::default()
         };
-        self.options.labelled.check_protection_of_new_service()?;
         self.options.apply(&mut spec)?;
         lists.apply(found, &mut spec)?;
         skep_objects::https_route::hide_from_older_leaders(&mut spec);

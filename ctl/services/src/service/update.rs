@@ -118,6 +118,7 @@ impl Update {
             let current = spec.clone();
             self.edit(&connection, spec).await?;
             if !std::mem::replace(&mut has_checked_writers, true) {
+                warnings::print_removed_protection(&current, spec);
                 warnings::print_second_writers(&connection, Some(service), spec).await;
             }
             let Some(image) = &image else { return Ok(()) };
@@ -143,7 +144,6 @@ impl Update {
         };
         let service = change(&connection, &self.service, edit).await?;
         warnings::print(&connection, &service).await;
-        warnings::print_removed_protection(&before, &service);
         session.output.line(&self.service)?;
         self.wait.wait(&connection, &service, Operation::Update).await?;
         crate::certificate::report::of_service(&connection, &service, &self.wait).await;
@@ -273,9 +273,8 @@ impl RollBack {
             if self.dry_run.is_asked() {
                 return revisions::dry_run(&mut session, &service, number).await;
             }
-            let service = revisions::restore(&session.connection, &service, number).await?;
-            session.output.line(&self.service)?;
-            return self.wait.wait(&session.connection, &service, Operation::Update).await;
+            let restored = revisions::restore(&session.connection, &service, number).await?;
+            return self.finish(&mut session, &service, &restored, Operation::Update).await;
         }
         warnings::print_second_rollback(&service);
         if self.dry_run.is_asked() {
@@ -286,9 +285,22 @@ impl RollBack {
             return dry_run::show(&mut session, Some(&service), previous, SpecChange::Rollback)
                 .await;
         }
-        let service = roll_back(&session.connection, &self.service).await?;
+        let restored = roll_back(&session.connection, &self.service).await?;
+        self.finish(&mut session, &service, &restored, Operation::Rollback).await
+    }
+
+    async fn finish(
+        &self,
+        session: &mut Session,
+        before: &Service,
+        restored: &Service,
+        operation: Operation,
+    ) -> Result<(), Failure> {
         session.output.line(&self.service)?;
-        self.wait.wait(&session.connection, &service, Operation::Rollback).await
+        self.wait.wait(&session.connection, restored, operation).await?;
+        let specs = before.spec.iter().zip(&restored.spec);
+        crate::certificate::report::confirm_restriction(&session.connection, specs, &self.wait)
+            .await
     }
 }
 

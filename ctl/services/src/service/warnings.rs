@@ -130,10 +130,9 @@ pub fn print_second_rollback(service: &Service) {
     }
 }
 
-/// Warns that a change has opened a site.
-pub fn print_removed_protection(before: &ServiceSpec, service: &Service) {
-    let removed = service.spec.as_ref().and_then(|new| removed_protection(before, new));
-    if let Some(warning) = removed {
+/// Warns that a change opens a site. Call it before the change.
+pub fn print_removed_protection(old: &ServiceSpec, new: &ServiceSpec) {
+    if let Some(warning) = removed_protection(old, new) {
         eprintln!("Warning: {warning}");
     }
 }

@@ -116,6 +116,16 @@ async fn a_route_whose_protection_cannot_be_read_refuses_everybody() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_open_service_never_stands_in_for_a_protected_one() {
+    let world = world_with(&[("old", "skep.https=a.org")]).await;
+    world.deploy("new", &["skep.https=a.org/", "skep.https-allow=::1"]).await;
+    pass(5).await;
+    let http = world.file().await["http"].take();
+    assert_eq!(http["routers"]["skep-a_org"]["middlewares"][0], "skep-allow-new");
+    assert_eq!(http["services"]["skep-a_org"]["loadBalancer"]["servers"], Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_check_goes_only_where_its_service_gets_it() {
     let world = world_with(&[
         ("web", "skep.https=a.org;skep.https-check=/api/up"),

@@ -3,6 +3,7 @@
 
 pub(crate) mod check;
 mod networks;
+mod protection;
 pub(crate) mod queue;
 mod versions;
 mod warnings;
@@ -374,6 +375,9 @@ fn plan_services(
     for (index, service) in (0..).zip(services) {
         let spec = service.spec.get_or_insert_default();
         let live = swarm.service(name(Some(spec))).map(|live| &**live);
+        if kind == SpecChange::Revert {
+            protection::keep(swarm.tables, spec);
+        }
         if let Some(current) = live.and_then(|live| live.spec.as_ref()) {
             // The plan must show what the leader will store.
             *spec = stored_spec(current, spec, kind);

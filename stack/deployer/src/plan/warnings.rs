@@ -1,10 +1,11 @@
 //! Warns of services that may lose their local data or write beside another stack, and of specs
 //! that probably do not mean what they say.
 
-use skep_objects::{https_route::removed_protection, warnings::of_spec, writers::Writers};
+use skep_objects::{warnings::of_spec, writers::Writers};
 use skep_proto::{skep::ServiceChange, swarmkit::Service};
 use skep_resources::data_warnings::DataWarnings;
 
+use super::protection;
 use crate::{Swarm, content::listed, stack_of};
 
 /// Warnings about single services; `skep doctor` has the others.
@@ -16,8 +17,7 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let of_change = |change: &ServiceChange| {
         let warnings =
             change.new.iter().flat_map(|spec| [of_spec(spec), data.of_volumes(spec)].concat());
-        let opened = change.old.as_ref().zip(change.new.as_ref());
-        let warnings = warnings.chain(opened.and_then(|(old, new)| removed_protection(old, new)));
+        let warnings = warnings.chain(protection::warning(swarm, change, changes));
         warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
     };
     let services = swarm.tables.all::<Service>().map(|service| &**service);

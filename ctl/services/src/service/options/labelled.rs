@@ -19,13 +19,15 @@ pub struct LabelledOptions {
 }
 
 impl LabelledOptions {
-    /// An empty value removes a label. For a new service it is more likely an unset variable, which
-    /// must not leave the site open.
-    pub fn check_protection_of_new_service(&self) -> Result<(), Failure> {
+    /// An empty value removes a label. But it may be an unset variable, which must not leave a site
+    /// open.
+    pub fn check_protection(&self) -> Result<(), Failure> {
         let is_empty = |label: &&str| self.given.get(label).is_some_and(String::is_empty);
         PROTECTIONS.into_iter().find(is_empty).map_or(Ok(()), |label| {
             let option = label.trim_start_matches("skep.");
-            Err(Failure::Invalid(format!("--{option} is empty; give a value, or leave it out")))
+            Err(Failure::Invalid(format!(
+                "--{option} is empty; to open the site, update it with --label-rm {label}"
+            )))
         })
     }
 

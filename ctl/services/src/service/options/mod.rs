@@ -51,7 +51,7 @@ pub struct Options {
     #[command(flatten)]
     logging: logging::LoggingOptions,
     #[command(flatten)]
-    pub labelled: labelled::LabelledOptions,
+    labelled: labelled::LabelledOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -69,6 +69,7 @@ impl Options {
     /// Writes what was given into `spec`, whose mode is set already.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.mode.apply(spec)?;
+        self.labelled.check_protection()?;
         self.labelled.apply(spec);
         self.update.apply(&mut spec.update);
         self.rollback.apply(&mut spec.rollback);

@@ -5,6 +5,7 @@ mod deployers;
 mod faults;
 mod history;
 mod outcomes;
+mod protection;
 mod random;
 pub(crate) mod world;
 mod writers;

@@ -87,6 +87,6 @@ pub fn check_options(lab: &Lab) {
     };
     assert_eq!(reached(&headers), 1);
     assert!(reached(ANN) > 1);
-    first.sh("skep service update --detach --https-allow '' --https-sticky=false api");
+    first.sh("skep service update --detach --label-rm skep.https-allow --https-sticky=false api");
     assert_eq!(first.sh("skep service ps --quiet api"), tasks);
 }

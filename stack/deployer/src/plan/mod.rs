@@ -194,6 +194,7 @@ pub fn plan_submitted(
         changes.services.push(ServiceChange { name: name.clone(), ..ServiceChange::default() });
         changes.left.push(name);
     }
+    changes.warnings.extend(protection::warnings(swarm, &changes.services));
     if content.encoded_len() > CONTENT_BYTES_MAX {
         return Err(Refused(format!(
             "the stack takes more than {} MiB; split it",

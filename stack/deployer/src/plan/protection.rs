@@ -26,8 +26,15 @@ pub fn keep(tables: &Tables, restored: &mut ServiceSpec) {
     }
 }
 
-/// The warning if a change opens the sites of its service, there or in another service.
-pub fn warning(swarm: Swarm<'_>, change: &ServiceChange, all: &[ServiceChange]) -> Option<String> {
+/// One warning for each change that opens the sites of its service, there or in another service.
+pub fn warnings(swarm: Swarm<'_>, all: &[ServiceChange]) -> Vec<String> {
+    let named = |change: &ServiceChange| {
+        Some(format!("service {}: {}", change.name, warning(swarm, change, all)?))
+    };
+    all.iter().filter_map(named).collect()
+}
+
+fn warning(swarm: Swarm<'_>, change: &ServiceChange, all: &[ServiceChange]) -> Option<String> {
     let current = |change: &ServiceChange| swarm.service(&change.name)?.spec.as_ref();
     let old = current(change).filter(|old| is_protected(old))?;
     let successors = all.iter().filter_map(|other| match other.action() {

@@ -5,7 +5,6 @@ use skep_objects::{warnings::of_spec, writers::Writers};
 use skep_proto::{skep::ServiceChange, swarmkit::Service};
 use skep_resources::data_warnings::DataWarnings;
 
-use super::protection;
 use crate::{Swarm, content::listed, stack_of};
 
 /// Warnings about single services; `skep doctor` has the others.
@@ -17,7 +16,6 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let of_change = |change: &ServiceChange| {
         let warnings =
             change.new.iter().flat_map(|spec| [of_spec(spec), data.of_volumes(spec)].concat());
-        let warnings = warnings.chain(protection::warning(swarm, change, changes));
         warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
     };
     let services = swarm.tables.all::<Service>().map(|service| &**service);

@@ -13,7 +13,7 @@ fn site(name: &str, user: Option<&str>) -> DeploymentRequest {
     let wanted = service(name, "v1").with(|spec| {
         let labels = &mut spec.annotations.get_or_insert_default().labels;
         labels.insert(HTTPS.into(), "a.org".into());
-        labels.extend(user.map(|_| (HTTPS_PASSWORD.into(), "shop_users".into())));
+        labels.extend(user.map(|_| (HTTPS_PASSWORD.into(), "users".into())));
     });
     let line = user.map(|user| format!("{user}:{{SHA}}W6ph5Mm5Pz8GgiULbPgzG37mj9g="));
     let secrets = line.iter().map(|line| secret("users", line)).collect();
@@ -36,7 +36,7 @@ async fn a_rollback_keeps_the_current_password_also_across_a_rename() {
         world.succeed(&site("web", first_user)).await;
         world.succeed(&site(second_name, Some("bob"))).await;
         world.succeed(&rollback()).await;
-        assert_eq!(Vec::from_iter(world.specs().into_keys()), ["shop_web"]);
+        assert_eq!(Vec::from_iter(world.specs().into_keys()), ["web"]);
         assert_eq!(user(&world).as_deref(), Some("bob"), "{first_user:?} {second_name}");
     }
 }

@@ -90,9 +90,7 @@ async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
         https.proxies.delivered.send_modify(|all| {
             all.retain(|id, _| plan.nodes.contains_key(id));
             for (id, node) in &plan.nodes {
-                let delivered = all.entry(id.clone()).or_default();
-                delivered.hostname.clone_from(&node.hostname);
-                delivered.runs_proxy = !node.container_ids.is_empty();
+                all.entry(id.clone()).or_default().runs_proxy = !node.container_ids.is_empty();
             }
         });
         changes::pause(began).await;
@@ -203,7 +201,6 @@ impl Worker for Delivery {
         let challenges =
             if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };
         let outcome = Delivered {
-            hostname: node.hostname.clone(),
             runs_proxy,
             digest: if problem.is_none() { plan.digest.clone() } else { Bytes::new() },
             challenges,

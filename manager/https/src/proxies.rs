@@ -3,9 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use skep_objects::{
+    containers::{is_running, reporter},
+    names::hostname,
+};
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand},
-    swarmkit::{Service, Task},
+    swarmkit::{Node, Service, Task},
 };
 use skep_store::Tables;
 use tokio::{
@@ -53,7 +57,6 @@ pub type Challenges = BTreeMap<String, String>;
 /// The outcome of the last delivery to a node.
 #[derive(Clone, Default, PartialEq)]
 pub struct Delivered {
-    pub hostname: String,
     pub runs_proxy: bool,
     /// That of the file which the node has confirmed.
     pub digest: Bytes,
@@ -61,11 +64,21 @@ pub struct Delivered {
     pub problem: Option<String>,
 }
 
-impl Delivered {
-    fn unconfirmed(&self) -> String {
-        let silence = || format!("the proxy on {} has not confirmed its routes", self.hostname);
-        self.problem.clone().unwrap_or_else(silence)
-    }
+/// Why running proxies have none of these files. A new leader has no outcomes yet, so the proxies
+/// come from the store.
+fn unconfirmed(
+    sites: &Sites<'_>,
+    delivered: &BTreeMap<String, Delivered>,
+    digests: &[Bytes],
+) -> Vec<String> {
+    let running = sites.proxy_tasks().filter(|task| is_running(task));
+    let nodes = running.filter_map(|task| sites.tables.get_text::<Node>(&task.node_id));
+    let problem = |node: &Arc<Node>| {
+        let last = delivered.get(reporter(node)).cloned().unwrap_or_default();
+        let silence = || format!("the proxy on {} has not confirmed its routes", hostname(node));
+        (!digests.contains(&last.digest)).then(|| last.problem.unwrap_or_else(silence))
+    };
+    nodes.filter_map(problem).collect()
 }
 
 pub struct Proxies {
@@ -139,12 +152,12 @@ impl Https {
         // Tasks may change meanwhile, and each file from now on is good enough.
         let mut digests = Vec::new();
         loop {
-            digests.push(file_digest(&traefik::file(&Sites::of(&self.store.view()), self.now())));
-            let problems = Vec::from_iter(
-                (delivered.borrow_and_update().values())
-                    .filter(|node| node.runs_proxy && !digests.contains(&node.digest))
-                    .map(Delivered::unconfirmed),
-            );
+            let problems = {
+                let view = self.store.view();
+                let sites = Sites::of(&view);
+                digests.push(file_digest(&traefik::file(&sites, self.now())));
+                unconfirmed(&sites, &delivered.borrow_and_update(), &digests)
+            };
             if problems.is_empty() || timeout_at(deadline, delivered.changed()).await.is_err() {
                 return problems;
             }

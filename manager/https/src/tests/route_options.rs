@@ -126,6 +126,18 @@ async fn an_open_service_never_stands_in_for_a_protected_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_has_delivered_nothing_confirms_nothing() {
+    let world = world_with(&[("web", "skep.https=a.org")]).await;
+    pass(60).await;
+    let leader = world.https();
+    assert!(leader.confirm_delivery().await[0].contains("has not confirmed its routes"));
+    let loops = tokio::spawn(leader.clone().run());
+    pass(10).await;
+    assert_eq!(leader.confirm_delivery().await, [""; 0]);
+    loops.abort();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_check_goes_only_where_its_service_gets_it() {
     let world = world_with(&[
         ("web", "skep.https=a.org;skep.https-check=/api/up"),

@@ -81,7 +81,7 @@ fn wait_for_challenges(server: &Machine, count: usize) {
 }
 
 /// Runs a command that starts an order, and kills the leader at a step of it: a request to the CA,
-/// or the wait for the secondary.
+/// or the wait for the secondary. Repeats that if the order needed no challenge.
 fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
     let [secondary, leader, primary] = &lab.machines[..] else { unreachable!() };
     let name = leader.host().name();
@@ -90,6 +90,10 @@ fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
     let serial = "skep certificate inspect --format '{{.Serial}} {{.Status}}' '*.example.org'";
     let (old, before) = (secondary.try_sh(serial).1, lab.requests(step));
     let (validations, is_early) = (lab.requests("/chalZ"), ["/order-plz", "wait"].contains(&step));
+    let new_certificate = || match secondary.try_sh(serial).1 {
+        new if new.ends_with(" valid") && new != old => Ok(()),
+        new => Err(new),
+    };
     let kill = || {
         if step != "wait" {
             let has_come = || (lab.requests(step) > before).then_some(()).ok_or("no request");
@@ -104,16 +108,19 @@ fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
     if is_early {
         kill();
     }
-    wait_for_challenges(primary, 1);
+    let has_challenge = eventually("a TXT record", || match challenges(primary) {
+        0 => new_certificate().map(|()| false),
+        _ => Ok(true),
+    });
     assert_eq!(lab.requests("/chalZ"), validations, "the secondary does not have the record yet");
+    if !has_challenge {
+        return order_and_kill_leader(lab, command, step);
+    }
     secondary.sh("knotc -c knot/knot.conf zone-refresh example.org");
     if !is_early {
         kill();
     }
-    eventually("a new certificate", || match secondary.try_sh(serial).1 {
-        new if new.ends_with(" valid") && new != old => Ok(()),
-        new => Err(new),
-    });
+    eventually("a new certificate", new_certificate);
     wait_for_challenges(primary, 0);
 }
 

@@ -16,17 +16,23 @@ use crate::docker::support::ENGINE_LIMIT;
 const BLOG: &str = "blog.example.org";
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Kills the leader as soon as the CA has got this request of an order.
+/// Kills the leader as soon as the CA has got this request of an order. Orders again if the
+/// certificate is issued without that request.
 fn kill_leader_at(lab: &Lab, step: &str) {
     let (first, leader) = (&lab.machines[0], &lab.machines[1]);
     let name = leader.host().name();
     first.sh_until(&format!("skep raft transfer {name}; skep node ls --format '{{{{.Hostname}}}} {{{{.ManagerStatus}}}}'"), &format!("{name} Leader"));
     let (old, before) = (lab.wait_for(first, SHOP, 200), lab.requests(step));
     first.sh(&format!("skep certificate renew --detach {SHOP}"));
+    let has_request = || lab.requests(step) > before;
+    let is_renewed = || lab.get(first, SHOP, 200).is_ok_and(|new| new != old);
     until_blocking(step, ENGINE_LIMIT, || {
-        (lab.requests(step) > before).then_some(()).ok_or("no request")
+        (has_request() || is_renewed()).then_some(()).ok_or("no request")
     })
     .unwrap();
+    if !has_request() {
+        return kill_leader_at(lab, step);
+    }
     leader.kill_skepd();
     leader.start_skepd(&[]);
     lab.wait_for_renewal(SHOP, &old);

@@ -57,6 +57,8 @@ impl Lab {
             ));
         }
         write_ca_files(first);
+        // Even with PEBBLE_AUTHZREUSE=0, one renewal in a hundred reuses the last authorization,
+        // and has no challenge.
         first.sh(&format!(
             "PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 \
              {pebble}/pebble -config pebble.json -dnsserver {resolver} > pebble.log 2>&1 &"

@@ -5,6 +5,7 @@ mod addresses;
 mod auto_engine;
 mod broken_containers;
 mod canary;
+mod compose;
 mod copies;
 mod curl;
 mod dashboard;

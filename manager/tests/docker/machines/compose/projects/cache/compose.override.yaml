@@ -1,0 +1,5 @@
+services:
+  redis:
+    env_file: redis.env
+    environment:
+      RELEASE: ${RELEASE}

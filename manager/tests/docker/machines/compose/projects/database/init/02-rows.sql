@@ -1,0 +1,1 @@
+insert into cities values ('Lima');

@@ -8,7 +8,7 @@ use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
 };
 use skep_ctl_services::{
-    certificate, config, container, proxy, secret, service, stack, stats, task,
+    certificate, config, container, project, proxy, secret, service, stack, stats, task,
 };
 use skep_ctl_swarm::{
     audit, docker_context, doctor, events, info, network, node, notify, raft, status,
@@ -23,7 +23,7 @@ use crate::{completion, dashboard};
 ///
 /// Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take
 /// effect in time; 4 skep doctor found problems; 10 a dry run of a stack found changes; 125 skep
-/// exec failed itself.
+/// exec or skep run failed itself.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version, max_term_width = 100, disable_help_flag = true)]
 pub struct Arguments {
@@ -85,6 +85,8 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Up(project::Up),
+    Down(project::Down),
     /// Initialize, join, leave and manage the swarm
     #[command(subcommand)]
     Swarm(swarm::Command),
@@ -143,6 +145,7 @@ enum Command {
     Logout(remote::commands::Logout),
     Whoami(remote::commands::Whoami),
     Exec(container::Exec),
+    Run(container::Run),
     Cp(container::Copy),
     PortForward(container::PortForward),
     Stats(stats::Stats),
@@ -208,7 +211,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             if command.is_about_state() {
                 target.socket()?;
             }
-            let is_exec = matches!(command, Command::Exec(_));
+            let is_exec = matches!(command, Command::Exec(_) | Command::Run(_));
             let outcome = async { run_connected(command, target.open(timeout).await?).await }.await;
             outcome.map_err(|failure| if is_exec { failure.into_exec_failure() } else { failure })
         }
@@ -245,6 +248,8 @@ pub fn help_of(mut command: clap::Command, words: impl Iterator<Item = String>) 
 
 async fn execute(command: Command, session: Session) -> Result<(), Failure> {
     match command {
+        Command::Up(up) => up.run(session).await,
+        Command::Down(down) => down.run(session).await,
         Command::Swarm(command) => swarm::run(command, session).await,
         Command::Node(command) => node::run(command, session).await,
         Command::Service(command) => service::run(command, session).await,
@@ -263,6 +268,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::User(command) => user::run(command, session).await,
         Command::Whoami(whoami) => whoami.run(session).await,
         Command::Exec(exec) => exec.run(session).await,
+        Command::Run(run) => run.run(session).await,
         Command::Cp(copy) => copy.run(session).await,
         Command::PortForward(forward) => forward.run(session).await,
         Command::Stats(stats) => stats.run(session).await,

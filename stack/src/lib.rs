@@ -2,6 +2,8 @@
 //!
 //! [`load`] reads the files of a [`Source`] into a [`Project`]. [`Project::objects`] builds the
 //! same objects as `docker stack deploy`, so either tool can update a stack that the other created.
+//! [`load_project`] reads them as `docker compose` does, and [`ComposeProject::translate`] builds
+//! objects that keep that meaning on a cluster.
 //!
 //! `tree` parses YAML and keeps source locations, `source` reads, interpolates and merges files,
 //! `fields` lists every field of the Compose specification and its support, `forms` parses single
@@ -14,13 +16,16 @@ mod budget;
 mod error;
 pub mod fields;
 mod forms;
+mod names;
 mod objects;
 mod project;
 mod source;
+mod translation;
 mod tree;
 
 pub use error::{Error, Note};
 pub use forms::port;
-pub use objects::{Condition, Dependency, Objects, Service};
+pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
-pub use source::{Source, load, load_uploaded};
+pub use source::{Search, Source, load, load_project, load_uploaded, project_name};
+pub use translation::{ComposeProject, Context, Image, Pull, Translation, common_platforms};

@@ -11,12 +11,17 @@ use crate::{
 /// Merged and checked files.
 pub struct Project {
     pub(crate) tree: Node,
+    /// Whether the files were read as `docker compose` reads them.
+    pub(crate) is_compose: bool,
     pub(crate) notes: Vec<Note>,
+    pub(crate) relative_binds: Vec<Note>,
     pub(crate) variables: Variables,
     /// The error is kept for [`Project::objects`], because the merged file can be printed without
     /// its env files.
     pub(crate) resolved: Result<HashMap<String, Resolved>, Error>,
     pub(crate) unused_profiles: Vec<String>,
+    /// The keys of the services whose profiles are not active.
+    pub(crate) inactive_services: Vec<String>,
     pub(crate) file_system: FileSystem,
 }
 
@@ -34,6 +39,12 @@ impl Project {
     /// The warnings, sorted by file and line.
     pub fn notes(&self) -> &[Note] {
         &self.notes
+    }
+
+    /// A warning for each bind mount with a relative source. These are not among the notes,
+    /// because the mount works on a node that has the same path.
+    pub fn relative_binds(&self) -> &[Note] {
+        &self.relative_binds
     }
 
     /// The merged file. It can be read from anywhere, since its paths are absolute.

@@ -11,6 +11,7 @@ pub mod certificate;
 pub mod config;
 pub mod container;
 mod payload;
+pub mod project;
 pub mod proxy;
 mod replace;
 pub mod secret;

@@ -45,6 +45,11 @@ fn the_examples_in_services_work() {
 }
 
 #[test]
+fn the_examples_in_compose_work() {
+    examples_hold("docs/guides/compose.md", &Daemon::with_workers(3));
+}
+
+#[test]
 fn the_examples_in_rollouts_work() {
     examples_hold("docs/guides/rollouts.md", &Daemon::with_workers(3));
 }

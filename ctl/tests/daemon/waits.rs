@@ -224,6 +224,14 @@ const ROWS: &[Row] = &[
         ..SERVICE_ROW
     },
     Row {
+        name: "run",
+        command: "skep run -e SKEP_SIM=run=10ms web",
+        waiting: Waiting::Prints("Waiting for the node"),
+        check: "skep service ls --format '{{.Name}}'",
+        expected: "web",
+        ..SERVICE_ROW
+    },
+    Row {
         name: "secret replace",
         setup: &[
             "echo 1 | skep secret create key -",
@@ -247,6 +255,7 @@ const ROWS: &[Row] = &[
         expected: "motd motd-v2",
         ..SERVICE_ROW
     },
+    Row { name: "up", command: "skep up -p shop", ..STACK_ROW },
     Row { name: "stack deploy", command: "skep stack deploy -c compose.yaml shop", ..STACK_ROW },
     Row {
         name: "stack status",
@@ -271,6 +280,15 @@ const ROWS: &[Row] = &[
         name: "stack abort",
         setup: &[STACK, STACK_CANARY],
         command: "skep stack abort shop",
+        ..STACK_ROW
+    },
+    Row {
+        name: "down",
+        setup: &["skep up -q -p shop"],
+        command: "skep down -p shop",
+        waiting: Waiting::Prints("Removing service shop_web"),
+        check: "skep stack ls -q; skep config ls -q; skep network ls -q --filter name=shop",
+        expected: "",
         ..STACK_ROW
     },
     Row {

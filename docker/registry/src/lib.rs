@@ -1,4 +1,4 @@
-//! A client for registries: looks up the digest of an image and its platforms.
+//! A client for registries: looks up the digest of an image, its platforms and its volumes.
 //!
 //! It reaches registries as the Docker Engine of this machine does: with its mirrors, insecure
 //! registries, proxies and certificates. Users wait for a lookup, so it has one short timeout.
@@ -20,7 +20,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use http::StatusCode;
 use reqwest::Url;
@@ -116,21 +116,42 @@ impl Registry {
         credentials: Option<&Credentials>,
     ) -> Result<Distribution, RegistryError> {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
-        let lookup = async {
+        self.look_up(self.timeout, credentials, |repository| repository.inspect(image)).await
+    }
+
+    /// Like [`Registry::inspect`], for the paths that the image declares with `VOLUME`.
+    pub async fn volumes(
+        &self,
+        image: &ImageReference<'_>,
+        credentials: Option<&Credentials>,
+    ) -> Result<BTreeSet<String>, RegistryError> {
+        let credentials = credentials.filter(|credentials| credentials.are_for(image));
+        // It takes three documents, and the last one usually comes from another host.
+        self.look_up(self.timeout * 3, credentials, |repository| repository.volumes(image)).await
+    }
+
+    /// Asks the mirrors, and then the registry.
+    async fn look_up<'a, T, F: Future<Output = Result<T, RegistryError>>>(
+        &'a self,
+        limit: Duration,
+        credentials: Option<&'a Credentials>,
+        ask: impl Fn(Repository<'a>) -> F,
+    ) -> Result<T, RegistryError> {
+        let lookup = async move {
             let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await?;
             // Mirrors share half of the time, so that a silent one leaves time for the others and
             // for the registry.
-            let mirror_timeout = self.timeout.div_f64(2.0 * endpoints.mirrors.len().max(1) as f64);
+            let mirror_timeout = limit.div_f64(2.0 * endpoints.mirrors.len().max(1) as f64);
             for Mirror { url, client } in &endpoints.mirrors {
-                let lookup = Repository::new(client, url, None).inspect(image);
+                let lookup = ask(Repository::new(client, url, None));
                 if let Ok(Ok(found)) = timeout(mirror_timeout, lookup).await {
                     return Ok(found);
                 }
             }
-            endpoints.ask(credentials, |repository| repository.inspect(image)).await
+            endpoints.ask(credentials, ask).await
         };
-        let timed_out = |_| RegistryError::TimedOut(self.name.clone(), self.timeout);
-        timeout(self.timeout, lookup).await.map_err(timed_out)?
+        let timed_out = |_| RegistryError::TimedOut(self.name.clone(), limit);
+        timeout(limit, lookup).await.map_err(timed_out)?
     }
 
     async fn endpoints(&self) -> Result<Endpoints, RegistryError> {

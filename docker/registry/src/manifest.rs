@@ -1,7 +1,9 @@
 //! Manifests, and their summary in the Engine API.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 /// The media type of a single image in OCI format.
 pub const OCI_IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -96,6 +98,16 @@ impl Manifest {
         self.config.as_ref().map(|config| config.digest.as_str())
     }
 
+    /// The digest of one Linux image of a list. Attestations are entries without a platform.
+    pub fn linux_image(&self) -> Option<&str> {
+        let rank = |part: &Part| {
+            let platform = part.platform.as_ref()?;
+            (platform.os == "linux").then_some(platform.architecture != "amd64")
+        };
+        let images = self.manifests.iter().filter_map(|part| Some((rank(part)?, part)));
+        images.min_by_key(|(rank, _)| *rank).map(|(_, part)| part.digest.as_str())
+    }
+
     /// Returns the platforms of a list. As in Docker, an entry without one gives an empty platform,
     /// which matches any node.
     pub fn platforms(self) -> Vec<Platform> {
@@ -110,6 +122,22 @@ pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
         .into_iter()
         .filter(|found| !(found.os.is_empty() && found.architecture.is_empty()))
         .collect()
+}
+
+/// The paths that an image's configuration declares with `VOLUME`.
+pub fn volumes_of_config(body: &[u8]) -> serde_json::Result<BTreeSet<String>> {
+    #[derive(Deserialize)]
+    struct Image {
+        config: Option<Config>,
+    }
+    #[derive(Deserialize)]
+    struct Config {
+        #[serde(rename = "Volumes")]
+        volumes: Option<BTreeMap<String, IgnoredAny>>,
+    }
+    let image: Image = serde_json::from_slice(body)?;
+    let volumes = image.config.and_then(|config| config.volumes).unwrap_or_default();
+    Ok(volumes.into_keys().collect())
 }
 
 /// The digest of these bytes by the algorithm of another digest; `None` if it is not known.

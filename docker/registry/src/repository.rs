@@ -1,6 +1,8 @@
 //! Reads the manifest of an image from one registry or mirror, and answers its authentication
 //! challenges.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use http::{
     HeaderValue, Request, StatusCode, Uri,
@@ -52,10 +54,7 @@ impl<'a> Repository<'a> {
         mut self,
         image: &ImageReference<'_>,
     ) -> Result<Distribution, RegistryError> {
-        self.path = match image.registry() {
-            DOCKER_HUB if !image.path.contains('/') => format!("library/{}", image.path),
-            _ => image.path.to_owned(),
-        };
+        self.path = path_of(image);
         let name = image.digest.or(image.tag).unwrap_or("latest");
         let Response { url, headers, body, .. } = self.get(&format!("/manifests/{name}")).await?;
         let digest = match image.digest {
@@ -83,6 +82,41 @@ impl<'a> Repository<'a> {
             },
         };
         Ok(Distribution::new(kind, digest, body.len(), platforms))
+    }
+
+    /// Returns the paths that an image declares as volumes. A list of images answers with one of
+    /// them, since its platforms are built from the same Dockerfile.
+    pub async fn volumes(
+        mut self,
+        image: &ImageReference<'_>,
+    ) -> Result<BTreeSet<String>, RegistryError> {
+        self.path = path_of(image);
+        let registry = self.registry;
+        let invalid = |error| RegistryError::invalid(registry, format!("invalid image: {error}"));
+        let name = image.digest.or(image.tag).unwrap_or("latest");
+        let mut manifest =
+            Manifest::read(&self.verified("manifests", name).await?).map_err(invalid)?;
+        if let Some(digest) = manifest.linux_image() {
+            let body = self.verified("manifests", digest).await?;
+            manifest = Manifest::read(&body).map_err(invalid)?;
+        }
+        let Some(config) = manifest.config() else { return Ok(BTreeSet::new()) };
+        manifest::volumes_of_config(&self.verified("blobs", config).await?).map_err(invalid)
+    }
+
+    /// Gets a manifest or blob by its tag or digest, and checks the digest.
+    async fn verified(&mut self, kind: &str, name: &str) -> Result<Bytes, RegistryError> {
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":._-".contains(&byte)) {
+            return Err(RegistryError::invalid(
+                self.registry,
+                "the manifest has an invalid digest",
+            ));
+        }
+        let Response { url, body, .. } = self.get(&format!("/{kind}/{name}")).await?;
+        if name.contains(':') && digest_of(name, &body).as_deref() != Some(name) {
+            return Err(RegistryError::invalid(&url, "the content has another digest"));
+        }
+        Ok(body)
     }
 
     /// Gets a manifest or blob, and repeats the request once if it is challenged.
@@ -152,5 +186,12 @@ impl<'a> Repository<'a> {
         let response = self.client.send(request).await?.checked()?;
         let missing = || RegistryError::invalid(&response.url, "the response has no token");
         credentials::token(&response.body).map(Some).ok_or_else(missing)
+    }
+}
+
+fn path_of(image: &ImageReference<'_>) -> String {
+    match image.registry() {
+        DOCKER_HUB if !image.path.contains('/') => format!("library/{}", image.path),
+        _ => image.path.to_owned(),
     }
 }

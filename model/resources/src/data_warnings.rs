@@ -6,6 +6,7 @@ use skep_objects::{
     backups::BackupPolicy,
     cluster,
     constraint::Constraints,
+    data_group::DataGroup,
     node::machines,
     settings::ServiceSettings,
     sticky::is_sticky_in,
@@ -58,6 +59,7 @@ impl<'a> DataWarnings<'a> {
             && (volumes(spec).next().is_some() || other_data(spec.task.as_deref()).is_some())
             && !ServiceSettings::of(spec).sticky.is_set()
             && !self.is_sticky(spec)
+            && DataGroup::of(spec).is_none()
             && !volumes(spec).any(|volume| self.gets_pin(&volume.name))
             && self.nodes(spec).nth(1).is_some()
     }
@@ -102,6 +104,16 @@ impl<'a> DataWarnings<'a> {
         }
     }
 
+    /// The volumes that a service shares with another, although nothing keeps it on one node.
+    pub fn split_volumes(&self, spec: &ServiceSpec) -> Vec<String> {
+        if !self.may_lose_data(spec) {
+            return Vec::new();
+        }
+        let is_other = |other: &&ServiceSpec| spec_name(other) != spec_name(spec);
+        let is_shared = |name: &String| self.users.get(name).into_iter().flatten().any(is_other);
+        volumes(spec).map(|volume| volume.name).filter(is_shared).collect()
+    }
+
     /// Two services share a volume only while they are on the same node.
     fn of_shared(&self, spec: &ServiceSpec, name: &str) -> Option<String> {
         if is_global(spec) || !spec_needs_local_data(spec) || self.may_lose_data(spec) {
@@ -109,6 +121,7 @@ impl<'a> DataWarnings<'a> {
         }
         let may_be_apart = |other: &&&ServiceSpec| {
             spec_name(other) != spec_name(spec)
+                && DataGroup::of(spec).is_none_or(|group| DataGroup::of(other) != Some(group))
                 && matches!(other.mode, Some(Mode::Replicated(_)))
                 && self
                     .nodes(spec)

@@ -6,10 +6,13 @@
 mod notes;
 mod table;
 mod tree;
+mod up;
 
-pub use notes::notes;
+pub(crate) use notes::{Unsupported, unsupported};
+pub use notes::{notes, number_notes};
 pub use table::FIELDS;
 pub use tree::check;
+pub use up::{UnderUp, is_ignorable};
 
 /// A field and its support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Finds the fields and values that need a warning.
 
-use super::{Support, tree::FieldTree};
+use super::{Field, Support, tree::FieldTree};
 use crate::{
     Note,
     forms::{Entry, port, security, tmpfs},
@@ -10,14 +10,23 @@ use crate::{
 /// The notes for everything in a merged file that has no effect, or an unexpected one.
 pub fn notes(tree: &Node) -> Vec<Note> {
     let mut notes = Vec::new();
-    add(&Entry::root(tree), FieldTree::all(), &mut notes);
-    let services = Entry::root(tree).get("services");
-    let services = services.as_ref().and_then(|services| services.entries().ok());
-    for (_, service) in services.into_iter().flatten() {
+    for Unsupported { entry, why, instead, .. } in unsupported(tree) {
+        notes.push(Note::new(entry.location(), &entry.path, why, instead));
+    }
+    for service in services(tree) {
         add_restart(&service, &mut notes);
         add_addresses(&service, &mut notes);
         add_security(&service, &mut notes);
         add_tmpfs(&service, &mut notes);
+    }
+    notes.extend(number_notes(tree));
+    notes
+}
+
+/// The notes for unquoted numbers and dates whose spelling changes.
+pub fn number_notes(tree: &Node) -> Vec<Note> {
+    let mut notes = Vec::new();
+    for service in services(tree) {
         for field in ["environment", "labels"] {
             add_numbers(&service, field, &mut notes);
         }
@@ -25,19 +34,41 @@ pub fn notes(tree: &Node) -> Vec<Note> {
     notes
 }
 
-fn add(entry: &Entry, known: &FieldTree, notes: &mut Vec<Note>) {
-    if let Some(Support::Impossible { why, instead }) = known.field.map(|field| field.support) {
+fn services(tree: &Node) -> impl Iterator<Item = Entry<'_>> {
+    let services = Entry::root(tree).get("services").and_then(|services| services.entries().ok());
+    services.into_iter().flatten().map(|(_, service)| service)
+}
+
+/// The value of a field that swarm mode does not have.
+pub(crate) struct Unsupported<'t> {
+    pub entry: Entry<'t>,
+    pub field: &'static Field,
+    pub why: &'static str,
+    pub instead: &'static str,
+}
+
+/// All such values of a merged file, except empty and false ones.
+pub(crate) fn unsupported(tree: &Node) -> Vec<Unsupported<'_>> {
+    let mut found = Vec::new();
+    add(Entry::root(tree), FieldTree::all(), &mut found);
+    found
+}
+
+fn add<'t>(entry: Entry<'t>, known: &FieldTree, found: &mut Vec<Unsupported<'t>>) {
+    if let Some(field) = known.field
+        && let Support::Impossible { why, instead } = field.support
+    {
         if !is_unset(entry.node) {
-            notes.push(Note::new(entry.location(), &entry.path, why, instead));
+            found.push(Unsupported { entry, field, why, instead });
         }
         return;
     }
     if let Ok(items) = entry.items() {
-        items.for_each(|item| add(&item, known, notes));
+        items.for_each(|item| add(item, known, found));
     } else if let Ok(entries) = entry.entries() {
         for (name, value) in entries {
             if let Some(known) = known.get(name) {
-                add(&value, known, notes);
+                add(value, known, found);
             }
         }
     }
@@ -105,7 +136,6 @@ fn add_tmpfs(service: &Entry, notes: &mut Vec<Note>) {
     }
 }
 
-/// Warns of unquoted numbers and dates whose spelling changes.
 fn add_numbers(service: &Entry, field: &str, notes: &mut Vec<Note>) {
     let values = service.get(field);
     let values = values.as_ref().and_then(|values| values.entries().ok());

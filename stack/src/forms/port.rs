@@ -89,7 +89,7 @@ pub fn protocol(text: &str) -> Result<Protocol, InvalidValue> {
     }
 }
 
-fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
+pub(crate) fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
     let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     inner.parse().map_err(|_| InvalidValue::new(format!("invalid address '{text}'")))
 }

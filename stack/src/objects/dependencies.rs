@@ -34,14 +34,14 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Dependency>, Error> {
     if let Value::Map(_) = dependencies.node.value {
         for (name, entry) in dependencies.entries()?.filter(|(name, _)| exists(name)) {
             all.push(Dependency {
-                service: stack.scoped(name),
+                service: stack.service_name(name),
                 condition: entry.read_or_default("condition", condition)?,
                 required: entry.read("required", Entry::boolean)?.unwrap_or(true),
             });
         }
     } else {
         for name in dependencies.texts()?.iter().filter(|name| exists(name)) {
-            let service = stack.scoped(name);
+            let service = stack.service_name(name);
             all.push(Dependency { service, condition: Condition::Started, required: true });
         }
     }

@@ -18,13 +18,16 @@ mod route;
 mod security;
 mod service;
 mod stack;
+mod steps;
+
+use std::path::PathBuf;
 
 use skep_proto::swarmkit::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec};
 
 pub use dependencies::{Condition, Dependency};
-use stack::Stack;
+pub use stack::Stack;
 
-use crate::{Error, Project, forms::Entry};
+use crate::{Error, Project, forms::Entry, tree::Node};
 
 /// The networks, secrets or configs that a project declares.
 struct Declared<T> {
@@ -50,6 +53,18 @@ pub struct Objects {
     pub external_configs: Vec<String>,
     /// The services, in file order.
     pub services: Vec<Service>,
+    /// The volumes that need content before a task mounts them.
+    pub seeds: Vec<Seed>,
+}
+
+/// The first content of a volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Seed {
+    pub volume: String,
+    /// A folder, or a file that is stored under its file name. `None` for an empty volume.
+    pub source: Option<PathBuf>,
+    /// Empty folders to make in the volume, because an engine mounts only a subpath that exists.
+    pub folders: Vec<PathBuf>,
 }
 
 /// A service of a stack.
@@ -62,10 +77,22 @@ pub struct Service {
 
 /// Builds the objects of a project for the stack `name`.
 pub fn make(project: &Project, name: &str) -> Result<Objects, Error> {
-    let root = Entry::root(&project.tree);
+    make_with(project, &project.tree, name, |_, _, _| Ok(()))
+}
+
+/// Builds the objects of `tree`, which is that of the project or a translation of it. `finish` may
+/// change them before anything is derived from the specs.
+pub fn make_with(
+    project: &Project,
+    tree: &Node,
+    name: &str,
+    finish: impl FnOnce(&Stack, &[(&str, Entry)], &mut Objects) -> Result<(), Error>,
+) -> Result<Objects, Error> {
+    let root = Entry::root(tree);
     let resolved = project.resolved.as_ref().map_err(Error::clone)?;
     let stack = Stack {
         name,
+        is_compose: project.is_compose,
         root: &root,
         variables: &project.variables,
         file_system: &project.file_system,
@@ -91,5 +118,7 @@ pub fn make(project: &Project, name: &str) -> Result<Objects, Error> {
         payloads::secrets(&stack)?;
     Declared { specs: objects.configs, external: objects.external_configs } =
         payloads::configs(&stack)?;
+    finish(&stack, &services, &mut objects)?;
+    steps::add(&stack, &services, &mut objects)?;
     Ok(objects)
 }

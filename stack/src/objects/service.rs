@@ -10,16 +10,15 @@ use super::{container, deploy, networks, ports, resources, route, stack::Stack};
 use crate::{
     Error,
     forms::{Entry, platform},
+    names::{DNS_LABEL_LENGTH_MAX, is_dns_label_character},
 };
 
 /// The label that holds the image name as written in the file.
-const IMAGE: &str = "com.docker.stack.image";
-/// A service name must fit in a DNS label.
-const NAME_LENGTH_MAX: usize = 63;
+pub const IMAGE: &str = "com.docker.stack.image";
 
 /// The service under the given key.
 pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::ServiceSpec, Error> {
-    let name = stack.scoped(key);
+    let name = stack.service_name(key);
     check_name(&name, service)?;
     let deploy = service.get("deploy");
     let section = |name: &str| deploy.as_ref().and_then(|deploy| deploy.get(name));
@@ -60,15 +59,14 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
     Ok(spec)
 }
 
-fn check_name(name: &str, service: &Entry) -> Result<(), Error> {
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if !name.chars().all(is_valid) || name.ends_with(['-', '_']) {
+pub fn check_name(name: &str, service: &Entry) -> Result<(), Error> {
+    if !name.chars().all(is_dns_label_character) || name.ends_with(['-', '_']) {
         let cause =
             format!("'{name}' is not a valid service name: use letters, digits, '-' and '_'");
         return Err(service.refuse(cause));
     }
-    if name.len() > NAME_LENGTH_MAX {
-        let cause = format!("the name '{name}' has more than {NAME_LENGTH_MAX} characters");
+    if name.len() > DNS_LABEL_LENGTH_MAX {
+        let cause = format!("the name '{name}' has more than {DNS_LABEL_LENGTH_MAX} characters");
         return Err(service.refuse(cause));
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use crate::{
     Error,
     forms::Entry,
+    names,
     source::{FileSystem, Resolved, Variables},
 };
 
@@ -14,6 +15,8 @@ const NAMESPACE: &str = "com.docker.stack.namespace";
 /// The stack whose objects are being built.
 pub struct Stack<'s> {
     pub name: &'s str,
+    /// Whether the files have the meaning that `docker compose` gives them.
+    pub is_compose: bool,
     /// The merged files.
     pub root: &'s Entry<'s>,
     pub variables: &'s Variables,
@@ -33,6 +36,11 @@ impl Stack<'_> {
     /// The name of an object that belongs to the stack.
     pub fn scoped(&self, name: &str) -> String {
         format!("{}_{name}", self.name)
+    }
+
+    /// The name of the service under `key`. Compose allows keys that are no names in a swarm.
+    pub fn service_name(&self, key: &str) -> String {
+        if self.is_compose { names::dns_label(self.name, key) } else { self.scoped(key) }
     }
 
     /// Adds the label of the stack.

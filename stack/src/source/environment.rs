@@ -81,18 +81,19 @@ fn env(
     Ok(env)
 }
 
-/// A plain path is read as `docker stack deploy` reads it, which keeps quotes. The long form is
-/// read as a `.env` file.
+/// `docker stack deploy` keeps the quotes in a file with a plain path. The long form, and any file
+/// of a Compose project, is read as a `.env` file.
 fn read_env_file(
     file: &Entry,
     variables: &Variables,
     values: &mut Values,
     state: &mut LoadState,
 ) -> Result<(), Error> {
-    if file.node.as_map().is_none() {
-        return read_raw(file, file.text()?, variables, values, state);
-    }
-    let path = file.get("path").ok_or_else(|| file.refuse("missing 'path: FILE'"))?.text()?;
+    let path = match file.node.as_map() {
+        None if state.is_compose => file.text()?,
+        None => return read_raw(file, file.text()?, variables, values, state),
+        Some(_) => file.get("path").ok_or_else(|| file.refuse("missing 'path: FILE'"))?.text()?,
+    };
     if !file.read("required", Entry::boolean)?.unwrap_or(true)
         && !state.file_system.has(Path::new(path))
     {

@@ -1,4 +1,5 @@
-//! Where the files of a project come from. No other module opens one.
+//! Where the files of a project come from. Only the content of the relative bind mounts of a
+//! Compose project, which is never uploaded, is read elsewhere.
 
 use std::{
     collections::BTreeMap,

@@ -11,6 +11,7 @@ mod merge;
 mod paths;
 mod profiles;
 mod read;
+mod search;
 mod state;
 mod unique;
 mod variables;
@@ -29,7 +30,9 @@ use crate::{
 };
 pub use environment::Resolved;
 pub use file_system::FileSystem;
+pub use paths::{cleaned, device_of};
 use read::Reader;
+pub use search::{Search, load_project, project_name};
 use state::LoadState;
 pub use variables::Variables;
 
@@ -73,10 +76,19 @@ fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error>
     let variables =
         variables.with_files(&env_files(&source.env_files, &folder, &file_system), &mut state)?;
     let application = Application { files: source.files.clone(), folder, variables };
-    let mut tree = application.load(&mut state, &[])?;
+    let tree = application.load(&mut state, &[])?;
+    project(tree, application.variables, &source.profiles, state)
+}
+
+/// Checks the merged files, and resolves their profiles, paths and environments.
+fn project(
+    mut tree: Node,
+    variables: Variables,
+    profiles: &[String],
+    mut state: LoadState,
+) -> Result<Project, Error> {
     fields::check(&tree)?;
-    let variables = application.variables;
-    let active = match source.profiles.as_slice() {
+    let active = match profiles {
         [] => variables
             .get("COMPOSE_PROFILES")
             .unwrap_or_default()
@@ -85,17 +97,29 @@ fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error>
             .collect(),
         profiles => profiles.to_vec(),
     };
-    let unused_profiles = profiles::apply(&mut tree, &active)?;
-    if !file_system.is_local() {
+    let applied = profiles::apply(&mut tree, &active)?;
+    if !state.file_system.is_local() {
         paths::refuse_relative_mounts(&tree)?;
     }
+    let relative_binds = paths::relative_binds(&tree);
     paths::make_absolute(&mut tree, variables.get("HOME"));
     let resolved = environment::resolve(&tree, &variables, &mut state);
     // A file that several services use has the same notes each time.
     let mut notes = Vec::from_iter(IndexSet::<_>::from_iter(state.notes));
-    notes.extend(fields::notes(&tree));
+    // The translation of a Compose project says what becomes of the other fields.
+    notes.extend(if state.is_compose { fields::number_notes(&tree) } else { fields::notes(&tree) });
     notes.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    Ok(Project { tree, notes, variables, resolved, unused_profiles, file_system })
+    Ok(Project {
+        tree,
+        is_compose: state.is_compose,
+        notes,
+        relative_binds,
+        variables,
+        resolved,
+        unused_profiles: applied.unused,
+        inactive_services: applied.inactive,
+        file_system: state.file_system,
+    })
 }
 
 /// Files that are merged into one tree, with their own folder and variables.

@@ -2,8 +2,10 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use skep_objects::host_paths::binds_device;
+
 use crate::{
-    Error,
+    Error, Note,
     forms::{
         Entry,
         security::{SecurityOption, option},
@@ -45,26 +47,68 @@ pub fn make_absolute(tree: &mut Node, home: Option<&str>) {
 
 /// An uploaded file has no folder on the nodes.
 pub fn refuse_relative_mounts(tree: &Node) -> Result<(), Error> {
-    let Some(services) = Entry::root(tree).get("services") else { return Ok(()) };
-    for (_, service) in services.entries()? {
-        let Some(volumes) = service.get("volumes") else { continue };
-        for volume in volumes.items()? {
-            let field = |name| volume.node.get(name).and_then(Node::as_text);
-            let source = match volume.node.as_text() {
-                Some(text) => {
-                    short(text).ok().and_then(|mount| mount.source).filter(|source| is_path(source))
-                }
-                None => field("source").filter(|_| field("type") == Some("bind")),
-            };
-            if let Some(source) =
-                source.filter(|source| !source.starts_with(['/', '\\']) && !is_windows_path(source))
-            {
-                let advice = "write its absolute path on the nodes, or use a volume or a config";
-                return Err(volume.refuse(format_args!("'{source}' is relative: {advice}")));
-            }
+    for (volume, source) in bind_sources(tree) {
+        if is_relative(source) || source.starts_with('~') {
+            let advice = "write its absolute path on the nodes, or use a volume or a config";
+            return Err(volume.refuse(format_args!("'{source}' is relative: {advice}")));
         }
     }
     Ok(())
+}
+
+/// The warnings of `stack deploy` about bind mounts with a relative source.
+pub fn relative_binds(tree: &Node) -> Vec<Note> {
+    let note = |(volume, source): (Entry, &str)| {
+        let path = absolute(&volume.location().file.folder, source);
+        let reason =
+            format!("'{source}' is not sent to the nodes, so a task needs {path} on its own");
+        let instead = "use a config or a volume, or deploy with 'skep up'";
+        Note::new(volume.location(), &volume.path, reason, instead)
+    };
+    bind_sources(tree).into_iter().filter(|(_, source)| is_relative(source)).map(note).collect()
+}
+
+/// The bind mounts of all services, with their sources.
+pub fn bind_sources(tree: &Node) -> Vec<(Entry<'_>, &str)> {
+    let volumes = section(tree, "services").filter_map(|service| service.get("volumes"));
+    let mut sources = Vec::new();
+    for volume in volumes.filter_map(|volumes| volumes.items().ok()).flatten() {
+        let node = volume.node;
+        let field = |name| node.get(name).and_then(Node::as_text);
+        let source = match node.as_text() {
+            Some(text) => {
+                short(text).ok().and_then(|mount| mount.source).filter(|source| is_path(source))
+            }
+            None => field("source").filter(|_| field("type") == Some("bind")),
+        };
+        sources.extend(source.map(|source| (volume, source)));
+    }
+    sources
+}
+
+/// The local volumes that are bind mounts, with their paths.
+pub fn devices(tree: &Node) -> Vec<(Entry<'_>, &str)> {
+    section(tree, "volumes").filter_map(|volume| device_of(&volume)).collect()
+}
+
+/// The path of a declared volume that the `local` driver binds.
+pub fn device_of<'t>(volume: &Entry<'t>) -> Option<(Entry<'t>, &'t str)> {
+    let driver = volume.node.get("driver").and_then(Node::as_text).unwrap_or("local");
+    let options = volume.get("driver_opts")?;
+    let is_bind = binds_device(options.node.get("o")?.as_text()?);
+    let device = options.get("device").filter(|_| driver == "local" && is_bind)?;
+    let path = device.node.as_text()?;
+    Some((device, path))
+}
+
+fn section<'t>(tree: &'t Node, name: &str) -> impl Iterator<Item = Entry<'t>> + use<'t> {
+    let entries = Entry::root(tree).get(name).and_then(|section| section.entries().ok());
+    entries.into_iter().flatten().map(|(_, entry)| entry)
+}
+
+/// Whether the source of a bind mount starts at the folder of its file.
+pub fn is_relative(source: &str) -> bool {
+    !source.is_empty() && !source.starts_with(['/', '\\', '~']) && !is_windows_path(source)
 }
 
 fn each_item(node: &mut Node, change: impl Fn(&mut Node)) {
@@ -128,8 +172,13 @@ fn absolute(folder: &Path, path: &str) -> String {
     if Path::new(path).is_absolute() {
         return path.to_owned();
     }
+    cleaned(&folder.join(path)).display().to_string()
+}
+
+/// Removes `.` and `..` from an absolute path, without following links.
+pub fn cleaned(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
-    for component in folder.join(path).components() {
+    for component in path.components() {
         match component {
             Component::CurDir => {}
             Component::ParentDir => {
@@ -138,5 +187,5 @@ fn absolute(folder: &Path, path: &str) -> String {
             other => clean.push(other),
         }
     }
-    clean.display().to_string()
+    clean
 }

@@ -11,9 +11,16 @@ use crate::{
 /// Activates all profiles.
 const ALL: &str = "*";
 
+/// What the active profiles have left out.
+pub struct Applied {
+    /// The active profiles that no service has.
+    pub unused: Vec<String>,
+    /// The services that were removed.
+    pub inactive: Vec<String>,
+}
+
 /// Removes the services whose profiles are not active, and checks that nothing depends on them.
-/// Returns the active profiles that no service has.
-pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
+pub fn apply(tree: &mut Node, active: &[String]) -> Result<Applied, Error> {
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
     let mut inactive = HashSet::new();
@@ -38,7 +45,7 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
     {
         services.retain(|name, _| !inactive.contains(name));
     }
-    Ok(unused)
+    Ok(Applied { unused, inactive: Vec::from_iter(inactive) })
 }
 
 fn check_dependencies(

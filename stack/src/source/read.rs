@@ -53,6 +53,23 @@ impl<'r> Reader<'r> {
 
     /// The documents of a file. `-` is the standard input. Relative paths in it start at `folder`.
     pub fn read(&mut self, path: &Path, folder: &Path) -> Result<Vec<Node>, Error> {
+        let mut documents = self.parse(path, folder)?;
+        for document in &mut documents {
+            self.interpolate(document, &mut Vec::new())?;
+        }
+        Ok(documents)
+    }
+
+    /// The last `name` in a file. It needs no variable that only other fields use.
+    pub fn read_name(&mut self, path: &Path, folder: &Path) -> Result<Option<String>, Error> {
+        let documents = self.parse(path, folder)?;
+        let name = documents.iter().rev().find_map(|document| document.get("name"));
+        let Some(mut name) = name.cloned() else { return Ok(None) };
+        self.interpolate(&mut name, &mut vec!["name".to_owned()])?;
+        Ok(name.as_text().map(str::to_owned))
+    }
+
+    fn parse(&mut self, path: &Path, folder: &Path) -> Result<Vec<Node>, Error> {
         self.state.files += 1;
         if self.state.files > FILES_MAX {
             let cause = format!("more than {FILES_MAX} files are included and extended");
@@ -60,16 +77,13 @@ impl<'r> Reader<'r> {
         }
         let is_stdin = path.as_os_str() == "-" && self.state.file_system.is_local();
         let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
-        let text = if is_stdin {
-            skep_input::read(io::stdin().lock()).and_then(|bytes| skep_input::decode(&bytes))
-        } else {
-            read_text(&self.state.file_system, path)
-        };
+        let text =
+            if is_stdin { self.read_stdin() } else { read_text(&self.state.file_system, path) };
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });
         let mut documents = parse(&text, &file, &mut self.state.budget)?;
         documents.retain(|document| !document.is_null());
-        for document in &mut documents {
+        for document in &documents {
             if document.as_map().is_none() {
                 let cause = format!(
                     "{} instead of a Compose file: begin with 'services:'",
@@ -77,9 +91,16 @@ impl<'r> Reader<'r> {
                 );
                 return Err(Error::at(&document.location, cause));
             }
-            self.interpolate(document, &mut Vec::new())?;
         }
         Ok(documents)
+    }
+
+    fn read_stdin(&self) -> Result<Zeroizing<String>, TextError> {
+        if let Some(text) = self.state.stdin.get() {
+            return Ok(text.clone());
+        }
+        let text = skep_input::decode(&skep_input::read(io::stdin().lock())?)?;
+        Ok(self.state.stdin.get_or_init(|| text).clone())
     }
 
     /// Substitutes the variables in all values.

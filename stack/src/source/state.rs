@@ -1,5 +1,9 @@
 //! The state that all files of a project share while they are loaded.
 
+use std::{cell::OnceCell, rc::Rc};
+
+use zeroize::Zeroizing;
+
 use super::interpolate::{InterpolationError, Lookup, interpolate};
 use crate::{Error, Note, budget::Budget};
 
@@ -11,6 +15,10 @@ pub struct LoadState {
     /// The number of Compose files that were read.
     pub files: usize,
     pub file_system: super::FileSystem,
+    /// Whether to follow `docker compose` where it differs from `docker stack deploy`.
+    pub is_compose: bool,
+    /// The standard input, for projects whose files are read more than once.
+    pub stdin: Rc<OnceCell<Zeroizing<String>>>,
 }
 
 /// Where a value is written, for errors and notes.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use skep_stack::fields::{FIELDS, Field, Support};
+use skep_stack::fields::{FIELDS, Field, Support, UnderUp};
 
 const INTRODUCTION: &str = "\
 # Compose fields
@@ -13,6 +13,11 @@ Every field of the Compose specification, compared with `docker stack deploy` of
 - **same**: both do the same.
 - **more**: Skep supports it, and Docker refuses or ignores it.
 - **not possible**: it has no effect, and `deploy` prints a warning with the line.
+
+The last column says what [`skep up`](../guides/compose.md) does, where that differs:
+
+- **harmless**: it has no effect, and the dry run says so.
+- **refused**: the application would behave differently, so it needs `--ignore` with the last part of its name.
 ";
 /// A longer list of fields continues in another row.
 const NAMES_CHARS_MAX: usize = 100;
@@ -44,7 +49,8 @@ fn tables() -> String {
     };
     let mut text = String::new();
     for (heading, prefix) in SECTIONS {
-        writeln!(text, "## {heading}\n\n| fields | support | |\n|---|---|---|").unwrap();
+        writeln!(text, "## {heading}\n\n| fields | support | | `skep up` |\n|---|---|---|---|")
+            .unwrap();
         let fields = FIELDS.iter().filter(|field| section(field) == Some(heading));
         for (support, names) in rows(fields, prefix) {
             writeln!(text, "| {names} | {support} |").unwrap();
@@ -64,6 +70,12 @@ fn rows<'f>(fields: impl Iterator<Item = &'f Field>, prefix: &str) -> Vec<(Strin
             Support::More(what) => format!("more | {what}"),
             Support::Impossible { why, instead: "" } => format!("not possible | {why}"),
             Support::Impossible { why, instead } => format!("not possible | {why}; {instead}"),
+        };
+        let support = match field.under_up() {
+            UnderUp::Unchanged => format!("{support} |"),
+            UnderUp::Translated(how) => format!("{support} | {how}"),
+            UnderUp::Harmless => format!("{support} | harmless"),
+            UnderUp::Loss => format!("{support} | refused"),
         };
         let name = format!("`{}`", &field.path[prefix.len()..]);
         match rows

@@ -9,6 +9,8 @@ mod limits;
 mod notes;
 mod objects;
 mod routes;
+mod steps;
+mod up;
 mod uploads;
 
 use std::{collections::BTreeMap, fs, path::PathBuf};

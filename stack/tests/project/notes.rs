@@ -42,3 +42,12 @@ fn empty_and_false_values_have_no_note() {
     let fields = "privileged: false\nlinks: []\nrestart: always\nipc: \"\"\nenvironment: {TAG: \"1.10\", B: 2}\nexpose: [80]\nx-mine: {build: 1}";
     assert_eq!(notes(fields), Vec::<String>::new());
 }
+
+#[test]
+fn a_relative_bind_is_a_warning_that_strict_does_not_count() {
+    let files = service("volumes: [./a:/a, /b:/b, {type: bind, source: c, target: /c}]");
+    let project = files.load().unwrap();
+    assert!(project.notes().is_empty());
+    let warnings = Vec::from_iter(project.relative_binds().iter().map(ToString::to_string));
+    assert!(warnings.len() == 2 && warnings[0].contains("'./a' is not sent"), "{warnings:?}");
+}

@@ -12,7 +12,7 @@ use skep_shapes::image::ImageReference;
 pub use self::{login::Credentials, lookup::Requester};
 use skep_ctl_base::{connect::Connection, errors::Failure};
 
-use self::lookup::{Lookup, Pinned, look_up};
+pub(crate) use self::lookup::{Lookup, Pinned, look_up, look_up_volumes};
 
 /// The variable that turns lookups off, with the value `never`.
 const RESOLVE_VARIABLE: &str = "SKEP_RESOLVE_IMAGE";
@@ -140,7 +140,7 @@ impl NewImage {
 }
 
 /// Whether `running` is the image `name` with a digest added.
-fn is_pinned_from(running: &str, name: &str) -> bool {
+pub(crate) fn is_pinned_from(running: &str, name: &str) -> bool {
     let (Some(running), Some(name)) = (ImageReference::parse(running), ImageReference::parse(name))
     else {
         return false;
@@ -170,7 +170,7 @@ fn set_platforms(task: &mut TaskSpec, pinned: &Pinned) {
 }
 
 /// One warning for all images that have no digest because their lookup failed.
-fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
+pub(crate) fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
     let unpinned = lookups.iter().filter(|(image, _)| !image.contains('@'));
     let mut failures = unpinned.filter_map(|(image, lookup)| Some((image, lookup.as_ref().err()?)));
     let (image, cause) = failures.next()?;

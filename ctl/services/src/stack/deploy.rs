@@ -13,7 +13,7 @@ use skep_proto::skep::{
 use skep_stack::{Condition, Dependency, Objects};
 
 use super::{
-    files::{Files, invalid},
+    files::{Files, check_prune, invalid},
     follow::RolloutOptions,
     images::{self, ResolveImage},
 };
@@ -34,6 +34,9 @@ pub struct Deploy {
     /// Remove services that are no longer in the file
     #[arg(long)]
     prune: bool,
+    /// Deploy although the stack is from 'skep up', which gives the file another meaning
+    #[arg(long)]
+    convert: bool,
     /// When to ask registries for the digests of images [default: always]
     #[arg(long, help_heading = "Registry", value_name = "WHEN")]
     resolve_image: Option<ResolveImage>,
@@ -56,6 +59,7 @@ impl Deploy {
         Deploy {
             files: Files::only(file),
             prune: false,
+            convert: false,
             // A new digest would restart the proxy unasked.
             resolve_image: is_resolving_by_default().then_some(ResolveImage::Changed),
             with_registry_auth: false,
@@ -68,11 +72,11 @@ impl Deploy {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let is_strict = self.files.strict;
         let project = self.files.read()?;
-        if let Some(profile) = project.unused_profiles().first().filter(|_| self.prune) {
-            let text = format!(
-                "--prune with the unknown profile {profile} could remove the wrong services; correct or omit the profile"
-            );
-            return Err(Failure::Invalid(one_line(&text)));
+        if self.prune {
+            check_prune(&project, "--prune")?;
+        }
+        for note in project.relative_binds() {
+            eprintln!("Warning: {}", one_line(&note.to_string()));
         }
         let stack = self.stack.or(project.name().map(str::to_owned)).ok_or_else(|| {
             let text =
@@ -99,13 +103,19 @@ impl Deploy {
             images::check_login(&mut objects)?;
         }
         let source = Some(Source::File(file(objects)));
-        let request =
-            DeploymentRequest { stack, source, prune: self.prune, progress_deadline: None };
+        let request = DeploymentRequest {
+            stack,
+            source,
+            prune: self.prune,
+            progress_deadline: None,
+            converts: self.convert,
+        };
         self.rollout.run(&mut session, request).await
     }
 }
 
-fn file(objects: Objects) -> StackFile {
+/// The objects as a request has them.
+pub fn file(objects: Objects) -> StackFile {
     let Objects { networks, secrets, configs, services, .. } = objects;
     let service = |service: skep_stack::Service| StackService {
         after: service.after.into_iter().map(dependency).collect(),

@@ -55,21 +55,33 @@ impl Files {
             None => load(&Source { env: variables(), ..source }),
         };
         let project = project.map_err(invalid)?;
-        let notes: Vec<String> =
-            project.notes().iter().map(|note| one_line(&note.to_string())).collect();
-        if self.strict && !notes.is_empty() {
-            let failures = notes.into_iter().map(Failure::Invalid).collect();
-            return Err(Failure::Several(failures));
+        if self.strict && !project.notes().is_empty() {
+            let notes = project.notes().iter().map(|note| one_line(&note.to_string()));
+            return Err(Failure::Several(notes.map(Failure::Invalid).collect()));
         }
-        notes.iter().for_each(|note| eprintln!("Warning: {note}"));
-        for profile in project.unused_profiles() {
-            eprintln!("Warning: no service has the profile {}", one_line(profile));
-        }
+        warn_of_files(&project);
         Ok(project)
     }
 }
 
-fn variables() -> BTreeMap<String, String> {
+/// Prints the notes of the files, and the profiles that they do not have.
+pub fn warn_of_files(project: &Project) {
+    project.notes().iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
+    for profile in project.unused_profiles() {
+        eprintln!("Warning: no service has the profile {}", one_line(profile));
+    }
+}
+
+/// Refuses the `option` that removes services if a profile may be mistyped.
+pub fn check_prune(project: &Project, option: &str) -> Result<(), Failure> {
+    let Some(profile) = project.unused_profiles().first() else { return Ok(()) };
+    Err(Failure::Invalid(one_line(&format!(
+        "{option} with the unknown profile {profile} could remove the wrong services; correct or omit the profile"
+    ))))
+}
+
+/// The environment of this process.
+pub fn variables() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect()

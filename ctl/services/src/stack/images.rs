@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use clap::ValueEnum;
 use skep_ctl_base::{connect::Connection, errors::Failure};
-use skep_deployer::{content::name, references::container};
+use skep_deployer::{content::name, names::IMAGE_LABEL, references::container};
 use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_stack::Objects;
 
@@ -12,9 +12,6 @@ use super::list::services;
 use crate::service::registry::{
     Credentials, Requester, image_of, is_resolving_by_default, resolve_images,
 };
-
-/// The image of a service as its file has it. Docker's clients set the same label.
-const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 /// When a registry is asked for the digest of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -117,7 +114,8 @@ fn image_of_file(spec: &ServiceSpec) -> Option<&str> {
     spec.annotations.as_ref()?.labels.get(IMAGE_LABEL).map(String::as_str)
 }
 
-fn platforms(spec: &ServiceSpec) -> &[Platform] {
+/// The platforms that the tasks of a spec may run on; empty for any.
+pub fn platforms(spec: &ServiceSpec) -> &[Platform] {
     spec.task
         .as_ref()
         .and_then(|task| task.placement.as_ref())

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    labels,
     volumes::{is_per_task, mounts},
     writers::mounted_volumes,
 };
@@ -63,7 +64,11 @@ fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<S
         sentences
             .push(format!("this data stays on its nodes: {}", shortened(&Vec::from_iter(others))));
     }
-    if !named.is_empty() {
+    if !named.is_empty() && services.iter().any(|service| labels::has(service, labels::COMPOSE)) {
+        sentences.push(format!(
+            "the volumes keep their data; 'skep down -p {stack} --volumes' deletes them"
+        ));
+    } else if !named.is_empty() {
         sentences.push(format!(
             "the volumes keep their data; an administrator can delete them with 'skep volume prune --stack {stack}'"
         ));

@@ -7,20 +7,21 @@
 
 mod canary;
 mod config;
-mod deploy;
-mod deployments;
+pub(crate) mod deploy;
+pub(crate) mod deployments;
 mod fallback;
-mod files;
+pub(crate) mod files;
 mod follow;
 mod history;
-mod images;
+pub(crate) mod images;
 pub(crate) mod left_data;
-mod list;
+pub(crate) mod list;
 mod policy;
-mod remove;
+pub(crate) mod remove;
 mod rollback;
 mod show;
 mod status;
+mod steps;
 
 use clap::Subcommand;
 

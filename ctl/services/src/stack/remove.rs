@@ -53,9 +53,15 @@ pub struct Remove {
 impl Remove {
     /// Removes the stacks. One that fails does not keep the others.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let removal = Removal {
+            is_dry_run: self.dry_run.is_asked(),
+            is_detached: self.detach == Some(true),
+            wait: self.wait,
+            names_left_data: true,
+        };
         let mut failures = Vec::new();
         for stack in &self.stacks {
-            if let Err(failure) = self.remove(&mut session, stack).await {
+            if let Err(failure) = removal.remove(&mut session, stack).await {
                 failures.push(failure);
             }
             if was_interrupted() {
@@ -64,10 +70,23 @@ impl Remove {
         }
         all_done(failures)
     }
+}
 
-    async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
+/// How a stack is removed.
+pub struct Removal {
+    pub is_dry_run: bool,
+    pub is_detached: bool,
+    /// The timeout for the tasks to stop.
+    pub wait: Option<Duration>,
+    /// Whether to say where the data of the services stays.
+    pub names_left_data: bool,
+}
+
+impl Removal {
+    /// Removes the services, networks, secrets, configs and history of a stack.
+    pub async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
         let Session { connection, output } = session;
-        let cancelled = if self.dry_run.is_asked() {
+        let cancelled = if self.is_dry_run {
             Vec::new()
         } else {
             check_permission(connection, stack).await?;
@@ -82,14 +101,20 @@ impl Remove {
         {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
         }
-        if self.dry_run.is_asked() {
+        if self.is_dry_run {
             let objects = payloads.iter().map(|stored| [stored.id.as_str(), &stored.payload.name]);
             let objects = Vec::from_iter(
                 objects.chain(networks.iter().map(|network| [network.id.as_str(), network.name()])),
             );
             warn_of_other_users(connection, &services, &objects).await?;
             for service in &services {
-                crate::service::remove::preview(session, service).await?;
+                if self.names_left_data {
+                    crate::service::remove::preview(session, service).await?;
+                } else {
+                    session
+                        .output
+                        .line(format!("Would remove service {}", one_line(service.name())))?;
+                }
             }
             let payloads =
                 payloads.iter().map(|stored| [stored.payload.kind.noun(), &stored.payload.name]);
@@ -98,10 +123,14 @@ impl Remove {
             others.try_for_each(|[noun, name]| {
                 session.output.line(format!("Would remove {noun} {}", one_line(name)))
             })?;
-            left_data::warn(&session.connection, stack, &services).await;
+            if self.names_left_data {
+                left_data::warn(&session.connection, stack, &services).await;
+            }
             return Ok(());
         }
-        left_data::warn(connection, stack, &services).await;
+        if self.names_left_data {
+            left_data::warn(connection, stack, &services).await;
+        }
         for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;
             let remove = async || {
@@ -111,7 +140,7 @@ impl Remove {
             Wait::new(None, false).retry(remove).await?;
         }
         let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
-        if self.detach != Some(true) && !ids.is_empty() {
+        if !self.is_detached && !ids.is_empty() {
             self.wait_for_tasks(connection, stack, ids).await?;
         }
         // The history goes last.

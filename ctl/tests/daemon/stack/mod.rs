@@ -4,6 +4,8 @@ mod canaries;
 mod docker_client;
 mod failures;
 mod managers;
+mod one_offs;
+mod projects;
 mod released;
 
 use std::time::Duration;

@@ -64,6 +64,32 @@ pub(super) fn with_users() -> Daemon {
 }
 
 #[test]
+fn a_deployer_runs_a_project_in_its_own_stack_and_gains_nothing() {
+    let daemon = with_users();
+    let project = "
+services:
+  web:
+    image: app:1
+    volumes: ['./conf:/conf:ro', ./data:/data, /cache, '${MORE:-/more}']
+    network_mode: ${MODE:-bridge}
+    deploy: {update_config: {monitor: 100ms}}";
+    daemon.write("compose.yaml", project);
+    check(
+        &daemon,
+        &[
+            ("mkdir conf; touch conf/empty; echo a > conf/a; echo hunter2 > conf/.env", "exit 0"),
+            ("deployer: skep up -q -p shop", "!Warning"),
+            ("deployer: skep up -q -p shop", "!Updating"),
+            ("deployer: skep up -q -p blog", "in stack blog"),
+            ("deployer: MORE=/etc:/host skep up -q -p shop", "bind=/etc"),
+            ("deployer: MODE=host skep up -q -p shop", "network=host"),
+            ("viewer: skep down -p shop", "exit 1"),
+            ("deployer: skep down -p shop", "exit 0"),
+        ],
+    );
+}
+
+#[test]
 fn each_role_does_its_work_and_is_named_as_the_author() {
     check(
         &with_users(),

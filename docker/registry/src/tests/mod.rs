@@ -106,6 +106,39 @@ fn expected() -> Value {
 }
 
 #[tokio::test]
+async fn the_volumes_of_an_image_come_from_its_configuration() {
+    const WITH_VOLUMES: &str = r#"{"config":{"Volumes":{"/data":{},"/logs":{}}}}"#;
+    fn image(path: &str, _: &str, _: &str) -> Answer {
+        let digest = |text: &str| digest_of("sha256", text.as_bytes()).unwrap();
+        let image = json!({ "config": { "digest": digest(WITH_VOLUMES) } }).to_string();
+        let list = json!({ "manifests": [
+            { "digest": "sha256:0", "platform": { "os": "unknown" } },
+            { "digest": digest(&image), "platform": { "os": "linux", "architecture": "arm64" } },
+        ]});
+        match path.rsplit('/').next().unwrap() {
+            "list" => list.to_string().into_response(),
+            name if name == "single" || name == digest(&image) => image.into_response(),
+            _ if path.starts_with("/v2/forged/") => CONFIG.into_response(),
+            _ => WITH_VOLUMES.into_response(),
+        }
+    }
+    let server = Server::start("127.0.0.1", None, image).await;
+    let no_settings = tempfile::tempdir().unwrap();
+    for (name, expected) in [
+        ("app:list", Some("/data /logs")),
+        ("app:single", Some("/data /logs")),
+        ("forged:list", None),
+    ] {
+        let name = format!("{}/{name}", server.addr);
+        let image = ImageReference::parse(&name).unwrap();
+        let registry =
+            Registry { config_folder: no_settings.path().into(), ..Registry::of(&image) };
+        let found = registry.volumes(&image, None).await.ok();
+        assert_eq!(found.map(|paths| Vec::from_iter(paths).join(" ")).as_deref(), expected);
+    }
+}
+
+#[tokio::test]
 async fn an_image_is_found_with_a_token_or_a_password() {
     let store = Server::start("127.0.0.2", None, |_, _, _| CONFIG.into_response()).await;
     let registry = Server::start("127.0.0.1", None, |path, authorization, own_addr| {

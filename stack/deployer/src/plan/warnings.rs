@@ -1,6 +1,8 @@
 //! Warns of services that may lose their local data or write beside another stack, and of specs
 //! that probably do not mean what they say.
 
+use std::collections::BTreeSet;
+
 use skep_objects::{warnings::of_spec, writers::Writers};
 use skep_proto::{skep::ServiceChange, swarmkit::Service};
 use skep_resources::data_warnings::DataWarnings;
@@ -24,6 +26,7 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let specs = changes.iter().flat_map(|change| &change.new);
     local_data(&data, changes)
         .into_iter()
+        .chain(split_volumes(&data, changes))
         .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
         .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
         .collect()
@@ -43,6 +46,19 @@ fn local_data(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<Stri
             "the new tasks of {} may start on another node, without the data in their volumes; give each the label \
              skep.sticky=true, or skep.local-data=disposable if the data is not needed",
             listed(names, ", ")
+        )
+    })
+}
+
+/// One warning for all volumes whose services may get different nodes.
+fn split_volumes(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<String> {
+    let specs = changes.iter().flat_map(|change| &change.new);
+    let names: BTreeSet<String> = specs.flat_map(|spec| data.split_volumes(spec)).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the services that share volume {} may run on different nodes, each with its own copy; give them the \
+             same label skep.data-group=NAME",
+            listed(Vec::from_iter(names), ", ")
         )
     })
 }

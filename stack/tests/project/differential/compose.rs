@@ -35,7 +35,7 @@ impl Compose {
         found
     }
 
-    fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = Command::new(self.0[0]);
         let kept = std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "HOME");
         command.args(&self.0[1..]).env_clear().envs(kept);

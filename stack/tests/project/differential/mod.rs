@@ -4,7 +4,7 @@
 //! `SKEP_COMPOSE_SEEDS=N` runs N rounds instead of one, and checks all rejected cases.
 
 mod case;
-mod compose;
+pub mod compose;
 mod deliberate;
 mod fields;
 mod variables;

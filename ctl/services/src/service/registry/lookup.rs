@@ -45,6 +45,9 @@ pub enum LookupError {
 /// The result of a lookup, or the cause of its failure.
 pub type Lookup = Result<Pinned, LookupError>;
 
+/// The paths that an image declares as volumes.
+pub type Volumes = BTreeSet<String>;
+
 /// For whom images are looked up.
 pub enum Requester {
     /// Who has started this process, or an administrator.
@@ -63,6 +66,45 @@ impl Requester {
     }
 }
 
+/// What a registry is asked about an image.
+trait Answer: Sized + Send {
+    fn ask(
+        registry: &Registry,
+        name: &str,
+        image: &ImageReference<'_>,
+        credentials: Option<&skep_registry::Credentials>,
+    ) -> impl Future<Output = Result<Self, RegistryError>> + Send;
+}
+
+impl Answer for Pinned {
+    async fn ask(
+        registry: &Registry,
+        name: &str,
+        image: &ImageReference<'_>,
+        credentials: Option<&skep_registry::Credentials>,
+    ) -> Result<Pinned, RegistryError> {
+        Ok(pinned(name, image, registry.inspect(image, credentials).await?))
+    }
+}
+
+impl Answer for Volumes {
+    async fn ask(
+        registry: &Registry,
+        _: &str,
+        image: &ImageReference<'_>,
+        credentials: Option<&skep_registry::Credentials>,
+    ) -> Result<Volumes, RegistryError> {
+        registry.volumes(image, credentials).await
+    }
+}
+
+/// Looks up the paths that each image declares with `VOLUME`, for who has started this process.
+pub async fn look_up_volumes(
+    images: BTreeSet<&str>,
+) -> BTreeMap<String, Result<Volumes, LookupError>> {
+    ask_all(images, &Requester::Owner, None).await
+}
+
 /// Looks up each image. Invalid references are left out: the manager rejects them with its own
 /// error. The login of `current` comes before that of `docker login`.
 pub async fn look_up(
@@ -70,6 +112,14 @@ pub async fn look_up(
     requester: &Requester,
     current: Option<&ContainerSpec>,
 ) -> BTreeMap<String, Lookup> {
+    ask_all(images, requester, current).await
+}
+
+async fn ask_all<T: Answer>(
+    images: BTreeSet<&str>,
+    requester: &Requester,
+    current: Option<&ContainerSpec>,
+) -> BTreeMap<String, Result<T, LookupError>> {
     let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
     for name in images {
         let Some(image) = ImageReference::parse(name) else { continue };
@@ -86,11 +136,11 @@ pub async fn look_up(
     stream::iter(lookups).buffer_unordered(REGISTRIES_MAX).flat_map(stream::iter).collect().await
 }
 
-async fn in_registry(
+async fn in_registry<T: Answer>(
     images: &[(&str, ImageReference<'_>)],
     saved: Option<Arc<Credentials>>,
     requester: &Requester,
-) -> Vec<(String, Lookup)> {
+) -> Vec<(String, Result<T, LookupError>)> {
     let Some((first_name, first)) = images.first() else { return Vec::new() };
     let registry = match requester {
         Requester::Owner => Registry::of(first),
@@ -109,8 +159,8 @@ async fn in_registry(
         if let Some(cause) = unreachable.get() {
             return ((*name).to_owned(), Err(cause.clone()));
         }
-        let lookup = match (registry.inspect(image, credentials.as_ref()).await, auth) {
-            (Ok(found), _) => Ok(pinned(name, image, found)),
+        let lookup = match (T::ask(registry, name, image, credentials.as_ref()).await, auth) {
+            (Ok(found), _) => Ok(found),
             (Err(error), _) if error.is_unreachable() => {
                 Err(unreachable.get_or_init(|| LookupError::Registry(error.into())).clone())
             }

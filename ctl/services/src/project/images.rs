@@ -1,0 +1,245 @@
+//! The images of a project: which are looked up, their digests, and the volumes that they declare.
+//!
+//! As on a single engine, a name means one image for the whole project.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+use skep_ctl_base::errors::one_line;
+use skep_deployer::{content::name, references::container};
+use skep_objects::labels::{self, DATA_GROUP};
+use skep_proto::swarmkit::{Platform, ServiceSpec};
+use skep_shapes::image::ImageReference;
+use skep_stack::{Context, Image, Objects, Pull, common_platforms};
+
+use crate::{
+    service::registry::{
+        Lookup, Pinned, Requester, image_of, is_pinned_from, is_resolving_by_default, look_up,
+        look_up_volumes, warning,
+    },
+    stack::images::platforms,
+};
+
+/// The values of `--pull`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum PullPolicy {
+    Always,
+    Missing,
+    Never,
+    Policy,
+}
+
+pub struct Images {
+    /// It overrules the policies in the file.
+    pull: Option<Pull>,
+    of_services: Vec<Image>,
+    lookups: BTreeMap<String, Lookup>,
+}
+
+impl Images {
+    pub fn new(policy: Option<PullPolicy>, of_services: Vec<Image>) -> Images {
+        let pull = match policy {
+            Some(PullPolicy::Always) => Some(Pull::Always),
+            Some(PullPolicy::Missing) => Some(Pull::Missing),
+            Some(PullPolicy::Never) => Some(Pull::Never),
+            None if !is_resolving_by_default() => Some(Pull::Never),
+            Some(PullPolicy::Policy) | None => None,
+        };
+        Images { pull, of_services, lookups: BTreeMap::new() }
+    }
+
+    /// Looks up the images of the services. Returns the volumes that the images declare, for the
+    /// services that get another image.
+    pub async fn look_up(&mut self, context: &Context) -> BTreeMap<String, BTreeSet<String>> {
+        let images = self.of_services.iter();
+        let due = images.filter(|image| self.is_due(&image.name, image.pull, context));
+        self.lookups =
+            look_up(due.map(|image| &*image.name).collect(), &Requester::Owner, None).await;
+
+        let mut changed = BTreeMap::new();
+        for Image { service, name, pull } in &self.of_services {
+            let Some(pinned) = self.pinned(service, name, context) else { continue };
+            let is_new = context.translated(service).and_then(image) != Some(&pinned.image);
+            if self.pull == Some(Pull::Always)
+                || is_new && self.pull.unwrap_or(*pull) != Pull::Never
+            {
+                changed.insert(service, pinned.image);
+            }
+        }
+        let found = look_up_volumes(changed.values().map(String::as_str).collect()).await;
+        if let Some((image, Err(cause))) = found.iter().find(|(_, volumes)| volumes.is_err()) {
+            let text = format!(
+                "cannot read which volumes {image} declares: {cause}; their data is lost at each \
+                 restart until you run 'skep up --pull always'"
+            );
+            eprintln!("Warning: {}", one_line(&text));
+        }
+        let volumes = |(service, image): (&String, String)| {
+            Some((service.clone(), found.get(&image)?.as_ref().ok()?.clone()))
+        };
+        changed.into_iter().filter_map(volumes).collect()
+    }
+
+    /// Writes the digests and platforms into the specs.
+    pub async fn pin(mut self, objects: &mut Objects, context: &Context) {
+        // Steps may have images of their own.
+        let known = BTreeSet::from_iter(self.of_services.iter().map(|image| image.name.as_str()));
+        let all = objects.services.iter().filter_map(|service| image(&service.spec));
+        let due =
+            all.filter(|name| !known.contains(name) && self.is_due(name, Pull::Missing, context));
+        let lookups = look_up(due.collect(), &Requester::Owner, None).await;
+        self.lookups.extend(lookups);
+        if let Some(warning) = warning(&self.lookups) {
+            eprintln!("Warning: {warning}");
+        }
+
+        let mut renewed = Vec::new();
+        for (index, service) in objects.services.iter_mut().enumerate() {
+            let spec = &mut service.spec;
+            let service = name(Some(spec));
+            let pinned = image(spec).and_then(|image| self.pinned(service, image, context));
+            let Some(Pinned { image: pinned, platforms: mut allowed }) = pinned else { continue };
+            // Other platforms would restart the tasks, which need none.
+            let unchanged =
+                context.running.get(service).filter(|spec| image(spec) == Some(&pinned));
+            if platforms(spec).is_empty() {
+                match unchanged {
+                    Some(running) => allowed = platforms(running).to_vec(),
+                    None => renewed.push(index),
+                }
+                set_platforms(spec, allowed);
+            }
+            if let Some(container) = spec.task.as_deref_mut().and_then(container) {
+                container.image = pinned;
+            }
+        }
+        narrow_platforms(objects, &renewed);
+    }
+
+    fn is_due(&self, name: &str, pull: Pull, context: &Context) -> bool {
+        let is_latest = ImageReference::parse(name).is_some_and(|image| {
+            image.digest.is_none() && image.tag.is_none_or(|tag| tag == "latest")
+        });
+        match self.pull.unwrap_or(pull) {
+            Pull::Always => true,
+            Pull::Missing => is_latest || !context.running.values().any(|spec| runs(spec, name)),
+            Pull::Never => false,
+        }
+    }
+
+    /// What a name means: by its lookup, or else by the service or another that runs it.
+    fn pinned(&self, service: &str, name: &str, context: &Context) -> Option<Pinned> {
+        if let Some(Ok(pinned)) = self.lookups.get(name) {
+            return Some(pinned.clone());
+        }
+        let mut specs = context.running.get(service).into_iter().chain(context.running.values());
+        let spec = specs.find(|spec| runs(spec, name))?;
+        let image = image(spec).filter(|image| image.contains('@'))?.to_owned();
+        Some(Pinned { image, platforms: platforms(spec).to_vec() })
+    }
+}
+
+/// The first service of a group chooses the node, which must suit the images of all.
+fn narrow_platforms(objects: &mut Objects, renewed: &[usize]) {
+    let mut groups: BTreeMap<&str, Vec<&[Platform]>> = BTreeMap::new();
+    for service in &objects.services {
+        if let Some(group) = labels::text(&service.spec, DATA_GROUP) {
+            groups.entry(group).or_default().push(platforms(&service.spec));
+        }
+    }
+    let shared = groups.into_iter().filter(|(_, lists)| lists.len() > 1);
+    let common: BTreeMap<String, Vec<Platform>> = shared
+        .filter_map(|(group, lists)| Some((group.to_owned(), common_platforms(lists.into_iter())?)))
+        .collect();
+    for index in renewed {
+        let spec = &mut objects.services[*index].spec;
+        if let Some(allowed) = labels::text(spec, DATA_GROUP).and_then(|group| common.get(group)) {
+            set_platforms(spec, allowed.clone());
+        }
+    }
+}
+
+fn set_platforms(spec: &mut ServiceSpec, platforms: Vec<Platform>) {
+    spec.task.get_or_insert_default().placement.get_or_insert_default().platforms = platforms;
+}
+
+fn image(spec: &ServiceSpec) -> Option<&str> {
+    spec.task.as_deref().and_then(image_of)
+}
+
+fn runs(spec: &ServiceSpec, name: &str) -> bool {
+    image(spec).is_some_and(|running| running == name || is_pinned_from(running, name))
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Annotations, ContainerSpec, TaskSpec, task_spec::Runtime};
+
+    use super::*;
+
+    fn spec(name: &str, image: &str, architectures: &[&str]) -> ServiceSpec {
+        let container = ContainerSpec { image: image.into(), ..Default::default() };
+        let task = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
+        let labels = [(DATA_GROUP.to_owned(), "data".to_owned())].into();
+        let annotations = Some(Annotations { name: name.into(), labels, ..Default::default() });
+        let mut spec = ServiceSpec { annotations, task: Some(task.into()), ..Default::default() };
+        set_platforms(&mut spec, linux(architectures));
+        spec
+    }
+
+    fn linux(architectures: &[&str]) -> Vec<Platform> {
+        let platform = |name: &&str| Platform { os: "linux".into(), architecture: (*name).into() };
+        architectures.iter().map(platform).collect()
+    }
+
+    fn with_digest(name: &str) -> String {
+        format!("{name}@sha256:{}", "0".repeat(64))
+    }
+
+    fn running(specs: &[ServiceSpec]) -> Context {
+        let running = specs.iter().map(|spec| (name(Some(spec)).to_owned(), spec.clone()));
+        Context { running: running.collect(), ..Context::default() }
+    }
+
+    #[test]
+    fn by_default_only_latest_and_new_names_are_looked_up() {
+        let context = running(&[
+            spec("a", &with_digest("app:1"), &[]),
+            spec("b", &with_digest("app:latest"), &[]),
+        ]);
+        for (policy, pull, name, is_due) in [
+            (PullPolicy::Policy, Pull::Missing, "app:1", false),
+            (PullPolicy::Policy, Pull::Missing, "app:2", true),
+            (PullPolicy::Policy, Pull::Missing, "app:latest", true),
+            (PullPolicy::Policy, Pull::Always, "app:1", true),
+            (PullPolicy::Policy, Pull::Never, "app:2", false),
+            (PullPolicy::Always, Pull::Never, "app:1", true),
+            (PullPolicy::Never, Pull::Always, "app:latest", false),
+        ] {
+            let images = Images::new(Some(policy), Vec::new());
+            assert_eq!(images.is_due(name, pull, &context), is_due, "{policy:?} {pull:?} {name}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_group_narrows_the_platforms_of_new_images_only() {
+        let db = spec("db", &with_digest("db:1"), &["amd64", "arm64"]);
+        let context = running(std::slice::from_ref(&db));
+        let mut images = Images::new(Some(PullPolicy::Never), Vec::new());
+        let app = Pinned { image: with_digest("app:1"), platforms: linux(&["amd64", "s390x"]) };
+        images.lookups.insert("app:1".into(), Ok(app));
+        let specs = [spec("db", "db:1", &[]), spec("app", "app:1", &[]), spec("dump", "db:1", &[])];
+        let services = specs.map(|spec| skep_stack::Service { spec, after: Vec::new() });
+        let mut objects = Objects { services: services.into(), ..Objects::default() };
+        images.pin(&mut objects, &context).await;
+        let expected = [
+            db,
+            spec("app", &with_digest("app:1"), &["amd64"]),
+            spec("dump", &with_digest("db:1"), &["amd64"]),
+        ];
+        assert_eq!(
+            Vec::from_iter(objects.services.into_iter().map(|service| service.spec)),
+            expected
+        );
+    }
+}

@@ -1,0 +1,166 @@
+//! `skep up`.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::{Selection, Stored as _},
+    session::Session,
+};
+use skep_deployer::content::{listed, name};
+use skep_objects::proxy;
+use skep_proto::{
+    skep::{DeploymentRequest, deployment_request::Source},
+    swarmkit::{Network, ServiceSpec},
+};
+use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable, load_project};
+
+use super::{
+    files::ProjectOptions,
+    images::{Images, PullPolicy},
+    seed::seed,
+    volumes,
+};
+use crate::stack::{
+    RolloutOptions, deploy, deployments,
+    files::{check_prune, invalid, warn_of_files},
+    images::add_credentials,
+    list::services,
+};
+
+const HEADING: &str = "Translation";
+
+/// Create or update the stack of a Compose project, with the meaning that it has in Compose
+///
+/// Files and folders of the project reach the tasks on any node, and services stay with their data.
+/// The command waits until all services have converged. --dry-run shows each translation, and its
+/// exit code is 10 if there are changes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep up --dry-run
+  skep up -f compose.yaml -f compose.production.yaml -p shop --remove-orphans
+  skep up --seed ./data --ignore privileged")]
+pub struct Up {
+    #[command(flatten)]
+    project: ProjectOptions,
+    /// Deploy without these fields, which a swarm cannot follow
+    #[arg(long, help_heading = HEADING, value_name = "FIELD,…", value_delimiter = ',')]
+    ignore: Vec<String>,
+    /// Copy this mounted file or folder into a volume, unless it is one already
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    seed: Vec<PathBuf>,
+    /// Take over a stack that 'stack deploy' has made
+    #[arg(long, help_heading = HEADING)]
+    convert: bool,
+    /// When to ask registries for new versions of images [default: each service's pull_policy]
+    #[arg(long, value_name = "WHEN")]
+    pull: Option<PullPolicy>,
+    /// Remove services that are no longer in the file
+    #[arg(long, visible_alias = "prune")]
+    remove_orphans: bool,
+    #[command(flatten)]
+    rollout: RolloutOptions,
+}
+
+impl Up {
+    /// Deploys the project, or shows what would change.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let ignored = self.ignored()?;
+        let project = load_project(&self.project.search()).map_err(invalid)?;
+        warn_of_files(project.files());
+        let stack = project.name();
+        let running = running(&session.connection, stack).await?;
+        if self.remove_orphans {
+            check_orphans(&project, &running)?;
+        }
+        let mut context = Context {
+            ignored,
+            seeded: self.seed,
+            volumes: volumes::existing(&mut session, stack).await?,
+            running,
+            image_volumes: BTreeMap::new(),
+            has_proxy: has_proxy(&session.connection).await?,
+        };
+
+        let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
+        context.image_volumes = images.look_up(&context).await;
+        let Translation { mut objects, changes, warnings } =
+            project.translate(&context).map_err(|errors| {
+                let failure =
+                    |error: skep_stack::Error| Failure::Invalid(one_line(&error.to_string()));
+                Failure::Several(errors.into_iter().map(failure).collect())
+            })?;
+        warnings.iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
+        images.pin(&mut objects, &context).await;
+        // Public images need no login, so a broken credential helper must not stop them.
+        if let Err(failure) = add_credentials(&mut objects) {
+            eprintln!("Warning: no registry login is sent: {failure}");
+        }
+
+        let seeds = std::mem::take(&mut objects.seeds);
+        let file = deploy::file(objects);
+        let request = DeploymentRequest {
+            stack: stack.to_owned(),
+            source: Some(Source::File(file.clone())),
+            prune: self.remove_orphans,
+            converts: self.convert,
+            ..DeploymentRequest::default()
+        };
+        if self.rollout.is_dry_run() {
+            changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;
+            if !changes.is_empty() {
+                session.output.line("")?;
+            }
+        }
+        volumes::check_unused(&mut session, stack, &file).await?;
+        if !self.rollout.is_dry_run() && !seeds.is_empty() {
+            // A project that is refused must leave no volume behind.
+            deployments::plan(&session.connection, &request).await?;
+            seed(&mut session, stack, &seeds, &file).await?;
+        }
+        self.rollout.run(&mut session, request).await
+    }
+
+    /// A field may be written with its path, as the manual has it.
+    fn ignored(&self) -> Result<Vec<String>, Failure> {
+        let name = |field: &String| match field.trim().rsplit('.').next() {
+            Some(name) if is_ignorable(name) => Ok(name.to_owned()),
+            _ => Err(Failure::Usage(one_line(&format!(
+                "--ignore {field}: no such field is refused; 'skep up --dry-run' names those that are"
+            )))),
+        };
+        self.ignore.iter().map(name).collect()
+    }
+}
+
+async fn running(
+    connection: &Connection,
+    stack: &str,
+) -> Result<BTreeMap<String, ServiceSpec>, Failure> {
+    let specs = services(connection, stack).await?.into_iter().filter_map(|service| service.spec);
+    Ok(specs.map(|spec| (name(Some(&spec)).to_owned(), spec)).collect())
+}
+
+async fn has_proxy(connection: &Connection) -> Result<bool, Failure> {
+    let selection = Selection { names: vec![proxy::STACK.into()], ..Selection::default() };
+    let networks = Network::list(connection, selection).await;
+    Ok(!networks.map_err(Failure::call("list networks"))?.is_empty())
+}
+
+/// Compose keeps the services of other profiles, but a deployment would remove them.
+fn check_orphans(
+    project: &ComposeProject,
+    running: &BTreeMap<String, ServiceSpec>,
+) -> Result<(), Failure> {
+    check_prune(project.files(), "--remove-orphans")?;
+    let mut inactive = project.inactive_services();
+    inactive.retain(|name| running.contains_key(name));
+    if inactive.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "--remove-orphans would also remove {}, whose profile is not active; add it with --profile, or use 'skep service rm'",
+        listed(Vec::from_iter(inactive), ", ")
+    ))))
+}

@@ -1,0 +1,101 @@
+//! What `skep up` does with a field, where that differs from `skep stack deploy`.
+
+use super::{FIELDS, Field, Support};
+
+/// The support of a field in a Compose project.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnderUp {
+    /// The same as under `stack deploy`.
+    Unchanged,
+    /// It gets the meaning that it has in Compose, in the way that the text says.
+    Translated(&'static str),
+    /// It has no effect, and the application works the same without it.
+    Harmless,
+    /// It has no effect, and the application would behave differently.
+    Loss,
+}
+
+/// The fields that swarm mode lacks and that only tune or describe a container. Any other such
+/// field is a loss, unless it is translated.
+const HARMLESS: &[&str] = &[
+    "services.*.annotations",
+    "services.*.blkio_config",
+    "services.*.cgroup_parent",
+    "services.*.cpu_count",
+    "services.*.cpu_percent",
+    "services.*.cpu_shares",
+    "services.*.cpuset",
+    "services.*.depends_on.*.restart",
+    "services.*.networks.*.priority",
+    "services.*.oom_kill_disable",
+    "services.*.pull_refresh_after",
+    "services.*.storage_opt",
+    "services.*.volumes.bind.selinux",
+];
+
+const CPU_LIMIT: &str = "a limit of CPUs";
+const WORDS: &str = "split into words as by Compose";
+
+const TRANSLATED: &[(&str, &str)] = &[
+    ("services.*.build", "not built; the service needs `image`"),
+    ("services.*.command", WORDS),
+    ("services.*.container_name", "a name that resolves"),
+    ("services.*.cpu_period", CPU_LIMIT),
+    ("services.*.cpu_quota", CPU_LIMIT),
+    ("services.*.domainname", "added to `hostname`"),
+    ("services.*.entrypoint", WORDS),
+    ("services.*.env_file", "read as a `.env` file"),
+    ("services.*.environment", "`{{` is text, not a template"),
+    ("services.*.hostname", "also a name that resolves"),
+    ("services.*.labels", "those of Skep count for the service"),
+    ("services.*.links", "names that resolve, and the order of the start"),
+    ("services.*.network_mode", "`host`, `bridge` and `none`; others are refused"),
+    ("services.*.ports", "not published if bound to loopback; refused if bound to another address"),
+    ("services.*.ports.host_ip", "as in `ports`"),
+    ("services.*.pull_policy", "decides when the registry is asked"),
+    ("services.*.restart", "`no` runs once; the default is `on-failure`"),
+    ("services.*.security_opt", "other options are refused"),
+    ("services.*.tmpfs", "`uid` or `gid` together with `mode` is refused"),
+    (
+        "services.*.volumes",
+        "[files and data](../guides/compose.md#files-and-folders-of-the-project)",
+    ),
+    ("services.*.volumes_from", "the same mounts, on the same node"),
+    ("networks.*.driver", "`bridge` becomes `overlay`; `macvlan` and `ipvlan` are refused"),
+];
+
+impl Field {
+    /// How `skep up` supports the field.
+    pub fn under_up(&self) -> UnderUp {
+        if let Some((_, how)) = TRANSLATED.iter().find(|(path, _)| *path == self.path) {
+            return UnderUp::Translated(how);
+        }
+        match self.support {
+            Support::Same | Support::More(_) => UnderUp::Unchanged,
+            Support::Impossible { .. } if HARMLESS.contains(&self.path) => UnderUp::Harmless,
+            Support::Impossible { .. } => UnderUp::Loss,
+        }
+    }
+
+    /// The last part of the path, by which a user accepts the loss of the field.
+    pub fn name(&self) -> &'static str {
+        self.path.rsplit('.').next().unwrap_or(self.path)
+    }
+}
+
+/// Whether a field of this name may lose its meaning under `skep up`.
+pub fn is_ignorable(name: &str) -> bool {
+    FIELDS.iter().any(|field| field.name() == name && field.under_up() != UnderUp::Unchanged)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_listed_fields_exist() {
+        for path in HARMLESS.iter().chain(TRANSLATED.iter().map(|(path, _)| path)) {
+            assert!(FIELDS.iter().any(|field| field.path == *path), "{path}");
+        }
+    }
+}

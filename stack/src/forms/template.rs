@@ -1,0 +1,6 @@
+//! Engines expand Go templates in the variables of a task. Compose has none.
+
+/// The template that gives this text.
+pub fn escaped(text: &str) -> String {
+    text.replace("{{", r#"{{"{{"}}"#)
+}

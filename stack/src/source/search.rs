@@ -1,0 +1,237 @@
+//! Finds the files and the name of a project as `docker compose` does.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Application, FileSystem, Source, env_files, parent,
+    paths::{self, cleaned},
+    project,
+    read::Reader,
+    state::LoadState,
+    variables::{Values, Variables},
+};
+use crate::{ComposeProject, Error, tree::Node};
+
+/// In each list, the first file that exists is used.
+const FILES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_FILES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
+const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+const HOME_VARIABLE: &str = "HOME";
+const WORKING_FOLDER_VARIABLE: &str = "PWD";
+
+/// What the command line says about a project.
+#[derive(Clone, Default)]
+pub struct Search {
+    /// Without files, they are searched for.
+    pub source: Source,
+    /// The name that the user has given.
+    pub name: Option<String>,
+    /// The base of the relative paths in `source`; empty for the working directory.
+    pub working_folder: PathBuf,
+}
+
+/// The name of a project. If an option or a variable gives it, no Compose file has to exist.
+pub fn project_name(search: &Search) -> Result<String, Error> {
+    match search.given_name(&search.variables(None, None, &mut LoadState::default())?)? {
+        Some(name) => Ok(name),
+        None => Ok(search.find(&LoadState::default())?.name),
+    }
+}
+
+/// Reads a project with the meaning that it has for `docker compose`.
+pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
+    let mut state = LoadState { is_compose: true, ..LoadState::default() };
+    let found = search.find(&state)?;
+    let mut scratch = LoadState { stdin: state.stdin.clone(), ..LoadState::default() };
+    let application = search.application(&found, Values::new(), &mut state)?;
+    let tree = application.load(&mut state, &[])?;
+    // `${PWD}/data` is a relative path too, and may get to a mount through other variables. A
+    // second reading finds the paths that depend on the client, by a spelling that nobody writes.
+    let env = &search.source.env;
+    let marked = [WORKING_FOLDER_VARIABLE, HOME_VARIABLE]
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), format!("{}{}", env.get(name)?, mark(name)))));
+    let second = search.application(&found, marked.collect(), &mut scratch)?;
+    let mut second = second.load(&mut scratch, &[])?;
+    let mut own_paths = host_paths(&tree, paths::is_relative);
+    own_paths.extend(host_paths(&second, |path| path.contains(mark(WORKING_FOLDER_VARIABLE))));
+    let home = env.get(HOME_VARIABLE).map(|home| format!("{home}{}", mark(HOME_VARIABLE)));
+    paths::make_absolute(&mut second, home.as_deref());
+    let home_paths = host_paths(&second, |path| path.contains(mark(HOME_VARIABLE)));
+    Ok(ComposeProject {
+        project: project(tree, application.variables, &search.source.profiles, state)?,
+        name: found.name,
+        folder: found.folder,
+        working_folder: search.absolute(Path::new("")),
+        own_paths,
+        home_paths,
+    })
+}
+
+/// What is added to the folder in a variable. It leads to the same folder.
+fn mark(variable: &str) -> &'static str {
+    if variable == HOME_VARIABLE { "/.///." } else { "/././/." }
+}
+
+/// The sources of bind mounts that are written in a certain way, made absolute.
+fn host_paths(tree: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<PathBuf> {
+    let all = paths::bind_sources(tree).into_iter().chain(paths::devices(tree));
+    all.filter(|(_, path)| is_wanted(path))
+        .map(|(entry, path)| cleaned(&entry.location().file.folder.join(path)))
+        .collect()
+}
+
+struct Found {
+    files: Vec<PathBuf>,
+    /// Absolute.
+    folder: PathBuf,
+    name: String,
+}
+
+impl Search {
+    fn find(&self, state: &LoadState) -> Result<Found, Error> {
+        // The notes of this reading would repeat those of the real one.
+        let state = &mut LoadState { stdin: state.stdin.clone(), ..LoadState::default() };
+        let files = self.files(&self.variables(None, None, state)?)?;
+        let folder = match (&self.source.folder, files.first()) {
+            (Some(folder), _) => self.absolute(folder),
+            (None, Some(first)) if first.as_os_str() != "-" => {
+                self.absolute_of_opened(&parent(first))
+            }
+            (None, _) => self.absolute(Path::new("")),
+        };
+        let variables = self.variables(Some(&folder), None, state)?;
+        if let Some(name) = self.given_name(&variables)? {
+            return Ok(Found { files, folder, name });
+        }
+        let mut name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let variables = variables.with_defaults([(NAME_VARIABLE.into(), normalized(&name))].into());
+        let mut reader = Reader::new(&variables, state);
+        for file in &files {
+            let written = reader.read_name(file, &folder)?;
+            name = written.filter(|written| !written.is_empty()).unwrap_or(name);
+        }
+        match normalized(&name) {
+            name if name.is_empty() => {
+                Err(Error::in_file("", "the project has no name: give it one with -p NAME"))
+            }
+            name => Ok(Found { files, folder, name }),
+        }
+    }
+
+    fn given_name(&self, variables: &Variables) -> Result<Option<String>, Error> {
+        let given = |name: &&str| !name.is_empty();
+        match self.name.as_deref().filter(given).or(variables.get(NAME_VARIABLE).filter(given)) {
+            Some(name) if name != normalized(name) => {
+                let advice =
+                    "use lowercase letters, digits, '-' and '_', and begin with a letter or digit";
+                Err(Error::in_file("", format!("invalid project name '{name}': {advice}")))
+            }
+            name => Ok(name.map(str::to_owned)),
+        }
+    }
+
+    /// The files as they are opened and shown.
+    fn files(&self, variables: &Variables) -> Result<Vec<PathBuf>, Error> {
+        if !self.source.files.is_empty() {
+            return Ok(self.source.files.iter().map(|file| self.opened(file)).collect());
+        }
+        let variable = |name| variables.get(name).filter(|value| !value.is_empty());
+        if let Some(files) = variable("COMPOSE_FILE") {
+            let files = files.split(variable("COMPOSE_PATH_SEPARATOR").unwrap_or(":"));
+            return Ok(files.map(|file| self.opened(Path::new(file))).collect());
+        }
+        let given = self.source.folder.clone().unwrap_or_default();
+        let start = self.absolute(&given);
+        for folder in start.ancestors() {
+            let folder = if folder == start { self.opened(&given) } else { folder.to_owned() };
+            let first = |names: [&str; 4]| {
+                names.map(|name| folder.join(name)).into_iter().find(|file| file.is_file())
+            };
+            if let Some(file) = first(FILES) {
+                return Ok([file].into_iter().chain(first(OVERRIDE_FILES)).collect());
+            }
+        }
+        let start = start.display();
+        Err(Error::in_file(
+            "",
+            format!("no compose.yaml in {start} or above it: name a file with -f"),
+        ))
+    }
+
+    fn application(
+        &self,
+        found: &Found,
+        mut fixed: Values,
+        state: &mut LoadState,
+    ) -> Result<Application, Error> {
+        fixed.insert(NAME_VARIABLE.to_owned(), found.name.clone());
+        let variables = self.variables(Some(&found.folder), Some(fixed), state)?;
+        Ok(Application { files: found.files.clone(), folder: found.folder.clone(), variables })
+    }
+
+    /// In order of precedence: `fixed`, the environment, `.env` where the search starts, and `.env`
+    /// in the folder of the project. Named files replace both.
+    fn variables(
+        &self,
+        folder: Option<&Path>,
+        fixed: Option<Values>,
+        state: &mut LoadState,
+    ) -> Result<Variables, Error> {
+        let Source { files, env, .. } = &self.source;
+        let variables = Variables::default()
+            .with_defaults(fixed.unwrap_or_default())
+            .with_defaults(env.clone());
+        let listed = env.get("COMPOSE_ENV_FILES").filter(|_| self.source.env_files.is_empty());
+        let listed =
+            listed.iter().flat_map(|files| files.split(',')).filter(|file| !file.is_empty());
+        let named = self.source.env_files.iter().map(PathBuf::as_path).chain(listed.map(Path::new));
+        let named = Vec::from_iter(named.map(|file| self.opened(file)));
+        let start = self.source.folder.clone().or(files.first().map(|file| parent(file)));
+        let start = start.unwrap_or_default();
+        let first = env_files(&named, &self.opened(&start), &FileSystem::Local);
+        let variables = variables.with_files(&first, state)?;
+        match folder.filter(|folder| named.is_empty() && *folder != self.absolute(&start)) {
+            Some(folder) => {
+                variables.with_files(&env_files(&[], folder, &FileSystem::Local), state)
+            }
+            None => Ok(variables),
+        }
+    }
+
+    fn opened(&self, path: &Path) -> PathBuf {
+        if path.as_os_str() == "-" { path.to_owned() } else { self.working_folder.join(path) }
+    }
+
+    fn absolute(&self, path: &Path) -> PathBuf {
+        self.absolute_of_opened(&self.working_folder.join(path))
+    }
+
+    /// As in Compose, the working directory keeps the links by which the shell has entered it, so a
+    /// project in `current -> releases/7` has the same name after each release.
+    fn absolute_of_opened(&self, path: &Path) -> PathBuf {
+        let real = std::env::current_dir().unwrap_or_default();
+        let entered = self.source.env.get(WORKING_FOLDER_VARIABLE).map(Path::new);
+        let is_same = |folder: &&Path| {
+            folder.is_absolute() && folder.canonicalize().is_ok_and(|folder| folder == real)
+        };
+        cleaned(&entered.filter(is_same).unwrap_or(&real).join(path))
+    }
+}
+
+/// Keeps the characters that the name of a project may have.
+fn normalized(name: &str) -> String {
+    let is_kept = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    let kept: String = name.to_lowercase().chars().filter(is_kept).collect();
+    kept.trim_start_matches(['-', '_']).to_owned()
+}

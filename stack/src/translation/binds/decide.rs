@@ -1,0 +1,151 @@
+//! Decides what a path of the project is on the cluster, without regard to the folders above it.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use skep_objects::volumes::mounts;
+use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference, task_spec::Runtime};
+
+use super::{
+    Bind, Source, below,
+    content::{Content, Request, Unreadable},
+    guess::{self, Purpose},
+};
+use crate::{ComposeProject, Context, names, tree::Node};
+
+pub enum Decision {
+    /// Its content is sent with each deployment.
+    Files(Content),
+    /// It is a volume already.
+    Existing {
+        is_file: bool,
+        has_content: bool,
+    },
+    /// It becomes an empty volume. The content has only folders.
+    Empty(Option<Content>),
+    /// It becomes a volume with a copy of the content, because the user asks for it or by a guess.
+    Copied {
+        is_file: bool,
+        is_asked: bool,
+    },
+    Refused(String),
+}
+
+/// `decided` has the paths below this one.
+pub fn decide(
+    project: &ComposeProject,
+    source: &Source,
+    is_seeded: bool,
+    decided: &BTreeMap<&Path, Decision>,
+    context: &Context,
+) -> Decision {
+    let shown = source.shown();
+    let skipped = skipped(source, decided);
+    let mut bases = project.folder.ancestors();
+    let root = bases.find(|base| source.absolute.starts_with(base)).unwrap_or(&project.folder);
+    let request =
+        Request { path: &source.absolute, shown: shown.as_ref(), root, skipped: &skipped };
+
+    let exists = |name: fn(&str, &Path) -> String| {
+        context.volumes.contains(&name(&project.name, &source.relative))
+    };
+    // A forgotten file has become a folder's volume, which cannot take the place of the file.
+    let is_folder = exists(names::folder_volume) && !source.absolute.is_file();
+    if is_folder || exists(names::file_volume) {
+        let has_files = |content: Content| !content.files.is_empty();
+        let has_content = request.read().map_or(true, |content| content.is_some_and(has_files));
+        return Decision::Existing { is_file: !is_folder, has_content };
+    }
+    let outcome = if is_seeded {
+        request.is_file().map(|is_file| match is_file {
+            Some(is_file) => Decision::Copied { is_file, is_asked: true },
+            None => Decision::Refused(format!("--seed {shown}: it does not exist")),
+        })
+    } else {
+        request.read().map(|content| by_content(source, content, context))
+    };
+    outcome.unwrap_or_else(|cause| {
+        let advice = match cause {
+            Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
+                "remove or replace that, or mount an absolute path of the nodes".to_owned()
+            }
+            Unreadable::Name(_) => "rename it".to_owned(),
+            _ if source.is_read_only() => {
+                format!("put it into the image, or copy it into a volume once with --seed {shown}")
+            }
+            _ => advice_for_data(&shown),
+        };
+        Decision::Refused(format!("{shown} cannot be sent to the nodes, because {cause}: {advice}"))
+    })
+}
+
+/// The paths below a folder that no service gets as files.
+fn skipped(source: &Source, decided: &BTreeMap<&Path, Decision>) -> Vec<PathBuf> {
+    let apart = below(decided, &source.absolute)
+        .filter(|(_, decision)| !matches!(decision, Decision::Files(_)))
+        .map(|(path, _)| path.to_owned());
+    let covered = source.binds.iter().flat_map(|bind| &bind.covered);
+    let covered = covered.filter(|path| source.binds.iter().all(|bind| !bind.shows(path)));
+    apart.chain(covered.cloned()).collect()
+}
+
+fn by_content(source: &Source, content: Option<Content>, context: &Context) -> Decision {
+    let shown = source.shown();
+    let with_files = source.binds.iter().find(|bind| runs_with_files(bind, context));
+    let Some(content) = content else {
+        return match with_files {
+            Some(Bind { service_name, .. }) => Decision::Refused(format!(
+                "{shown} is missing, and {service_name} runs with its files: bring it back, or remove the mount"
+            )),
+            None if source.binds.iter().any(must_exist) => {
+                Decision::Refused(format!("{shown} is missing, and 'create_host_path' is false"))
+            }
+            None => Decision::Empty(None),
+        };
+    };
+    if content.files.is_empty() && with_files.is_none() {
+        return Decision::Empty(Some(content));
+    }
+    if source.is_read_only() {
+        return Decision::Files(content);
+    }
+    let written = source.binds.iter().filter(|bind| !bind.is_read_only);
+    let targets = Vec::from_iter(written.map(|bind| bind.target.as_path()));
+    match guess::purpose(&content, &source.relative, &targets) {
+        Purpose::Data(name) => Decision::Refused(format!(
+            "{shown} has data, such as {name}: {}; if it is only read, add :ro",
+            advice_for_data(&shown)
+        )),
+        Purpose::Written if with_files.is_none() => {
+            Decision::Copied { is_file: content.is_file, is_asked: false }
+        }
+        Purpose::Written | Purpose::Read => Decision::Files(content),
+    }
+}
+
+fn advice_for_data(shown: &str) -> String {
+    format!("copy it into a volume once with --seed {shown}, or move it away to start empty")
+}
+
+fn must_exist(bind: &Bind) -> bool {
+    let option = bind.entry.node.get("bind").and_then(|options| options.get("create_host_path"));
+    option.and_then(Node::as_text) == Some("false")
+}
+
+/// Whether the running service has a file or a folder of files at the target of this mount.
+fn runs_with_files(bind: &Bind, context: &Context) -> bool {
+    let task = context.translated(&bind.service_name).and_then(|spec| spec.task.as_deref());
+    let Some(Runtime::Container(container)) = task.and_then(|task| task.runtime.as_ref()) else {
+        return false;
+    };
+    let is_here = |target: &str| Path::new(target) == bind.target;
+    mounts(task).iter().any(|mount| mount.r#type() == Type::Tmpfs && mount.readonly && is_here(&mount.target))
+        || container.configs.iter().any(|config| {
+            matches!(&config.target, Some(config_reference::Target::File(file)) if is_here(&file.name))
+        })
+        || container.secrets.iter().any(|secret| {
+            matches!(&secret.target, Some(secret_reference::Target::File(file)) if is_here(&file.name))
+        })
+}

@@ -1,0 +1,148 @@
+//! What the content of a bind mount probably is. Each guess is reported, and the file can overrule
+//! it with `:ro`, as the user can with `--seed`.
+
+use std::path::Path;
+
+use super::content::{Content, File};
+
+/// The purpose of content that is mounted without `:ro`.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Configuration or code, which the application only reads.
+    Read,
+    /// The first state of something that the application writes.
+    Written,
+    /// Data that an application has produced, such as the file of this name.
+    Data(String),
+}
+
+/// Folders whose content an application writes, wherever they are.
+const WRITTEN_FOLDERS: [&str; 16] = [
+    "acme",
+    "backup",
+    "backups",
+    "cache",
+    "data",
+    "database",
+    "db",
+    "letsencrypt",
+    "log",
+    "logs",
+    "media",
+    "sessions",
+    "state",
+    "storage",
+    "tmp",
+    "uploads",
+];
+const WRITTEN_PLACES: [&str; 5] = ["/config", "/var/lib", "/var/spool", "/run", "/var/run"];
+const DATABASE_FILES: [&str; 5] =
+    ["PG_VERSION", "ibdata1", "WiredTiger", "CURRENT", "aria_log_control"];
+const DATABASE_EXTENSIONS: [&str; 7] = ["aof", "db", "ibd", "mdb", "rdb", "sqlite", "sqlite3"];
+/// Binary files that are part of an application or its configuration.
+const ASSET_EXTENSIONS: [&str; 26] = [
+    "avif", "class", "der", "ds_store", "eot", "gif", "gz", "ico", "jar", "jpeg", "jpg", "mmdb",
+    "mo", "otf", "pdf", "png", "pyc", "so", "ttf", "wasm", "webp", "woff", "woff2", "xz", "zip",
+    "zst",
+];
+const CODE_EXTENSIONS: [&str; 9] = ["js", "lua", "php", "pl", "py", "rb", "sh", "sql", "ts"];
+const TEXT_EXTENSIONS: [&str; 19] = [
+    "cfg",
+    "cnf",
+    "conf",
+    "config",
+    "crt",
+    "env",
+    "hcl",
+    "html",
+    "ini",
+    "json",
+    "log",
+    "pem",
+    "properties",
+    "template",
+    "toml",
+    "txt",
+    "xml",
+    "yaml",
+    "yml",
+];
+const KEY_EXTENSIONS: [&str; 10] =
+    ["env", "htpasswd", "jks", "kdbx", "key", "keystore", "keytab", "p12", "pfx", "ppk"];
+const KEY_WORDS: [&str; 8] =
+    ["credential", "keyfile", "netrc", "npmrc", "passwd", "password", "pgpass", "secret"];
+const KEY_MARKS: [&[u8]; 4] =
+    [b"PRIVATE KEY-----", b"PRIVATE KEY BLOCK-----", b"AGE-SECRET-KEY-", b"PrivateKey"];
+
+/// The purpose of the content of `source`, which services may write at `targets`.
+pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
+    let files = || content.files.iter();
+    let is_written = files().all(|file| file.data.is_empty() || extension(&file.name) == "log")
+        || targets.iter().any(|target| is_written_place(source, target))
+            && !files().all(|file| CODE_EXTENSIONS.contains(&extension(&file.name).as_str()));
+    let is_data = |file: &&File| {
+        let is_asset = !is_written && ASSET_EXTENSIONS.contains(&extension(&file.name).as_str());
+        is_database(file) || is_binary(file) && !is_asset && !is_key(source, file)
+    };
+    match files().find(is_data) {
+        Some(file) => Purpose::Data(file.name.clone()),
+        None if is_written => Purpose::Written,
+        None => Purpose::Read,
+    }
+}
+
+fn is_written_place(source: &Path, target: &Path) -> bool {
+    let names = || target.iter().filter_map(|name| name.to_str());
+    let is_written = |name: &str| WRITTEN_FOLDERS.contains(&name);
+    if names().any(|name| name.ends_with(".d")) {
+        return false;
+    }
+    if target.starts_with("/etc") {
+        return target.starts_with("/etc/letsencrypt");
+    }
+    WRITTEN_PLACES.iter().any(|place| target.starts_with(place))
+        && !target.starts_with("/run/secrets")
+        || names().any(is_written)
+        || source.file_name().and_then(|name| name.to_str()).is_some_and(is_written)
+}
+
+fn is_database(file: &File) -> bool {
+    DATABASE_FILES.contains(&file.name.as_str())
+        || file.data.starts_with(b"SQLite format 3\0")
+        // Zone files of DNS servers end in `.db` too.
+        || DATABASE_EXTENSIONS.contains(&extension(&file.name).as_str())
+            && (is_binary(file) || file.data.starts_with(b"REDIS") || file.data.starts_with(b"*"))
+}
+
+fn is_binary(file: &File) -> bool {
+    file.data.contains(&0)
+}
+
+/// Whether a file of `source` should be a secret. A wrong yes only hides it from `config inspect`.
+pub fn is_key(source: &Path, file: &File) -> bool {
+    let name = file.name.to_ascii_lowercase();
+    let has = |mark: &&[u8]| file.data.windows(mark.len()).any(|window| window == *mark);
+    KEY_EXTENSIONS.contains(&extension(&name).as_str())
+        || KEY_WORDS.iter().any(|word| name.contains(word))
+        || name.starts_with(".env.")
+        || name.starts_with("id_") && !name.ends_with(".pub")
+        || name == "acme.json"
+        || source.iter().chain(&file.path).any(|folder| folder == "secrets")
+        || KEY_MARKS.iter().any(has)
+}
+
+/// Whether the name of a missing path is that of a file.
+pub fn is_file_name(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let extension = extension(&name);
+    let mut known = TEXT_EXTENSIONS.iter().chain(&CODE_EXTENSIONS).chain(&KEY_EXTENSIONS);
+    let is_hidden_folder = name == ".config";
+    (known.any(|known| *known == extension) || DATABASE_EXTENSIONS.contains(&extension.as_str()))
+        && !is_hidden_folder
+        || name.ends_with("file")
+}
+
+/// In lower case. That of `.env` is `env`.
+fn extension(name: &str) -> String {
+    name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase()).unwrap_or_default()
+}

@@ -1,0 +1,173 @@
+//! Translates a Compose project to swarm objects that mean what it means to `docker compose`.
+//!
+//! First `fields`, `networks`, `ports` and `restart` rewrite the files to what `stack deploy` would
+//! need. From the specs of those files, `volumes`, `binds`, `aliases` and `groups` then make the
+//! final ones. `report` collects what each step has to say, so a user sees all causes at once.
+
+mod aliases;
+mod binds;
+mod draft;
+mod edit;
+mod fields;
+mod groups;
+mod images;
+mod losses;
+mod networks;
+mod ports;
+mod report;
+mod restart;
+mod volumes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+use skep_objects::labels::{self, COMPOSE};
+use skep_proto::swarmkit::ServiceSpec;
+
+use self::{draft::Draft, report::Report};
+pub use self::{
+    groups::common_platforms,
+    images::{Image, Pull},
+};
+use crate::{
+    Error, Note, Objects, Project,
+    forms::Entry,
+    names,
+    objects::{self, Stack},
+    tree::Node,
+};
+
+/// A project that was read as `docker compose` reads it.
+pub struct ComposeProject {
+    pub(crate) project: Project,
+    pub(crate) name: String,
+    /// This and the following paths are absolute.
+    pub(crate) folder: PathBuf,
+    pub(crate) working_folder: PathBuf,
+    /// The sources of bind mounts that belong to the project, and not to a node.
+    pub(crate) own_paths: BTreeSet<PathBuf>,
+    /// Those that are written with `~` or `$HOME`.
+    pub(crate) home_paths: BTreeSet<PathBuf>,
+}
+
+/// What a translation depends on besides the project.
+#[derive(Clone, Default)]
+pub struct Context {
+    /// The names of the fields whose loss the user accepts.
+    pub ignored: Vec<String>,
+    /// The paths that the user wants copied into volumes.
+    pub seeded: Vec<PathBuf>,
+    /// The volumes of the stack that have or had data.
+    pub volumes: BTreeSet<String>,
+    /// The services of the stack, by name.
+    pub running: BTreeMap<String, ServiceSpec>,
+    /// The paths that images declare as volumes, by the name of the service. A service without an
+    /// entry keeps those that it has.
+    pub image_volumes: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the network of Skep's proxy exists.
+    pub has_proxy: bool,
+}
+
+impl Context {
+    /// The spec of a service that was translated before.
+    pub fn translated(&self, service: &str) -> Option<&ServiceSpec> {
+        self.running.get(service).filter(|spec| labels::text(spec, COMPOSE).is_some())
+    }
+}
+
+/// A translated project. Its notes are sorted by file and line.
+pub struct Translation {
+    pub objects: Objects,
+    /// What has become of the fields that a swarm does not have.
+    pub changes: Vec<Note>,
+    /// What needs the user's attention.
+    pub warnings: Vec<Note>,
+}
+
+impl ComposeProject {
+    /// The name of the project, and of its stack.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The merged files.
+    pub fn files(&self) -> &Project {
+        &self.project
+    }
+
+    /// The names in the swarm of the services whose profiles are not active.
+    pub fn inactive_services(&self) -> BTreeSet<String> {
+        let keys = self.project.inactive_services.iter();
+        keys.map(|key| names::dns_label(&self.name, key)).collect()
+    }
+
+    /// Builds the objects, or says all that prevents it.
+    pub fn translate(&self, context: &Context) -> Result<Translation, Vec<Error>> {
+        let mut report = Report::new(&context.ignored);
+        losses::check(&self.project.tree, &mut report);
+        let objects = self.rewritten(&mut report).and_then(|tree| {
+            objects::make_with(&self.project, &tree, &self.name, |stack, services, objects| {
+                self.finish(stack, services, objects, context, &mut report)
+            })
+        });
+        report.into_translation(objects)
+    }
+
+    fn services(&self) -> Result<Vec<(&str, Entry<'_>)>, Error> {
+        let Some(services) = Entry::root(&self.project.tree).get("services") else {
+            return Ok(Vec::new());
+        };
+        let all = services.entries()?.filter(|(_, service)| service.node.as_map().is_some());
+        Ok(all.collect())
+    }
+
+    fn rewritten(&self, report: &mut Report) -> Result<Node, Error> {
+        let (root, services) = (Entry::root(&self.project.tree), self.services()?);
+        if root.node.get("services").and_then(Node::as_map).is_none_or(|all| all.is_empty()) {
+            let advice = "add one, or activate a profile with --profile";
+            return Err(root.refuse(format_args!("the project has no service: {advice}")));
+        }
+        let mut tree = root.node.clone();
+        let awaited = restart::awaited(&services);
+        networks::rewrite_declared(&self.name, &root, &mut tree, report)?;
+        for (key, service) in &services {
+            networks::rewrite_mode(&self.name, key, service, &mut tree, report)?;
+            let Some(node) = edit::get_mut(&mut tree, &["services", key]) else { continue };
+            fields::rewrite(service, node, report)?;
+            ports::rewrite(&names::dns_label(&self.name, key), service, node, report)?;
+            restart::rewrite(service, awaited.contains(key), node, report)?;
+        }
+        fields::remove_unused_payloads(&services, &mut tree);
+        Ok(tree)
+    }
+
+    fn finish(
+        &self,
+        stack: &Stack,
+        services: &[(&str, Entry)],
+        objects: &mut Objects,
+        context: &Context,
+        report: &mut Report,
+    ) -> Result<(), Error> {
+        let mut drafts = Vec::new();
+        for ((key, entry), service) in services.iter().zip(std::mem::take(&mut objects.services)) {
+            drafts.push(Draft::new(key, entry.clone(), service));
+        }
+        for draft in &mut drafts {
+            draft.labels().insert(COMPOSE.into(), "true".into());
+            fields::finish(draft);
+            volumes::name_anonymous(stack, draft, context, report);
+            volumes::check_host_paths(self, stack, draft, report);
+        }
+        volumes::inherit(&mut drafts, report)?;
+        binds::translate(self, stack, &mut drafts, objects, context, report);
+        aliases::add(&mut drafts, &objects.external_networks, report)?;
+        networks::join_proxy(&mut drafts, objects, context, report);
+        groups::assign(&mut drafts, report);
+        binds::allow_empty_payloads(objects);
+        objects.services = drafts.into_iter().map(Draft::into_service).collect();
+        Ok(())
+    }
+}

@@ -8,7 +8,7 @@ use crate::{
 /// The streaming methods of `skep.v1.Containers`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Creates an exec.
+    /// Creates an exec, or attaches to a one-off task.
     Exec,
     /// Reads or writes files.
     Copy,
@@ -22,7 +22,7 @@ impl ContainerOperation {
     /// The only method that takes it.
     pub fn method(self) -> Method {
         match self {
-            Self::CreateExec => Method::Exec,
+            Self::CreateExec | Self::Attach => Method::Exec,
             Self::GetArchive | Self::PutArchive => Method::Copy,
             Self::Forward => Method::Forward,
             _ => Method::GetStream,
@@ -34,15 +34,26 @@ impl ContainerOperation {
         match self {
             Self::Stats => Permission::View,
             Self::State | Self::Logs => Permission::Logs,
+            Self::Attach | Self::Resize => Permission::Deploy,
             _ => Permission::Exec,
         }
+    }
+
+    /// Whether it is only for the task of `skep run`.
+    pub fn is_for_one_off(self) -> bool {
+        matches!(self, Self::Attach | Self::Resize)
     }
 
     /// Whether it may carry much data, and so needs a connection of its own from the node.
     pub fn is_bulk(self) -> bool {
         matches!(
             self,
-            Self::Logs | Self::StartExec | Self::GetArchive | Self::PutArchive | Self::Forward
+            Self::Logs
+                | Self::StartExec
+                | Self::Attach
+                | Self::GetArchive
+                | Self::PutArchive
+                | Self::Forward
         )
     }
 }

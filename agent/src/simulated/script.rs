@@ -18,10 +18,10 @@
 //! commas.
 //!
 //! The script of a task is the first of these that exists: the container's label `skep.sim`; its
-//! environment variable `SKEP_SIM`; its arguments or command, if the image begins with `sim:`; and
-//! the image itself, if it is `sim:run` (no clauses), `sim:job` (`run=1s`), `sim:crash`
-//! (`run=1s exit=137`), `sim:fail` (`fail=prepare`) or `sim:slow` (`prepare=5s start=5s stop=5s`).
-//! With any other image, the task runs until it is stopped.
+//! environment variable `SKEP_SIM`; its arguments or command, if they have a `=` and the image
+//! begins with `sim:`; and the image itself, if it is `sim:run` (no clauses), `sim:job` (`run=1s`),
+//! `sim:crash` (`run=1s exit=137`), `sim:fail` (`fail=prepare`) or `sim:slow`
+//! (`prepare=5s start=5s stop=5s`). With any other image, the task runs until it is stopped.
 
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ impl Script {
             return Ok(Script::default());
         };
         let words = [&container.command, &container.args].map(|words| words.join(",")).join(",");
-        if words.len() > 1 {
+        if words.contains('=') {
             return Script::parse(&words);
         }
         Script::parse(match kind {

@@ -83,7 +83,7 @@ pub(super) const SERVICES: &[Service] = &[
     Service {
         // Any manager validates a stack, also while a stock or older one leads.
         exceptions: &[("PlanDeployment", ANY_MANAGER)],
-        repeatable: &["ClearDeployments", "WaitDeployment"],
+        repeatable: &["ClearDeployments", "Wait*"],
         ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)
     },
     Service {

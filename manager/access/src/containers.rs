@@ -25,7 +25,8 @@ impl Request for ContainerFrame {
         if call.exec.is_some_and(|exec| exec.privileged) {
             return Err(scope.principal.lacks(Administer, " for a privileged command"));
         }
-        if operation.permission() == Exec { stays_in_stack(scope, task) } else { Ok(()) }
+        let reaches_inside = operation.permission() == Exec || operation.is_for_one_off();
+        if reaches_inside { stays_in_stack(scope, task) } else { Ok(()) }
     }
 }
 

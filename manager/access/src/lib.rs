@@ -9,6 +9,7 @@
 
 pub mod changes;
 mod containers;
+mod one_offs;
 mod operate;
 pub mod policy;
 mod principal;

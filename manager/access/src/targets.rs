@@ -118,7 +118,14 @@ targets! {
     skep::DeploymentRequest: |request, _| stack(&request.stack).with(if matches!(request.source, Some(Source::RollbackTo(_))) { "rollback" } else { "" });
     skep::WaitDeploymentRequest: |request, _| stack(&request.stack);
     skep::CancelDeploymentsRequest: |request, _| stack(&request.stack);
+    skep::ListStackVolumesRequest: |request, _| stack(&request.stack);
+    skep::ListStackObstaclesRequest: |request, _| stack(&request.stack);
+    skep::SeedVolumeRequest: |request, _| Target { object: named(&request.name).object, ..stack(&request.stack) };
+    skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack);
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
+    skep::CreateOneOffRequest: |request, tables| one_off(tables, request);
+    skep::StartOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
+    skep::WaitOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
     skep::GetPolicyRequest: |request, _| stack(&request.stack);
     skep::UpdatePolicyRequest: |request, _| policy(request);
     skep::TransferLeadershipRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.target));
@@ -210,6 +217,7 @@ fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
     let detail = match call.operation() {
         skep::ContainerOperation::GetArchive => format!("from {}", path()),
         skep::ContainerOperation::PutArchive => format!("to {}", path()),
+        skep::ContainerOperation::Attach => "attach".to_owned(),
         skep::ContainerOperation::Forward => format!("port {}", call.port),
         _ => call
             .exec
@@ -218,6 +226,15 @@ fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
             .collect(),
     };
     task(tables, &call.task_id).with(&detail)
+}
+
+/// As for an exec, only the program.
+fn one_off(tables: &Tables, request: &skep::CreateOneOffRequest) -> Target {
+    let options = request.options.clone().unwrap_or_default();
+    let entrypoint = options.entrypoint.iter().flat_map(|entrypoint| &entrypoint.words);
+    let program =
+        entrypoint.chain(&options.command).flat_map(|word| word.split_whitespace()).next();
+    stored::<Service>(tables, &request.service_id).with(program.unwrap_or_default())
 }
 
 fn nodes(tables: &Tables, ids: &[String]) -> Target {

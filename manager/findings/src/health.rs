@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use skep_control::control::service_status;
 use skep_objects::{
     cron::is_scheduled,
+    labels,
     service::is_job,
     slot_failures::{failure_times, starting_since},
     task::{has_ended, is_alive, is_on_lost_node, restart_delay, state},
@@ -87,7 +88,7 @@ impl Subject<'_> {
     /// Why tasks are missing, unless they are just starting.
     fn missing_tasks(&self) -> Option<&'static str> {
         let is_short = shortfall(self.tables, self.service, self.now).is_some();
-        if !is_short && !is_job(self.service) {
+        if !is_short && !is_job(self.service) || labels::has(self.service, labels::RUN) {
             return None;
         }
         let is_stuck_before = |next: TaskState, timeout| {

@@ -12,7 +12,7 @@ use skep_objects::{
     labels, names,
     service::is_global,
     task::{created_at, has_ended, is_alive, state},
-    task_end::{has_crashed, has_exited, run_time},
+    task_end::{has_crashed, has_exited, has_finished, run_time},
 };
 use skep_proto::{
     ids::ServiceId,
@@ -151,10 +151,10 @@ pub fn finished_slots(tables: &Tables, service: &Service, now: SystemTime) -> u6
         let ended = tasks.iter().filter(|task| has_ended(task));
         ended.max_by_key(|task| created_at(task)).is_some_and(|last| {
             state(last) == TaskState::Complete as i32
-                && has_exited(last)
+                && (has_exited(last) || has_finished(last))
                 && match tasks.iter().find(|task| is_alive(task)) {
                     Some(next) => next.desired_state() == TaskState::Ready && !has_crashed(last),
-                    None => run_time(last, now) < SINGLE_RUN_MAX,
+                    None => has_finished(last) || run_time(last, now) < SINGLE_RUN_MAX,
                 }
         })
     };

@@ -8,7 +8,8 @@ use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
 use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
-    names,
+    labels, names,
+    one_off::{Purpose, purpose_of_task},
     service::is_job,
     task::{created_at, has_failed, is_alive},
     warnings::MAY_LOSE_DATA,
@@ -60,7 +61,8 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
             .objects([objects::service_of(task)]),
         )
     };
-    tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
+    let has_no_client = |task: &&Arc<Task>| purpose_of_task(task) != Some(Purpose::Run);
+    tables.all::<Task>().filter(has_no_client).filter_map(finding).take(LISTED_MAX).collect()
 }
 
 /// Reports canary updates that wait for an operator.
@@ -134,7 +136,8 @@ pub fn failed_jobs(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 pub fn failed_job(tables: &Tables, service: &Service) -> Option<Finding> {
-    if !is_job(service) || is_scheduled(service) {
+    // The client of a one-off task reports its result.
+    if !is_job(service) || is_scheduled(service) || labels::has(service, labels::RUN) {
         return None;
     }
     let run = service.job_status.as_ref()?.job_iteration;

@@ -9,6 +9,7 @@ use skep_objects::{
     service::is_job,
     successor::has_never_run,
     task::{ended_by_itself, is_wanted, state},
+    task_end::{has_completed, is_of_compose_service},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
 
@@ -98,22 +99,20 @@ fn is_rolled_back(service: &Service, task: &Task, tasks: &[&Arc<Task>]) -> bool 
 }
 
 /// Whether the task has used up its attempts under another spec with the same containers. No update
-/// replaces such a task.
+/// replaces such a task. For `skep up`, a task without any restart has used them up too.
 fn has_failed_under_other_settings(service: &Service, task: &Task, tasks: &[&Arc<Task>]) -> bool {
+    let is_unfinished =
+        || is_of_compose_service(task) && !has_completed(task) && !may_restart(task, tasks);
     task.spec_version.is_some()
         && task.spec_version != service.spec_version
         && !is_job(service)
-        && has_used_up_attempts(task, tasks)
+        && (has_used_up_attempts(task, tasks) || is_unfinished())
         && has_containers_of(service, task)
 }
 
 fn has_used_up_attempts(task: &Task, tasks: &[&Arc<Task>]) -> bool {
     !has_completed(task)
         && matches!(no_restart_reason(task, tasks), Some(NoRestartReason::AttemptsUsedUp(_)))
-}
-
-fn has_completed(task: &Task) -> bool {
-    state(task) == TaskState::Complete as i32
 }
 
 pub(super) fn has_containers_of(service: &Service, task: &Task) -> bool {

@@ -7,7 +7,7 @@ use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, is_on},
     service::is_global,
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
-    task_end::was_interrupted,
+    task_end::{has_finished, was_interrupted},
     update_phase::UpdatePhase,
     volumes::must_stop,
 };
@@ -185,7 +185,7 @@ fn known_is_job(known: Option<&TrackedService>) -> bool {
 /// gets another one, which the update is told about.
 fn task_event(task: Option<&Task>) -> Option<TaskEvent> {
     let Some(task) = task else { return Some(TaskEvent::Stopped) };
-    if !is_wanted(task) {
+    if !is_wanted(task) || has_finished(task) {
         return Some(TaskEvent::Stopped);
     }
     match state(task) {

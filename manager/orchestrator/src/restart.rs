@@ -7,9 +7,10 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_objects::{
+    one_off::is_only_attempt,
     slot_failures::failure_times,
     task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
-    task_end::was_interrupted,
+    task_end::{has_completed, was_interrupted},
     volumes::must_stop,
 };
 use skep_proto::{
@@ -79,17 +80,21 @@ pub(super) fn may_restart(task: &Task, tasks: &[&Arc<Task>]) -> bool {
 
 /// Why the task is not replaced; `None` if it is. The policy applies only to tasks that ended by
 /// themselves. A task that the cluster ended is always replaced, and that is not an attempt.
+/// Only that of a one-off job is not: a migration must not run twice.
 ///
 /// A slot is restarted at most `max_attempts` times under one spec. With a window, only restarts
 /// within it count, looking back from the end of the task. A window that is not longer than the
 /// delay could never contain two restarts. In that case the restarts count whose task lived shorter
 /// than the window.
 pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoRestartReason> {
+    if is_only_attempt(task) {
+        return Some(NoRestartReason::PolicyNone);
+    }
     if !ended_by_itself(task) || must_stop(task) {
         return None;
     }
     let condition = policy(task).map_or(RestartCondition::Any, |policy| policy.condition());
-    let done = state(task) == TaskState::Complete as i32;
+    let done = has_completed(task);
     match condition {
         RestartCondition::None => return Some(NoRestartReason::PolicyNone),
         RestartCondition::OnFailure if done => return Some(NoRestartReason::Done),

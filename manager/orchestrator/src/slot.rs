@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rand::RngCore;
 use skep_objects::{
     cluster,
+    one_off::{Purpose, purpose_of_task},
     service::is_job,
     slot_failures,
     sticky::is_sticky_slot,
@@ -346,7 +347,9 @@ impl<'a> SlotState<'a> {
     pub(super) fn fill(&self, rng: &mut dyn RngCore, decision: &mut Decision) {
         let mut task = self.new_task(rng);
         let mut earlier = self.tasks.iter().chain(&self.outdated);
-        if earlier.any(|task| is_stopping(task, node_of(task, self.tables)))
+        if waits_for_client(&task) {
+            task.desired_state = TaskState::Ready.into();
+        } else if earlier.any(|task| is_stopping(task, node_of(task, self.tables)))
             && !UpdatePlan::of(self.service).start_first
             || sticky::has_earlier_writer(self.tables, &task)
         {
@@ -362,6 +365,7 @@ impl<'a> SlotState<'a> {
         // Its successor may have stopped it in this pass.
         let stop = id(task).map(|id| Change::Desire(id, TaskState::Shutdown));
         if task.desired_state != TaskState::Ready as i32
+            || waits_for_client(task)
             || stop.is_some_and(|stop| decision.changes.contains(&stop))
         {
             return;
@@ -493,6 +497,11 @@ pub(super) fn is_unstarted_job_task(task: &Task) -> bool {
     is_of_job(task)
         && (state(task) <= TaskState::Pending as i32
             || task.desired_state == TaskState::Ready as i32)
+}
+
+/// The client of `skep run` starts its task, when it has attached to the output.
+fn waits_for_client(task: &Task) -> bool {
+    purpose_of_task(task) == Some(Purpose::Run)
 }
 
 fn is_completed(task: &Task) -> bool {

@@ -7,6 +7,7 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{
     containers::tasks_of,
     cron::as_job,
+    data_group::DataGroup,
     names,
     quote::bare,
     service::is_global,
@@ -30,7 +31,8 @@ use crate::error::{Result, VolumeError, refuse};
 /// Of a service without tasks, only so many slots are looked at.
 const IDLE_SLOTS_MAX: usize = 100;
 
-/// A task with volumes. For a service without tasks, it is the one that the service gets next.
+/// A task with volumes, or of a data group. For a service without tasks, it is the one that the
+/// service gets next.
 pub struct User {
     pub service: Arc<Service>,
     pub task: Task,
@@ -42,6 +44,10 @@ pub struct User {
 impl User {
     pub fn name(&self) -> &str {
         names::service(&self.service)
+    }
+
+    pub fn group(&self) -> Option<DataGroup<'_>> {
+        DataGroup::of_service(&self.service)
     }
 
     pub fn mounts(&self, name: &str) -> bool {
@@ -80,11 +86,23 @@ pub fn of_volumes(tables: &Tables, names: &[String], node_id: &str) -> Vec<User>
     users
 }
 
+/// The same with the other members of their data groups, which go where they go.
+pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
+    let (direct, mut users) = (of_volumes(tables, names, node_id), all(tables));
+    let groups = BTreeSet::from_iter(direct.iter().filter_map(User::group));
+    users.retain(|user| {
+        let is_member = user.group().is_some_and(|group| groups.contains(&group));
+        user.may_be_on(node_id) && (is_member || names.iter().any(|name| user.mounts(name)))
+    });
+    users
+}
+
 pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
     let service = as_job(service);
+    let is_member = DataGroup::of_service(&service).is_some();
     let user = |task: &Task, node| {
         let volumes = of_task(task);
-        (!volumes.is_empty()).then(|| User {
+        (!volumes.is_empty() || is_member).then(|| User {
             service: service.clone(),
             task: task.clone(),
             volumes,
@@ -96,7 +114,8 @@ pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
     if let Some(spec) = &service.spec
         && users.is_empty()
         && !is_global(&service)
-        && !of_slot(spec, 1).is_empty()
+        && skep_objects::one_off::purpose(spec).is_none()
+        && (!of_slot(spec, 1).is_empty() || is_member)
     {
         // The IDs of these tasks are not used.
         let (source, mut rng) = (TaskSource::current(&service), StdRng::seed_from_u64(0));

@@ -5,10 +5,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use skep_proto::{
     prost_types::Timestamp,
-    swarmkit::{Task, TaskState},
+    swarmkit::{Task, TaskState, restart_policy::RestartCondition},
 };
 
-use crate::task::{STOPPED_UNASSIGNED, ended_by_itself, has_ended, label, restart_delay, state};
+use crate::{
+    labels::{self, COMPOSE},
+    task::{
+        STOPPED_UNASSIGNED, ended_by_itself, has_ended, is_of_job, label, restart_delay, state,
+    },
+};
 
 /// Label of an ended task: the milliseconds for which it was running, 0 if it never was.
 const RAN_LABEL: &str = "skep.ran";
@@ -84,9 +89,30 @@ pub fn was_interrupted(task: &Task) -> bool {
     label(task, INTERRUPTED_LABEL).is_some()
 }
 
-/// Whether the task has ended by itself, and its node is not the cause.
+/// Whether `skep up` has deployed the service of the task, and that is no job.
+pub fn is_of_compose_service(task: &Task) -> bool {
+    let label = task.service_annotations.as_ref().and_then(|service| service.labels.get(COMPOSE));
+    !is_of_job(task) && label.is_some_and(|text| labels::boolean(text).is_ok_and(|is_on| is_on))
+}
+
+/// Whether the task has exited with code 0. A server also does that when its engine stops, which
+/// does not count for a service of `skep up`: there, one policy covers servers and one-shots.
+pub fn has_completed(task: &Task) -> bool {
+    state(task) == TaskState::Complete as i32
+        && !(was_interrupted(task) && is_of_compose_service(task))
+}
+
+/// Whether the task is a one-shot of `skep up` that has done its work.
+pub fn has_finished(task: &Task) -> bool {
+    let policy = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    has_completed(task)
+        && is_of_compose_service(task)
+        && policy.is_some_and(|policy| policy.condition() != RestartCondition::Any)
+}
+
+/// Whether the task has ended by itself although it should run, and its node is not the cause.
 pub fn has_exited(task: &Task) -> bool {
-    ended_by_itself(task) && !was_interrupted(task)
+    ended_by_itself(task) && !was_interrupted(task) && !has_finished(task)
 }
 
 /// Whether the end of the task counts as a failure of its slot.

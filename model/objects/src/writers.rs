@@ -160,10 +160,12 @@ fn writable(volumes: Vec<Mounted>) -> BTreeSet<String> {
     volumes.into_iter().filter(|volume| !volume.is_read_only).map(|volume| volume.name).collect()
 }
 
-/// A job that stops the other users of its volumes writes alone.
+/// A job that stops the other users of its volumes writes alone, and a one-off job writes for its
+/// service.
 fn written_beside_others(spec: &ServiceSpec) -> BTreeSet<String> {
     let stops_others = ServiceSettings::of(spec).stop_limit().is_ok_and(|limit| limit.is_some());
-    if stops_others { BTreeSet::new() } else { written_volumes(spec) }
+    let is_one_off = crate::one_off::purpose(spec).is_some();
+    if stops_others || is_one_off { BTreeSet::new() } else { written_volumes(spec) }
 }
 
 /// The spec that the service with the name of `spec` has now.

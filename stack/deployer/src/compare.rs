@@ -3,7 +3,8 @@
 use std::mem::discriminant;
 
 use skep_objects::{
-    autoscale, cron::is_scheduled, service::is_job_spec, update_phase::UpdatePhase,
+    autoscale, cron::is_scheduled, service::is_job_spec, settings::ServiceSettings,
+    update_phase::UpdatePhase,
 };
 use skep_proto::{
     role_constraint::Form,
@@ -112,7 +113,8 @@ pub fn take_credentials(spec: &mut ServiceSpec) -> Option<PullOptions> {
 }
 
 /// Sending the same spec again resumes a paused update, starts a new run of a job that has failed,
-/// and starts slots that have used up their attempts.
+/// and starts slots that have used up their attempts. Under `skep up` it also starts those that
+/// have failed or were stopped, and that their policy does not restart.
 fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -> bool {
     let progress = || swarm.progress(live, Operation::Rollback);
     if is_job_spec(spec) {
@@ -120,6 +122,11 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
     }
     if UpdatePhase::of(live).has_failed() {
         return !has_run_once(spec, &progress());
+    }
+    if ServiceSettings::of(spec).compose.get() == Some(true) && can_complete(spec) {
+        let progress = progress();
+        return matches!(progress.convergence, Convergence::Stuck(_))
+            && !has_run_once(spec, &progress);
     }
     let restart = spec.task.as_ref().and_then(|task| task.restart.as_ref());
     restart.is_some_and(|restart| restart.max_attempts > 0) && {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Deployment, DeploymentState, StackContent},
-    swarmkit::{Meta, Resource, Service},
+    swarmkit::{Meta, Resource},
 };
 
 use skep_store::{By, Tables};
@@ -18,7 +18,7 @@ use crate::{
     history::{History, Packed, Record, configs, deployments, is_removed, is_unfinished},
     remove_stale,
     rollout::{Outcome, Rollout, finished},
-    swarm::{name_of, of_stack},
+    swarm::{lasting_services, name_of},
 };
 
 /// The shortest time between two writes that store nothing but progress.
@@ -99,7 +99,9 @@ impl Controller {
             writes.splice(..0, configs::copy(tables, &deployment, &packed));
         }
         let is_due = deployment != stored && now.instant - running.stored_at >= PROGRESS_INTERVAL;
-        if has_started || is_due || deployment.applied != stored.applied {
+        let has_written =
+            deployment.applied != stored.applied || deployment.removed != stored.removed;
+        if has_started || is_due || has_written {
             running.stored_at = now.instant;
             writes.push(Write::Resource(skep_resources::put(tables, &deployment)?));
         }
@@ -176,7 +178,7 @@ fn check_not_outdated(
     let done = deployment.applied.iter().map(|applied| &applied.index).chain(&deployment.left);
     let done = done.filter_map(|index| content.services.get(*index as usize));
     let done: BTreeSet<&str> = done.map(|service| name(service.spec.as_ref())).collect();
-    let changed = of_stack::<Service>(tables, &deployment.stack).into_iter().find(|service| {
+    let changed = lasting_services(tables, &deployment.stack).into_iter().find(|service| {
         !done.contains(name_of(&***service))
             && changed_at(service.meta.as_ref()) > stored_at.saturating_add(OUTDATED_AFTER_SECONDS)
     });

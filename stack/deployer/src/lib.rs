@@ -24,6 +24,7 @@ mod plan;
 mod ports;
 pub mod references;
 mod rollout;
+pub mod steps;
 mod swarm;
 mod write;
 
@@ -32,7 +33,9 @@ pub use fingerprint::FINGERPRINT_LABEL;
 pub use maintain::{
     Cancellation, cancel, cancel_one, clear, migrate, remove_stale, remove_unused_parts,
 };
-pub use plan::{Author, Plan, plan, plan_for, plan_submitted, spec_change};
+pub use plan::{
+    Author, Plan, data_groups::check_data_groups, plan, plan_for, plan_submitted, spec_change,
+};
 pub use rollout::describe;
 pub use swarm::{Swarm, stack_of};
 pub use write::Write;

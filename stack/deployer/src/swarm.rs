@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{is_on_lost_node, state};
+use skep_objects::{
+    one_off::purpose_of_service,
+    task::{is_on_lost_node, state},
+};
 use skep_proto::swarmkit::{Config, Node, Secret, Service, Task, TaskState};
 use skep_store::{By, Object, Tables};
 
@@ -63,6 +66,13 @@ pub(crate) fn of_stack<'t, T: Object>(tables: &'t Tables, stack: &str) -> Vec<&'
     let mut objects: Vec<_> = tables.all::<T>().filter(is_own).collect();
     objects.sort_by(|a, b| name_of(&***a).cmp(name_of(&***b)));
     objects
+}
+
+/// The services of a stack, ordered by name. One-off jobs are no part of its state.
+pub(crate) fn lasting_services<'t>(tables: &'t Tables, stack: &str) -> Vec<&'t Arc<Service>> {
+    let mut services = of_stack::<Service>(tables, stack);
+    services.retain(|service| purpose_of_service(service).is_none());
+    services
 }
 
 /// The secrets and configs of a stack.

@@ -6,22 +6,28 @@
 mod deadline;
 mod display;
 mod follow;
+mod last_lines;
 mod lost_data;
 
 pub use skep_deployer::convergence::Operation;
 
-pub use self::display::Display;
+pub use self::{display::Display, last_lines::print_last_lines};
 
 use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
+    console::was_interrupted,
     errors::Failure,
     objects::Stored as _,
     wait::{Messages, Progress, Wait},
 };
-use skep_deployer::convergence::{Convergence, Stability};
+use skep_deployer::{
+    convergence::{Convergence, Stability},
+    steps::NOT_IN_ROLLBACKS,
+};
 use skep_input::duration::duration;
+use skep_objects::labels::{self, PRE_START_DONE};
 use skep_proto::swarmkit::Service;
 use tokio::time::Instant;
 
@@ -83,12 +89,24 @@ impl WaitOptions {
         service: &Service,
         operation: Operation,
     ) -> Result<(), Failure> {
+        let mut specs = service.spec.iter().chain(&service.previous_spec);
+        if operation == Operation::Rollback
+            && specs.any(|spec| labels::text(spec, PRE_START_DONE).is_some())
+        {
+            eprintln!("Warning: {NOT_IN_ROLLBACKS}");
+        }
         if self.is_detached() {
             return Ok(());
         }
         let mut display = Display::on_stderr(self.quiet);
         let outcome = self.follow(connection, service, operation, &mut display).await;
         display.end();
+        if matches!(outcome, Err(Failure::Unfinished { .. } | Failure::NotConverged { .. }))
+            && !was_interrupted()
+        {
+            print_last_lines(connection, service, service.meta.and_then(|meta| meta.updated_at))
+                .await;
+        }
         outcome
     }
 

@@ -33,6 +33,7 @@ use super::{
     described, find, find_all,
     stdio::{Printer, send_stdin},
     terminal::{self, RawMode},
+    variables,
 };
 
 /// Tasks in which `--all` runs the command at the same time.
@@ -128,16 +129,9 @@ impl Exec {
                     .into(),
             ));
         }
-        let with_value = |entry: &String| {
-            if entry.contains('=') {
-                Some(entry.clone())
-            } else {
-                Some(format!("{entry}={}", std::env::var(entry).ok()?))
-            }
-        };
         Ok(ExecOptions {
             command: command.to_vec(),
-            env: self.env.iter().filter_map(with_value).collect(),
+            env: variables(&self.env),
             user: self.user.clone().unwrap_or_default(),
             working_dir: self.workdir.clone().unwrap_or_default(),
             tty: self.tty,

@@ -1,4 +1,4 @@
-//! The commands that reach into the container of a task: `skep exec`, `skep cp` and
+//! The commands that reach into the container of a task: `skep exec`, `skep run`, `skep cp` and
 //! `skep port-forward`.
 
 mod copy;
@@ -6,6 +6,7 @@ mod demux;
 mod exec;
 mod forward;
 mod pack;
+mod run;
 mod state;
 mod stdio;
 mod terminal;
@@ -17,7 +18,7 @@ use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_req
 use tonic::Status;
 
 pub(crate) use self::state::add_hints;
-pub use self::{copy::Copy, exec::Exec, forward::PortForward};
+pub use self::{copy::Copy, exec::Exec, forward::PortForward, run::Run};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
@@ -74,6 +75,18 @@ fn broken(doing: String, status: Status) -> Failure {
         }
         None => Failure::call(doing)(status),
     }
+}
+
+/// The values of `--env`. A name without a value gets the one that it has in this process.
+fn variables(given: &[String]) -> Vec<String> {
+    let with_value = |entry: &String| {
+        if entry.contains('=') {
+            Some(entry.clone())
+        } else {
+            Some(format!("{entry}={}", std::env::var(entry).ok()?))
+        }
+    };
+    given.iter().filter_map(with_value).collect()
 }
 
 /// Adds the path to an error.

@@ -13,7 +13,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
-    wait::{Display, WaitOptions},
+    wait::{Display, WaitOptions, print_last_lines},
 };
 use skep_deployer::{
     content::listed,
@@ -30,12 +30,16 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     deployments::{self, Follower},
-    fallback, show,
+    fallback, show, steps,
 };
+
+/// The most services whose logs a failed deployment shows, and the time for all of them.
+const CAUSES_MAX: usize = 3;
+const CAUSES_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The options of commands that start a deployment.
 #[derive(Debug, clap::Args)]
@@ -56,6 +60,7 @@ impl RolloutOptions {
         session: &mut Session,
         mut request: DeploymentRequest,
     ) -> Result<(), Failure> {
+        steps::check_leader(&session.connection, &request).await?;
         if self.dry_run.is_asked() {
             return show::dry_run(session, &request).await;
         }
@@ -99,16 +104,14 @@ pub async fn follow(
 ) -> Result<(), Failure> {
     let mut follower = Follower::new(&session.connection, stack, number);
     let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
-    let mut lines = Lines { services, printed: None };
+    let mut lines = Lines { services, applied: 0, removed: 0 };
     let mut last = Deployment::default();
     let mut lost_data = wait.lost_data();
     let poll = async || {
         last = follower.next().await.inspect_err(|_| display.end())?;
         lines.print(&mut session.output, &mut display, &last)?;
         if !is_unfinished(&last) {
-            return outcome(&session.connection, &last, &mut display)
-                .await
-                .map(wait::Progress::Done);
+            return Ok(wait::Progress::Done(()));
         }
         if last.state() == DeploymentState::Queued {
             return Ok(wait::Progress::Streaming);
@@ -139,10 +142,13 @@ pub async fn follow(
         Ok(wait::Progress::Streaming)
     };
     let why = match wait.start().poll(poll).await {
-        Ok(()) => return Ok(()),
+        Ok(()) if is_unfinished(&last) => return Ok(()),
+        Ok(()) => return outcome(&session.connection, &last, &mut display).await,
         Err(Stop::Failed(failure)) => return Err(failure),
         Err(Stop::Interrupted) => "interrupted".to_owned(),
         Err(Stop::TimedOut(limit)) => {
+            display.end();
+            print_causes(&session.connection, &last).await;
             let limit = humantime::format_duration(limit);
             format!("stack {} did not converge: not within {limit}", one_line(stack))
         }
@@ -205,6 +211,10 @@ async fn outcome(
         return Ok(());
     }
     display.show(&progress(deployment), None, Instant::now());
+    display.end();
+    if deployment.state() == DeploymentState::Failed {
+        print_causes(connection, deployment).await;
+    }
     let tables = fallback::read::history(connection, &deployment.stack).await.unwrap_or_default();
     let records = History::read(&tables, &deployment.stack)
         .map(|history| history.records)
@@ -227,6 +237,26 @@ async fn outcome(
         "stack {stack} did not converge: {}; {hint}",
         one_line(&deployment.error)
     )))
+}
+
+/// Prints the last output of the tasks that have kept services from converging.
+async fn print_causes(connection: &Connection, deployment: &Deployment) {
+    let mut unfinished = Vec::from_iter(
+        deployment
+            .progress
+            .iter()
+            .filter(|service| !service.has_converged && !service.summary.is_empty()),
+    );
+    unfinished.sort_by_key(|service| !deployment.error.contains(&format!(" {}: ", service.name)));
+    let print = async {
+        for progress in unfinished.into_iter().take(CAUSES_MAX) {
+            if let Ok(service) = resolve::<Service>(connection, &progress.name).await {
+                print_last_lines(connection, &service, deployment.submitted_at).await;
+            }
+        }
+    };
+    // The error matters more.
+    let _ = timeout(CAUSES_TIMEOUT, print).await;
 }
 
 /// The number of services that a deployment applies.
@@ -275,8 +305,9 @@ fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failu
 /// Prints what a deployment has done with services, each line once.
 struct Lines<'s> {
     services: &'s [ServiceChange],
-    /// How many of the applied services were seen. `None` until the deployment has started.
-    printed: Option<usize>,
+    /// How many of the applied and of the removed services were seen.
+    applied: usize,
+    removed: usize,
 }
 
 impl Lines<'_> {
@@ -291,11 +322,9 @@ impl Lines<'_> {
         {
             return Ok(());
         }
-        let mut lines: Vec<(&str, &str)> = Vec::new();
-        if self.printed.is_none() {
-            lines.extend(deployment.removed.iter().map(|name| ("Removing", name.as_str())));
-        }
-        for applied in deployment.applied.iter().skip(self.printed.unwrap_or(0)) {
+        let removed = deployment.removed.iter().skip(self.removed);
+        let mut lines = Vec::from_iter(removed.map(|name| ("Removing", name.as_str())));
+        for applied in deployment.applied.iter().skip(self.applied) {
             let Some(ServiceChange { name, .. }) = self.services.get(applied.index as usize) else {
                 continue;
             };
@@ -303,11 +332,12 @@ impl Lines<'_> {
                 ChangeAction::Create => &["Creating"],
                 ChangeAction::Update => &["Updating"],
                 ChangeAction::Replace => &["Removing", "Creating"],
-                ChangeAction::Keep | ChangeAction::Remove => &[],
+                ChangeAction::Remove => &["Removing"],
+                ChangeAction::Keep => &[],
             };
             lines.extend(doing.iter().map(|doing| (*doing, name.as_str())));
         }
-        self.printed = Some(deployment.applied.len());
+        (self.applied, self.removed) = (deployment.applied.len(), deployment.removed.len());
         for (doing, name) in lines {
             display.end();
             output.line(format!("{doing} service {}", one_line(name)))?;

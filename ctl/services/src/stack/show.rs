@@ -16,6 +16,7 @@ use skep_ctl_operations::{
 use skep_deployer::{
     payload::Kind,
     references::{Directory, by_id, without_missing},
+    steps::is_step,
 };
 use skep_proto::{
     skep::{
@@ -144,6 +145,9 @@ fn show_service(session: &mut Session, change: &ServiceChange) -> Result<(), Fai
     let found = differences(&fields(change.old.as_ref()), &fields(change.new.as_ref()));
     let name = match change.action() {
         ChangeAction::Replace => format!("{}: removed and created again", change.name),
+        _ if change.new.as_ref().is_some_and(is_step) => {
+            format!("{}: runs before its service", change.name)
+        }
         ChangeAction::Update if change.old == change.new && !change.has_hidden_changes => {
             format!("{}: another attempt, or new credentials", change.name)
         }

@@ -52,7 +52,8 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Deployer,
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
-        RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots",
+        CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
+        ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes",
     ),
 ];
 
@@ -170,7 +171,7 @@ fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
             .is_some_and(|oneof| oneof.fields().any(|other| message.has_field(&other)));
         let value = match (field.name(), field.kind()) {
             _ if is_taken => continue,
-            ("service_id" | "service_ids", _) => text(&objects.service),
+            ("service_id" | "service_ids" | "job_id", _) => text(&objects.service),
             ("task_id", _) => text(&objects.task),
             ("network_id" | "network_ids", _) => text(&objects.network),
             ("secret_id", _) => text(&objects.secret),

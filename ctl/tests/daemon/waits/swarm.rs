@@ -173,8 +173,8 @@ async fn answer(call: NodeCommand, channel: Channel) {
     let (output, frames) = FrameSender::new(Kind::AnswerTo(call.call_id));
     let _input = NodeLinksClient::new(channel).answer(frames).await;
     let data = match call.volume.map(|command| command.action()) {
-        // These workers keep no marks, like those of version 0.4.
-        Some(Action::Identify) => {
+        // These workers keep no marks and cannot attach to a task, like those of version 0.4.
+        Some(Action::Identify) | None => {
             let code = tonic::Code::Unimplemented.into();
             output.send(Kind::Failure(ContainerFailure { code, message: String::new() })).await;
             return pending().await;

@@ -111,7 +111,8 @@ rules! {
     }
     "skep.v1.Containers" {
         ListContainers => needs(View).filters::<skep::ListContainersResponse>();
-        Exec => needs(Exec).checks_call();
+        // Debuggers create execs, and deployers attach to one-off tasks. The call decides.
+        Exec => needs(Logs).checks_call();
         Copy => needs(Exec).checks_call();
         Forward => needs(Exec).checks_call();
         GetStream => needs(View).checks_call();
@@ -130,6 +131,9 @@ rules! {
         WaitDeployment => needs(View).checks::<skep::WaitDeploymentRequest>().filters::<skep::WaitDeploymentResponse>();
         CancelDeployments => needs(Operate).checks::<skep::CancelDeploymentsRequest>();
         ClearDeployments => needs(Deploy).checks::<skep::ClearDeploymentsRequest>();
+        CreateOneOff => needs(Deploy).checks::<skep::CreateOneOffRequest>();
+        StartOneOff => needs(Deploy).checks::<skep::StartOneOffRequest>();
+        WaitOneOff => needs(Operate).checks::<skep::WaitOneOffRequest>().filters::<skep::WaitOneOffResponse>();
     }
     "skep.v1.Diagnosis" {
         GetReport => admin();
@@ -163,6 +167,10 @@ rules! {
         ImportVolume => admin().names::<skep::ImportVolumeRequest>();
         RestoreVolume => admin().names::<skep::RestoreVolumeRequest>();
         CancelVolumeOperations => admin().names::<skep::CancelVolumeOperationsRequest>();
+        ListStackVolumes => needs(Deploy).checks::<skep::ListStackVolumesRequest>();
+        ListStackObstacles => needs(Deploy).checks::<skep::ListStackObstaclesRequest>();
+        SeedVolume => needs(Deploy).checks::<skep::SeedVolumeRequest>().only_first();
+        RemoveStackVolumes => needs(Deploy).checks::<skep::RemoveStackVolumesRequest>();
         UploadVolume => admin().names::<skep::UploadVolumeRequest>().only_first();
     }
     "skep.v1.Moves" {

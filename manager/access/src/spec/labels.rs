@@ -4,13 +4,15 @@ use skep_objects::{
     htpasswd,
     https_route::password_secret,
     labels::{API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
+    one_off,
     quote::bare,
     settings,
 };
-use skep_proto::swarmkit::{Annotations, ServiceSpec};
+use skep_proto::swarmkit::{Annotations, Service, ServiceSpec};
+use skep_store::By;
 
 use super::{Checked, Checker, container_of, never};
-use crate::policy::Feature;
+use crate::{policy::Feature, scope::stack_of};
 
 fn is_reserved(key: &str) -> bool {
     skep_resources::is_reserved(key) || key.starts_with("com.docker.swarm.")
@@ -47,6 +49,17 @@ impl Checker<'_> {
         {
             self.secret(&secret.id)?;
         }
+        self.one_off_service(spec)?;
         self.host_names(spec)
+    }
+
+    /// A one-off job gets the node of its service's data, and may record that node.
+    fn one_off_service(&self, spec: &ServiceSpec) -> Checked {
+        let Some((_, name)) = one_off::of(spec.annotations.as_ref()) else { return Ok(()) };
+        let is_own = match self.tables.find_one::<Service>(By::Name(name.to_owned())) {
+            Some(service) => stack_of(&**service) == Some(self.stack),
+            None => self.owns_name(name),
+        };
+        never(!is_own, "a one-off job of a service outside of the stack")
     }
 }

@@ -77,7 +77,6 @@ impl Answerer {
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
-        let container_id = &command.container_id;
         let call = command
             .call
             .filter(|_| command.images.is_none() && command.volume.is_none())
@@ -99,6 +98,12 @@ impl Answerer {
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
+        let container_id = &match command.container_id {
+            id if id.is_empty() && call.operation().is_for_one_off() => {
+                self.container_of_task(&call.task_id).await?
+            }
+            id => id,
+        };
         let container = self.container(&call, container_id).await?;
         let mut response = match call.operation() {
             Operation::Forward => {
@@ -179,6 +184,18 @@ impl Answerer {
             return Err(Status::permission_denied("the exec is not one of the task"));
         }
         Ok(container)
+    }
+
+    /// The ID of a task's container, which the managers learn only when it starts.
+    async fn container_of_task(&self, task_id: &str) -> Result<String, Status> {
+        if !task_id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(Status::invalid_argument("invalid ID of a task"));
+        }
+        let filters = format!("%7B%22label%22:[%22{TASK_LABEL}%3D{task_id}%22]%7D");
+        let request = engine::get(&format!("/containers/json?all=1&filters={filters}"));
+        let found = self.engine.ask(request).await.map_err(failed)?;
+        let id = found[0]["Id"].as_str().map(str::to_owned);
+        id.ok_or_else(|| Status::not_found("the task has no container"))
     }
 
     /// Older engines set `OOMKilled` only when the container ends. They remember their last 256

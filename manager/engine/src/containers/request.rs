@@ -27,6 +27,8 @@ pub fn for_engine(call: &ContainerCall, container_id: &str) -> Result<Request, S
         Operation::StatPath => (Method::HEAD, "containers", "archive"),
         Operation::GetArchive => (Method::GET, "containers", "archive"),
         Operation::PutArchive => (Method::PUT, "containers", "archive"),
+        Operation::Attach => (Method::POST, "containers", "attach"),
+        Operation::Resize => (Method::POST, "containers", "resize"),
         Operation::CreateExec => (Method::POST, "containers", "exec"),
         Operation::StartExec => (Method::POST, "exec", "start"),
         Operation::ResizeExec => (Method::POST, "exec", "resize"),
@@ -64,7 +66,7 @@ pub fn for_engine(call: &ContainerCall, container_id: &str) -> Result<Request, S
         _ => engine::get("/"),
     };
     let headers = match call.operation() {
-        Operation::StartExec => vec![(CONNECTION, "Upgrade"), (UPGRADE, "tcp")],
+        Operation::StartExec | Operation::Attach => vec![(CONNECTION, "Upgrade"), (UPGRADE, "tcp")],
         Operation::PutArchive => vec![(CONTENT_TYPE, "application/x-tar")],
         _ => Vec::new(),
     };

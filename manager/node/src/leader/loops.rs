@@ -29,6 +29,7 @@ pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec
         Loop::spawned("overlay-probes", overlay_probes::run(store(), reports.clone(), links.clone())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
+        Loop::new("one-off-leases", deployer.clone().expire_leases()),
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
         Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries(store()))),
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),

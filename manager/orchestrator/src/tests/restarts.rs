@@ -7,7 +7,7 @@ use skep_proto::swarmkit::{
     restart_policy::RestartCondition,
 };
 
-use super::world::{Image, World, replicated, seconds, wire_seconds};
+use super::world::{Image, World, replicated, seconds, set_label, wire_seconds};
 
 fn with_policy(policy: RestartPolicy) -> ServiceSpec {
     let mut spec = replicated(1);
@@ -124,6 +124,35 @@ async fn reboots_use_up_no_attempts_and_give_none_back() {
         world.end(&world.running(web)[0].id, TaskState::Failed).await;
         world.pass(seconds(30)).await;
         assert_eq!(world.running(web).len(), running_after_the_crash);
+    }
+}
+
+#[tokio::test]
+async fn under_skep_up_an_exit_with_0_counts_only_if_the_engine_has_not_caused_it() {
+    use RestartCondition::{None, OnFailure};
+    // The tasks that run afterwards, and after the same spec was sent again.
+    for (condition, is_compose, was_node_away, expected) in [
+        (OnFailure, true, true, [1, 1]),
+        (OnFailure, true, false, [0, 0]),
+        (OnFailure, false, true, [0, 0]),
+        (None, true, true, [0, 1]),
+        (None, true, false, [0, 0]),
+    ] {
+        let mut world = World::of(2).await;
+        let mut spec = with_policy(policy(condition));
+        set_label(&mut spec, skep_objects::labels::COMPOSE, &is_compose.to_string());
+        let web = world.add_service("web", spec).await;
+        world.pass(seconds(30)).await;
+        let task = world.running(web)[0].clone();
+        world.end_as(&task.id, TaskState::Complete, was_node_away).await;
+        world.pass(seconds(30)).await;
+        world.set_availability(&task.node_id, Availability::Drain).await;
+        world.pass(seconds(30)).await;
+        let before = world.running(web).len();
+        world.update(web, |_| {}).await;
+        world.pass(seconds(30)).await;
+        let case = format!("{condition:?} {is_compose} {was_node_away}");
+        assert_eq!([before, world.running(web).len()], expected, "{case}");
     }
 }
 

@@ -6,12 +6,14 @@ use futures::{StreamExt as _, stream};
 use skep_objects::{
     containers::{self, container_id, is_running, reporter},
     names,
+    one_off::{Purpose, purpose_of_task},
 };
 use skep_proto::{
     containers::Method,
     skep::{
-        ContainerFrame, ListContainersRequest, ListContainersResponse, NodeCommand, TaskContainer,
-        container_frame::Kind, containers_server::Containers, list_containers_request::Subject,
+        ContainerCall, ContainerFrame, ListContainersRequest, ListContainersResponse, NodeCommand,
+        TaskContainer, container_frame::Kind, containers_server::Containers,
+        list_containers_request::Subject,
     },
     swarmkit::{Node, Task},
 };
@@ -47,7 +49,11 @@ impl ContainersService {
         let call = call.ok_or_else(|| {
             Status::invalid_argument("the first frame must be a call that this method takes")
         })?;
-        let (container_id, node) = self.locate(&call.task_id)?;
+        if call.operation().is_for_one_off() && self.locate(&call).is_err() {
+            // The client has just heard of the task from the leader.
+            let _ = timeout(CATCH_UP_TIMEOUT, self.group.read_barrier()).await;
+        }
+        let (container_id, node) = self.locate(&call)?;
         let host = names::hostname(&node).to_owned();
         let input = frames.take_while(|frame| ready(frame.is_ok())).boxed();
         let command = NodeCommand { call: Some(call), container_id, ..Default::default() };
@@ -69,12 +75,19 @@ impl ContainersService {
         Ok(Response::new(output(open, host)))
     }
 
-    fn locate(&self, task_id: &str) -> Result<(String, Arc<Node>), Status> {
-        let view = self.store.view();
+    fn locate(&self, call: &ContainerCall) -> Result<(String, Arc<Node>), Status> {
+        let (view, task_id) = (self.store.view(), &call.task_id);
         let task = view.get_text::<Task>(task_id).ok_or_else(|| {
             Status::not_found(format!("task {task_id} not found; it may have been replaced"))
         })?;
-        let found = container_id(task).zip(view.get_text::<Node>(&task.node_id));
+        let is_for_one_off = call.operation().is_for_one_off();
+        if is_for_one_off && purpose_of_task(task) != Some(Purpose::Run) {
+            return Err(Status::invalid_argument("only a task of 'skep run' can be attached to"));
+        }
+        // An engine reports the ID when the container starts. Until then the node looks it up.
+        let found = container_id(task)
+            .or(is_for_one_off.then_some(""))
+            .zip(view.get_text::<Node>(&task.node_id));
         let (container_id, node) = found.ok_or_else(|| {
             Status::failed_precondition(format!(
                 "task {} has no container; see 'skep service explain {task_id}'",

@@ -3,10 +3,11 @@
 //!
 //! `service` takes requests, `validate` checks a whole plan by the rules of the Control service,
 //! `run` is the control loop, `apply` makes the writes, and `revocation` ends the deployments of
-//! users who lose their rights.
+//! users who lose their rights. `one_offs` has the jobs of `skep run`.
 
 mod apply;
 pub mod audit;
+mod one_offs;
 pub mod revocation;
 mod run;
 mod service;
@@ -36,12 +37,14 @@ pub struct Deployer {
     /// The source of IDs and salts.
     rng: Arc<Mutex<StdRng>>,
     stacks: Arc<stacks::Stacks>,
+    leases: Arc<one_offs::Leases>,
 }
 
 impl Deployer {
     /// Creates the deployer of one manager.
     pub fn new(store: Store, clock: Clock, rng: StdRng) -> Deployer {
-        Deployer { store, clock, rng: Arc::new(Mutex::new(rng)), stacks: Arc::default() }
+        let rng = Arc::new(Mutex::new(rng));
+        Deployer { store, clock, rng, stacks: Arc::default(), leases: Arc::default() }
     }
 
     fn now(&self) -> Timestamp {

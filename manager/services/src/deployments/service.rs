@@ -14,8 +14,10 @@ use skep_deployer::{
 };
 use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
-    ClearDeploymentsResponse, Deployment, DeploymentPlan, DeploymentRequest, DeploymentRequestPart,
-    WaitDeploymentRequest, WaitDeploymentResponse, deployments_server::Deployments,
+    ClearDeploymentsResponse, CreateOneOffRequest, CreateOneOffResponse, Deployment,
+    DeploymentPlan, DeploymentRequest, DeploymentRequestPart, StartOneOffRequest,
+    StartOneOffResponse, WaitDeploymentRequest, WaitDeploymentResponse, WaitOneOffRequest,
+    WaitOneOffResponse, deployments_server::Deployments,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
@@ -192,6 +194,36 @@ impl Deployments for DeploymentsService {
         let writes = skep_deployer::clear(&self.deployer.store.view(), &request.get_ref().stack);
         self.deployer.write(&writes.map_err(refused)?).await?;
         Ok(Response::new(ClearDeploymentsResponse {}))
+    }
+
+    async fn create_one_off(
+        &self,
+        request: Request<CreateOneOffRequest>,
+    ) -> Result<Response<CreateOneOffResponse>, Status> {
+        self.check_leader(&request)?;
+        let job_id = self.deployer.create_one_off(&Author::of(&request), request.get_ref()).await?;
+        Ok(Response::new(CreateOneOffResponse { job_id }))
+    }
+
+    async fn start_one_off(
+        &self,
+        request: Request<StartOneOffRequest>,
+    ) -> Result<Response<StartOneOffResponse>, Status> {
+        self.check_leader(&request)?;
+        self.deployer.start_one_off(&Author::of(&request), request.get_ref()).await?;
+        Ok(Response::new(StartOneOffResponse {}))
+    }
+
+    async fn wait_one_off(
+        &self,
+        request: Request<WaitOneOffRequest>,
+    ) -> Result<Response<WaitOneOffResponse>, Status> {
+        self.check_leader(&request)?;
+        if request.get_ref().job_id.is_empty() {
+            return Ok(Response::new(WaitOneOffResponse::default()));
+        }
+        let task = self.deployer.wait_one_off(request.get_ref()).await?;
+        Ok(Response::new(WaitOneOffResponse { task }))
     }
 }
 

@@ -15,6 +15,7 @@ mod https;
 mod images;
 mod machine;
 pub mod new_swarm;
+mod one_offs;
 mod overlays;
 pub mod pairs;
 mod plugins;

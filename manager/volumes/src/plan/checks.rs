@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::UNIX_EPOCH};
 
 use skep_objects::{
+    cron::is_scheduled,
     quote::bare,
     service::{is_being_updated, is_global, is_job},
     task::id,
@@ -77,9 +78,16 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
 
 /// Checks that the users would get the same containers and all their data, and returns them.
 pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>> {
-    let mut users = users::of_volumes(tables, &operation.volumes, &operation.node_id);
+    let find = if operation.changes_node() { users::with_groups } else { users::of_volumes };
+    let mut users = find(tables, &operation.volumes, &operation.node_id);
     users.retain(|user| user.service.id != operation.job_id);
     for user in users.iter().filter(|user| user.is_active()) {
+        if skep_objects::one_off::purpose_of_task(&user.task).is_some() {
+            let name = user.name();
+            return Err(VolumeError::Interrupted(format!(
+                "{name} is running, and would not start again; wait for it, or stop it with 'skep service rm {name}'"
+            )));
+        }
         // An update that fails on broken data can end only after an import.
         if is_being_updated(&user.service) && operation.kind() != Kind::Import {
             return Err(unfinished_update(user, operation));
@@ -149,14 +157,20 @@ pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
             && (user.is_active() || holders(tables, name).any(|node| node.id == node_id))
 }
 
-/// These volumes, and all others of the node that their users need, in order.
+/// These volumes, and all others of the node that their users and their data groups need, in
+/// order.
 pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<String> {
     let (mut users, mut all) = (users::all(tables), BTreeSet::from_iter(names.iter().cloned()));
     users.retain(|user| user.may_be_on(node_id));
-    while let Some(index) = users.iter().position(|user| all.iter().any(|name| user.mounts(name))) {
+    let mut found: Vec<User> = Vec::new();
+    while let Some(index) = users.iter().position(|user| {
+        all.iter().any(|name| user.mounts(name))
+            || user.group().is_some() && found.iter().any(|other| other.group() == user.group())
+    }) {
         let user = users.swap_remove(index);
         let mounted = user.volumes.iter().map(|volume| volume.name.clone());
         all.extend(mounted.filter(|name| needs(tables, &user, name, node_id)));
+        found.push(user);
     }
     all.into_iter().collect()
 }
@@ -171,7 +185,12 @@ pub fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Resu
     let Some(index) = to_node_id.parse().ok().and_then(|id| state.nodes().index_of(&id)) else {
         return refuse(format!("node {to_hostname} runs no tasks"));
     };
-    for user in users {
+    // A job of a group that has run needs no room beside the others.
+    let has_run = |user: &User| {
+        let is_idle = user.task.meta.is_none() && !is_scheduled(&user.service);
+        user.group().is_some() && is_job(&user.service) && is_idle
+    };
+    for user in users.iter().filter(|user| !has_run(user)) {
         let Some(id) = id(&user.task) else { continue };
         // An update that only changes the constraints leaves the old ones in the task.
         let task = Task {

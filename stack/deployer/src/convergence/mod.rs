@@ -10,9 +10,12 @@ use std::{
 
 use skep_objects::{
     cron::is_scheduled,
+    labels::{self, PRE_START_DONE},
+    one_off::is_only_attempt,
     service::is_global,
     slot_failures::failure_times,
     task::ended_by_itself,
+    task_end::has_completed,
     update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
@@ -28,6 +31,7 @@ pub use self::{
     stability::Stability,
     timeouts::{PROGRESS_DEADLINE, Timeouts, configured_pause},
 };
+use crate::steps::NOT_IN_ROLLBACKS;
 
 /// How long tasks have to run on when the spec does not say: what the managers take then.
 const MONITOR: Duration = Duration::from_secs(5);
@@ -196,7 +200,7 @@ fn by_slot<K: Ord>(
         }
         let newest = tasks.iter().max_by_key(|task| created(task)).filter(|_| !there);
         completed += u64::from(newest.is_some_and(|task| {
-            state_of(task) == TaskState::Complete
+            has_completed(task)
                 && task.desired_state() != TaskState::Remove
                 && is_current(task, service, spec)
         }));
@@ -307,6 +311,13 @@ fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Pro
         Convergence::Converged { verify: Duration::ZERO }
     } else if total.is_none() && want == 0 {
         Convergence::Stuck("no node is suitable for the job".into())
+    } else if alive.is_empty() && tasks.iter().any(|task| is_only_attempt(task)) {
+        Convergence::Stuck(match tasks.iter().find(|task| ended_by_itself(task)) {
+            Some(task) => format!("it has failed: {}", trouble(&[task])),
+            None => "it was interrupted, as when its node is lost or drained, and may have done a \
+                     part of its work"
+                .into(),
+        })
     } else if alive.is_empty() && !failed.is_empty() {
         Convergence::Stuck(format!("the job is incomplete and has no tasks left to run: {failed}"))
     } else {
@@ -392,7 +403,9 @@ fn with_update_status(
     let failed = |what: &str| {
         let error = last_error(service, observed.tasks.iter().copied());
         let cause = error.map(|error| format!(": {error}")).unwrap_or_default();
-        Convergence::Failed(format!("{what}: {}{cause}", status.message))
+        let has_steps = phase.is_rollback() && labels::has(service, PRE_START_DONE);
+        let note = if has_steps { format!("; {NOT_IN_ROLLBACKS}") } else { String::new() };
+        Convergence::Failed(format!("{what}: {}{cause}{note}", status.message))
     };
     let converged = matches!(convergence, Convergence::Converged { .. });
     let convergence = match phase {

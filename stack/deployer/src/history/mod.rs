@@ -20,7 +20,8 @@ use crate::{
     compare::has_spec,
     content::indexes,
     payload::StoredPayload,
-    swarm::{name_of, of_stack, stack_of},
+    steps::is_step,
+    swarm::{lasting_services, name_of, of_stack, stack_of},
 };
 
 /// How many deployments of a stack are kept, besides older ones that a rollback may need.
@@ -139,13 +140,14 @@ impl Record {
         self.unstored.clone().or_else(|| Packed::read(tables, &self.deployment))
     }
 
-    /// Whether the stack has exactly the services of this deployment.
+    /// Whether the stack has exactly the services of this deployment, apart from one-off jobs.
     pub(crate) fn is_live(&self, tables: &Tables) -> bool {
-        let live = of_stack::<Service>(tables, &self.deployment.stack);
-        let is_same_size = live.len() == self.deployment.services as usize;
-        let Some(content) = is_same_size.then(|| self.content(tables)).flatten() else {
+        let live = lasting_services(tables, &self.deployment.stack);
+        let Some(content) = self.content(tables) else { return false };
+        let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
+        if specs.filter(|spec| !is_step(spec)).count() != live.len() {
             return false;
-        };
+        }
         let indexes = indexes(&content.services);
         live.into_iter().all(|service| {
             let wanted = indexes.get(name_of(&**service)).map(|index| &content.services[*index]);

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use skep_objects::one_off::{Purpose, purpose_of_service};
 use skep_proto::{
     skep::StackService,
     swarmkit::{Service, ServiceSpec},
@@ -20,6 +21,8 @@ use crate::{
 pub struct Checked<'s> {
     /// The services of the stack that are not deployed: with `prune` they are removed.
     pub others: Vec<&'s std::sync::Arc<Service>>,
+    /// The steps that are not deployed. They are always removed.
+    pub old_steps: Vec<&'s std::sync::Arc<Service>>,
     /// For each port that moves, the names of its next and of its present service.
     pub port_moves: Vec<(&'s str, &'s str)>,
 }
@@ -55,6 +58,11 @@ pub fn check<'s>(
         |service: &Service| is_deployed(service) || prune && stack_of(service) == Some(stack);
     let port_moves = ports::check(swarm.tables, &specs, changes)?;
     let mut others = of_stack::<Service>(swarm.tables, stack);
-    others.retain(|service| !is_deployed(service));
-    Ok(Checked { others, port_moves })
+    // The job of `skep run` belongs to its client.
+    others.retain(|service| {
+        !is_deployed(service) && purpose_of_service(service) != Some(Purpose::Run)
+    });
+    let (old_steps, others) =
+        others.into_iter().partition(|service| purpose_of_service(service).is_some());
+    Ok(Checked { others, old_steps, port_moves })
 }

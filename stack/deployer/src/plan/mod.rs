@@ -2,6 +2,8 @@
 //! writes.
 
 pub(crate) mod check;
+pub(crate) mod data_groups;
+mod kind;
 mod networks;
 mod protection;
 pub(crate) mod queue;
@@ -38,6 +40,7 @@ use crate::{
     names::STACK_LABEL,
     payload::{Kind, Payload},
     references::{Lookup, Target, by_id, rename},
+    steps::{self, Steps},
     swarm::name_of,
 };
 
@@ -129,7 +132,7 @@ pub fn plan_submitted(
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Result<Plan, Refused> {
-    let DeploymentRequest { stack, source, mut prune, progress_deadline } = request;
+    let DeploymentRequest { stack, source, mut prune, progress_deadline, converts } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
             "the name of a stack must have 1 to {STACK_NAME_MAX} characters"
@@ -158,16 +161,25 @@ pub fn plan_submitted(
         }
     };
     start_order(&content.services)?;
+    let may_convert = converts || changes.rollback_to != 0;
+    changes.warnings.extend(kind::check(tables, &stack, &content.services, may_convert)?);
     changes.networks = networks::changes(tables, &content.networks)?;
     let (mut writes, new_objects) = plan_objects(&versions, &mut changes);
     let checked =
         check(swarm, &stack, content.services.iter(), &Planned(tables, &new_objects), prune)?;
     let others: Vec<_> = checked.others.into_iter().cloned().collect();
+    let old_steps: Vec<_> = checked.old_steps.into_iter().cloned().collect();
 
     if changes.rollback_to == 0 {
         continue_from_unfinished(tables, &history, &mut content.services);
+        steps::complete(swarm, &mut content.services)?;
+    } else if !old_steps.is_empty()
+        || content.services.iter().flat_map(|service| &service.spec).any(steps::is_step)
+    {
+        changes.warnings.push(steps::NOT_IN_ROLLBACKS.to_owned());
     }
-    let credentials = plan_services(swarm, &mut content.services, &mut changes);
+    let steps = Steps::new(tables, &stack, changes.rollback_to != 0, Some(now));
+    let credentials = plan_services(swarm, steps, &mut content.services, &mut changes);
     writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
     if !prune {
         let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
@@ -194,6 +206,11 @@ pub fn plan_submitted(
         changes.services.push(ServiceChange { name: name.clone(), ..ServiceChange::default() });
         changes.left.push(name);
     }
+    changes.services.extend(old_steps.iter().map(|step| ServiceChange {
+        action: ChangeAction::Remove.into(),
+        name: name_of(&**step).to_owned(),
+        ..ServiceChange::default()
+    }));
     changes.warnings.extend(protection::warnings(swarm, &changes.services));
     if content.encoded_len() > CONTENT_BYTES_MAX {
         return Err(Refused(format!(
@@ -214,6 +231,7 @@ pub fn plan_submitted(
         author: author.name,
         is_restricted: author.is_restricted,
         submitter,
+        group_members: data_groups::changed_members(&changes.services)?,
         ..Deployment::default()
     };
     let options = queue::Options {
@@ -368,9 +386,11 @@ fn continue_from_unfinished(tables: &Tables, history: &History, services: &mut [
 /// not kept in the history.
 fn plan_services(
     swarm: Swarm<'_>,
+    steps: Steps,
     services: &mut [StackService],
     changes: &mut DeploymentPlan,
 ) -> Vec<RegistryCredentials> {
+    let with_steps = steps::services_with_steps(swarm, services);
     let mut credentials: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     let kind = spec_change(changes);
     for (index, service) in (0..).zip(services) {
@@ -383,7 +403,11 @@ fn plan_services(
             // The plan must show what the leader will store.
             *spec = stored_spec(current, spec, kind);
         }
-        let action = action(swarm, spec, live);
+        let service = steps::service_of(spec).and_then(|name| with_steps.get(name));
+        let action = match service {
+            Some(service) => steps.planned(swarm, spec, service),
+            None => action(swarm, spec, live),
+        };
         if let Some(options) = take_credentials(spec) {
             credentials.entry(options.registry_auth).or_default().push(index);
         }
@@ -394,9 +418,10 @@ fn plan_services(
             old: None,
             new: None,
         };
-        if action != ChangeAction::Keep {
+        if !matches!(action, ChangeAction::Keep | ChangeAction::Remove) {
             change.old = live.map(|live| written_spec(swarm.tables, live));
             change.old.as_mut().and_then(take_credentials);
+            change.old.iter_mut().filter(|_| service.is_some()).for_each(steps::unmark);
             change.new = Some(spec.clone());
         }
         changes.services.push(change);

@@ -15,7 +15,7 @@ use crate::{
     content::{indexes, name},
     history::{DEPLOYMENTS_MAX, History, Record, configs},
     rollout::finished,
-    swarm::{name_of, of_stack},
+    swarm::{lasting_services, name_of, of_stack},
 };
 
 /// How the new deployment relates to the stack.
@@ -135,7 +135,7 @@ fn next_number(history: &History) -> u64 {
 
 /// Records whether the stack works now, for a deployment that no controller has watched.
 fn set_outcome(swarm: Swarm<'_>, deployment: &mut Deployment) {
-    let services = of_stack::<Service>(swarm.tables, &deployment.stack);
+    let services = lasting_services(swarm.tables, &deployment.stack);
     let failing = services.into_iter().find(|service| !is_working(swarm, service));
     deployment.has_worked = failing.is_none();
     deployment.set_state(failing.map_or(DeploymentState::Complete, |_| DeploymentState::Failed));
@@ -239,7 +239,7 @@ pub fn live_content(tables: &Tables, stack: &str, last: Option<&Record>) -> Stac
             .into_iter()
             .filter_map(|n| n.spec.clone())
             .collect(),
-        services: of_stack::<Service>(tables, stack).into_iter().map(service).collect(),
+        services: lasting_services(tables, stack).into_iter().map(service).collect(),
         secrets: known.secrets.clone(),
         configs: known.configs.clone(),
     }

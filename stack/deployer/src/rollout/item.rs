@@ -30,6 +30,10 @@ pub struct Item {
     pub must_complete: bool,
     /// Whether others depend on it, and all of them with `required: false`.
     pub is_optional: bool,
+    /// For a step, the position of its service among the items.
+    pub step_of: Option<usize>,
+    /// Whether it waits until all steps have succeeded.
+    pub is_held: bool,
     /// What was done with it. `None` until its turn has come.
     pub applied: Option<ChangeAction>,
     /// A write that was returned, and may have been made without being recorded.
@@ -78,6 +82,8 @@ impl Item {
             port_holders: Vec::new(),
             must_complete: false,
             is_optional: false,
+            step_of: None,
+            is_held: false,
             applied: None,
             attempted: None,
             waits_for_earlier_run: false,
@@ -112,6 +118,12 @@ impl Item {
             None if self.is_underway() => configured_pause(&self.spec),
             None => Duration::ZERO,
         }
+    }
+
+    /// Ends a step that does not run.
+    pub fn skip(&mut self) {
+        let progress = Progress { headline: "not run".into(), completed: 1, ..Progress::default() };
+        (self.state, self.progress) = (State::Converged, Some(progress));
     }
 
     /// Brings its state up to date. Returns whether it has made progress. What happens after it has
@@ -183,6 +195,8 @@ impl Item {
             has_run_once(&self.spec, progress) && !(self.must_complete && progress.running > 0);
         match convergence {
             _ if is_finished => Convergence::Converged { verify: Duration::ZERO },
+            // A step has no second attempt to wait for.
+            Convergence::Stuck(why) if self.step_of.is_some() => Convergence::Failed(why),
             Convergence::Converged { .. } if self.must_complete && progress.running > 0 => {
                 Convergence::Pending
             }

@@ -2,11 +2,17 @@
 //! deployment ends.
 
 mod handover;
+mod hold;
 mod item;
 mod order;
+mod prune;
 mod report;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use skep_input::duration::duration_text;
 use skep_objects::{cron::is_scheduled, service::is_job};
@@ -29,21 +35,21 @@ use crate::{
     plan::{check::check, writers::check_left},
     ports,
     references::by_id,
+    steps::Steps,
     swarm::name_of,
 };
 
 /// The time for which a service may be failing or unschedulable while a later deployment waits.
 /// That one is probably the fix.
 const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most names of pruned services that are stored.
-const REMOVED_MAX: usize = 10_000;
 
 /// A deployment that is running.
 pub struct Rollout {
     /// Each after those that it depends on.
     items: Vec<Item>,
-    /// The services that it removes first.
+    /// The services that it removes.
     pruned: Vec<Arc<Service>>,
+    steps: Steps,
     progress_at: Instant,
     /// Why a write was refused.
     refusal: Option<String>,
@@ -88,10 +94,18 @@ impl Rollout {
         if !deployment.prune {
             check_left(swarm.tables, items.iter().map(|item| &item.spec), &others)?;
         }
+        let mut pruned = if deployment.prune { others } else { Vec::new() };
+        pruned.extend(checked.old_steps.into_iter().cloned());
         // What others create after the start is not pruned.
-        let prunes = deployment.prune && deployment.state() == DeploymentState::Queued;
-        let pruned = if prunes { others } else { Vec::new() };
-        Ok(Rollout { items, pruned, progress_at: now, refusal: None })
+        if deployment.state() != DeploymentState::Queued {
+            let pending: HashSet<&str> =
+                deployment.pending_removals.iter().map(String::as_str).collect();
+            pruned.retain(|service| pending.contains(name_of(&**service)));
+        }
+        let is_rollback = deployment.origin != FILE_ORIGIN;
+        let steps =
+            Steps::new(swarm.tables, &deployment.stack, is_rollback, deployment.submitted_at);
+        Ok(Rollout { items, pruned, steps, progress_at: now, refusal: None })
     }
 
     /// Ends the deployment at its next step, because managers have refused a write.
@@ -110,18 +124,24 @@ impl Rollout {
         now: Instant,
         writes: &mut Vec<Write>,
     ) -> Option<Outcome> {
-        let applied: HashMap<u32, ChangeAction> =
-            deployment.applied.iter().map(|a| (a.index, a.action())).collect();
+        let applied: HashMap<u32, AppliedService> =
+            deployment.applied.iter().map(|applied| (applied.index, *applied)).collect();
         for item in &mut self.items {
-            item.applied = applied.get(&item.index).copied();
+            let applied = applied.get(&item.index);
+            item.applied = applied.map(AppliedService::action);
+            if applied.is_some_and(|applied| applied.is_skipped) {
+                item.skip();
+            }
             if item.assess(swarm, now) {
                 self.progress_at = now;
             }
         }
         let mut outcome = self.failure(deployment, successor, now);
         if outcome.is_none() {
-            self.prune(swarm, deployment, writes);
             let before = deployment.applied.len();
+            self.skip_steps(swarm, deployment, writes);
+            let waits_for_steps = hold::update(&mut self.items);
+            self.prune(swarm, deployment, waits_for_steps, writes);
             outcome = self
                 .apply_ready(swarm, deployment, now, writes)
                 .err()
@@ -132,7 +152,9 @@ impl Rollout {
         }
         deployment.set_state(DeploymentState::Started);
         report::set_progress(deployment, &self.items);
-        if outcome.is_none() && self.items.iter().all(|item| item.state != State::Pending) {
+        let has_ended = self.items.iter().all(|item| item.state != State::Pending)
+            && deployment.pending_removals.is_empty();
+        if outcome.is_none() && has_ended {
             outcome = Some(
                 match report::failures(&self.items, |item| !(item.is_optional && item.is_job())) {
                     Some(failures) => failed(failures),
@@ -165,9 +187,10 @@ impl Rollout {
         let idle = now - self.progress_at;
         if !deadline.is_zero() && idle >= deadline && idle >= deadline.saturating_add(pause()) {
             return Some(failed(format!(
-                "no progress for {}: {}",
+                "no progress for {}: {}{}",
                 duration_text(deadline),
-                report::unfinished(&self.items)
+                report::unfinished(&self.items),
+                report::not_removed(deployment)
             )));
         }
         let successor = successor?;
@@ -185,23 +208,30 @@ impl Rollout {
             && !self.items.iter().any(Item::is_working_job)
     }
 
-    /// Removed services go first: a renamed database must not run twice on one volume.
-    fn prune(&mut self, swarm: Swarm<'_>, deployment: &mut Deployment, writes: &mut Vec<Write>) {
-        if deployment.state() != DeploymentState::Queued {
-            return;
+    /// Ends the steps that need not run. They do not wait for their dependencies, so that they hold
+    /// nothing back.
+    fn skip_steps(
+        &mut self,
+        swarm: Swarm<'_>,
+        deployment: &mut Deployment,
+        writes: &mut Vec<Write>,
+    ) {
+        for position in 0..self.items.len() {
+            let item = &self.items[position];
+            let Some(service) = item.step_of.filter(|_| item.applied.is_none()) else { continue };
+            let skipped = self.steps.skipped(swarm, &item.spec, &self.items[service].spec);
+            let Some(action) = skipped else { continue };
+            let item = &mut self.items[position];
+            let job = swarm.service(item.name()).filter(|_| action == ChangeAction::Remove);
+            item.waits_for_earlier_run = job.is_some_and(|job| swarm.is_running(job));
+            if !item.waits_for_earlier_run {
+                writes.extend(job.cloned().map(Write::RemoveService));
+                item.applied = Some(action);
+                item.skip();
+                let (index, action) = (item.index, action.into());
+                deployment.applied.push(AppliedService { index, action, is_skipped: true });
+            }
         }
-        deployment.removed = self
-            .pruned
-            .iter()
-            .take(REMOVED_MAX)
-            .map(|service| name_of(&**service).to_owned())
-            .collect();
-        let live = self
-            .pruned
-            .iter()
-            .filter(|service| swarm.tables.get_text::<Service>(&service.id).is_some());
-        writes.extend(handover::pins(swarm.tables, &self.pruned, &self.items));
-        writes.extend(live.cloned().map(Write::RemoveService));
     }
 
     /// Applies each service whose dependencies are far enough, and whose ports and volumes are
@@ -217,20 +247,28 @@ impl Rollout {
         for position in 0..self.items.len() {
             let item = &self.items[position];
             let is_ready = item.applied.is_none()
+                && !item.is_held
                 && item.after.iter().all(|after| self.items[after.item].has_reached(after));
             if !is_ready || !ports_are_free(swarm, item, writes) {
                 continue;
             }
-            let item = &mut self.items[position];
             let live = swarm.service(item.name());
             let mut spec = item.spec.clone();
-            let action = compare::action(swarm, &mut spec, live.map(|live| &**live));
+            let action = match item.step_of.map(|service| &self.items[service].spec) {
+                Some(service) if self.steps.skipped(swarm, &spec, service).is_some() => continue,
+                Some(service) => self.steps.action(swarm, &mut spec, service),
+                None => compare::action(swarm, &mut spec, live.map(|live| &**live)),
+            };
+            let item = &mut self.items[position];
             // An update would stop a migration halfway, and start the next one beside it.
             item.waits_for_earlier_run = action != ChangeAction::Keep
                 && live.is_some_and(|live| {
                     is_job(live) && !is_scheduled(live) && swarm.is_running(live)
                 });
-            item.busy_volume = busy_volumes.first_of(&spec, live.map(|live| &**live));
+            // A step runs beside the old tasks of its service, also if that was renamed.
+            if item.step_of.is_none() {
+                item.busy_volume = busy_volumes.first_of(&spec, live.map(|live| &**live));
+            }
             match (action, live) {
                 _ if item.waits_for_earlier_run || item.busy_volume.is_some() => continue,
                 (ChangeAction::Keep, _) => {}
@@ -255,6 +293,7 @@ impl Rollout {
             deployment.applied.push(AppliedService {
                 index: item.index,
                 action: item.attempted.unwrap_or(action).into(),
+                is_skipped: false,
             });
             // The swarm does not show a write of this step yet.
             if action == ChangeAction::Keep {

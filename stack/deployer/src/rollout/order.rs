@@ -9,7 +9,7 @@ use skep_proto::{
 };
 
 use super::item::{Dependency, Item, PortHolder};
-use crate::{Refused, content::start_order, references::container};
+use crate::{Refused, content::start_order, references::container, steps::service_of};
 
 /// The services that a deployment applies, each after its dependencies, and with their credentials.
 pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item>, Refused> {
@@ -43,6 +43,9 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
         }
         positions.insert(item.name().to_owned(), items.len());
         items.push(item);
+    }
+    for item in &mut items {
+        item.step_of = service_of(&item.spec).and_then(|name| positions.get(name)).copied();
     }
     Ok(items)
 }

@@ -41,6 +41,9 @@ fn waiting_for(item: &Item, items: &[Item]) -> String {
     let awaited = item.after.iter().filter(|after| !items[after.item].has_reached(after));
     let mut names: Vec<String> = awaited.map(|after| items[after.item].name().to_owned()).collect();
     names.extend(item.port_holders.iter().map(|holder| format!("a port of {}", holder.name)));
+    if names.is_empty() && item.is_held {
+        names.push("the pre_start steps of the stack".to_owned());
+    }
     if names.is_empty() { String::new() } else { format!("waits for {}", listed(names, ", ")) }
 }
 
@@ -61,6 +64,16 @@ pub fn unfinished(items: &[Item]) -> String {
     });
     listed(underway.map(|item| describe(&report(item, items))).collect(), "; ")
         + &not_applied(items)
+}
+
+/// The services that still wait for their removal.
+pub fn not_removed(deployment: &Deployment) -> String {
+    match &deployment.pending_removals[..] {
+        [] => String::new(),
+        names => {
+            format!("; not removed, because a step has not ended: {}", listed(names.into(), ", "))
+        }
+    }
 }
 
 /// A service that has not converged: how far it is, and what is wrong.

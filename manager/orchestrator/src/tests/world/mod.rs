@@ -264,6 +264,11 @@ impl World {
         self.write(|tx| set_state(tx, &task.parse().unwrap(), state)).await;
     }
 
+    /// The same, perhaps as the first report after a restart of its engine.
+    pub async fn end_as(&self, task: &str, state: TaskState, was_node_away: bool) {
+        self.write(|tx| report(tx, &task.parse().unwrap(), state, was_node_away)).await;
+    }
+
     /// All machines restart before the leader misses them, and report their containers as gone.
     pub async fn reboot(&self) {
         self.write(|tx| {

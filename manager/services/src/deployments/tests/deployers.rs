@@ -11,7 +11,7 @@ use skep_proto::{
 
 use super::world::*;
 
-async fn deployer(world: &World) -> Author {
+pub(super) async fn deployer(world: &World) -> Author {
     let digest = [7; 32];
     let credential = UserCredential {
         digest: digest.to_vec().into(),
@@ -28,7 +28,7 @@ async fn deployer(world: &World) -> Author {
     Author(Identity::User { name: "ci".into(), digest })
 }
 
-async fn allow(world: &World, exceptions: &[&str]) {
+pub async fn allow(world: &World, exceptions: &[&str]) {
     let exceptions = exceptions.iter().map(|text| text.to_string()).collect();
     let policy = StackPolicy { warnings: Vec::new(), stack: "shop".into(), exceptions };
     world.store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();

@@ -4,8 +4,11 @@
 mod deployers;
 mod faults;
 mod history;
+mod kinds;
+mod one_offs;
 mod outcomes;
 mod protection;
 mod random;
+mod steps;
 pub(crate) mod world;
 mod writers;

@@ -1,0 +1,141 @@
+//! The job of one `skep run`. The leader keeps it only while this command waits for its task.
+
+use std::time::Duration;
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::Stored as _,
+    wait::{Progress, Stop, Wait},
+};
+use skep_objects::task::{has_ended, is_wanted, state};
+use skep_proto::{
+    skep::{CreateOneOffRequest, OneOffOptions, StartOneOffRequest, WaitOneOffRequest},
+    swarmkit::{Service, Task, TaskState},
+};
+use tokio::time::{Instant, timeout};
+use tonic::Code;
+
+/// A preparation that takes longer is mentioned: it pulls the image.
+const SLOW_START: Duration = Duration::from_secs(5);
+/// The lease covers a removal that fails, so the command does not wait long for it.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A job that the leader has created.
+pub struct Job<'c> {
+    pub connection: &'c Connection,
+    id: String,
+}
+
+/// Whether the task has ended, or the swarm has given it up.
+pub fn is_over(task: &Task) -> bool {
+    has_ended(task) || !is_wanted(task)
+}
+
+/// Whether the command was started and has exited. An engine also reports an exit code for a
+/// container that it could not start.
+pub fn has_run(task: &Task) -> bool {
+    task.status.as_ref().is_some_and(|status| {
+        status.state() == TaskState::Complete || status.err.starts_with("task: non-zero exit")
+    })
+}
+
+impl<'c> Job<'c> {
+    pub async fn create(
+        connection: &'c Connection,
+        service: &Service,
+        options: OneOffOptions,
+    ) -> Result<Job<'c>, Failure> {
+        let request = CreateOneOffRequest {
+            service_id: service.id.clone(),
+            key: format!("{:08x}", rand::random::<u32>()),
+            options: Some(options),
+        };
+        let create = async || match connection
+            .deployments()
+            .create_one_off(connection.request(request.clone()))
+            .await
+        {
+            Ok(reply) => Ok(reply.into_inner().job_id),
+            Err(status) if status.code() == Code::Unimplemented => Err(Failure::Invalid(
+                "a stock or older manager cannot run one-off tasks; upgrade all managers".into(),
+            )),
+            Err(status) => Err(Failure::call(format!("run {}", service.name()))(status)),
+        };
+        Ok(Job { connection, id: Wait::new(None, false).retry(create).await? })
+    }
+
+    /// Waits until the task has its container, or is over. Says what it waits for.
+    pub async fn prepared(&self) -> Result<Task, Failure> {
+        self.wait_until(|task| state(task) >= TaskState::Ready as i32 || is_over(task)).await
+    }
+
+    pub async fn start(&self) -> Result<(), Failure> {
+        let start = async || {
+            let request = self.connection.request(StartOneOffRequest { job_id: self.id.clone() });
+            let reply = self.connection.deployments().start_one_off(request).await;
+            reply.map(drop).map_err(Failure::call("start the task"))
+        };
+        Wait::new(None, false).retry(start).await
+    }
+
+    /// Waits until the task is over.
+    pub async fn ended(&self) -> Result<Task, Failure> {
+        self.wait_until(is_over).await
+    }
+
+    /// Renews the lease. Returns only if that is not possible.
+    pub async fn keep(&self) -> Failure {
+        loop {
+            if let Err(failure) = self.wait_until(|_| false).await {
+                return failure;
+            }
+        }
+    }
+
+    /// Removes the job, which stops its task.
+    pub async fn remove(&self) {
+        let removal = timeout(REMOVE_TIMEOUT, Service::remove(self.connection, &self.id, false));
+        let is_gone = |status: tonic::Status| status.code() == Code::NotFound;
+        if !removal.await.is_ok_and(|removed| removed.err().is_none_or(is_gone)) {
+            eprintln!("Warning: the task was not removed; the leader does that in about 30 s");
+        }
+    }
+
+    async fn wait_until(&self, is_done: impl Fn(&Task) -> bool) -> Result<Task, Failure> {
+        let (mut version, began) = (0, Instant::now());
+        let poll = async || {
+            let request = WaitOneOffRequest { job_id: self.id.clone(), version };
+            let reply =
+                self.connection.deployments().wait_one_off(self.connection.request(request)).await;
+            let task = match reply {
+                Ok(reply) => reply.into_inner().task,
+                Err(status) if status.code() == Code::NotFound => {
+                    return Err(Failure::Invalid(
+                        "the task was removed: with its stack, by somebody else, or because the leader has not heard from this command for 30 s"
+                            .into(),
+                    ));
+                }
+                Err(status) => return Err(Failure::call("follow the task")(status)),
+            };
+            let Some(task) = task else { return Ok(Progress::Streaming) };
+            version = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
+            let error = task.status.as_ref().map_or("", |status| &status.err);
+            Ok(if is_done(&task) {
+                Progress::Done(task)
+            } else if state(&task) >= TaskState::Ready as i32 {
+                Progress::Streaming
+            } else if !error.is_empty() {
+                Progress::Running(format!("Waiting for a node: {}", one_line(error)))
+            } else if began.elapsed() >= SLOW_START {
+                Progress::Running("Waiting for the node to prepare the task".into())
+            } else {
+                Progress::Streaming
+            })
+        };
+        Wait::new(None, false).poll(poll).await.map_err(|stop| match stop {
+            Stop::Failed(failure) => failure,
+            Stop::Interrupted | Stop::TimedOut(_) => Failure::Paused("interrupted".into()),
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! `skep run`. `job` creates and follows the task, and `output` carries what it writes.
+
+mod job;
+mod output;
+
+use std::{
+    io::{self, IsTerminal as _},
+    pin::pin,
+};
+
+use skep_ctl_base::{
+    connect::Connection,
+    console::interrupted,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    resolve::{named, resolve},
+    session::Session,
+};
+use skep_objects::{labels, task::has_ended};
+use skep_proto::{
+    skep::{OneOffOptions, one_off_options::Entrypoint},
+    swarmkit::{Service, Task, TaskState, task_status::RuntimeStatus},
+};
+use skep_stack::{Search, Source, project_name};
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::{job::Job, output::Output};
+use super::{stdio::Printer, terminal::RawMode, variables};
+
+/// Run a command in a new task with the image, variables, secrets, networks and volumes of a service
+///
+/// The service need not have a running task. The new one gets no traffic, and is removed when this
+/// command ends. The exit code is that of the command, or 125 if skep itself fails.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep run shop_web ./manage.py migrate
+  skep run -it shop_web sh
+  skep run --entrypoint ls shop_db -l /var/lib/postgresql")]
+pub struct Run {
+    /// Pass the keys of your terminal to the command; needs -t
+    #[arg(short, long)]
+    interactive: bool,
+    /// Give the command a terminal
+    #[arg(short, long)]
+    tty: bool,
+    /// User in the container
+    #[arg(short, long, value_name = "NAME|UID[:GROUP]")]
+    user: Option<String>,
+    /// Set an environment variable; without a value, to the one that it has here
+    #[arg(short, long, value_name = "KEY[=VALUE]")]
+    env: Vec<String>,
+    /// Working directory in the container
+    #[arg(short, long, value_name = "PATH")]
+    workdir: Option<String>,
+    /// Entrypoint in place of that of the service and the image; '' for none
+    #[arg(long, value_name = "COMMAND")]
+    entrypoint: Option<String>,
+    /// The service; then the command and its arguments [default: those of the service]
+    #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_names = ["SERVICE", "COMMAND"], add = NameArg::SERVICE)]
+    words: Vec<String>,
+}
+
+impl Run {
+    /// Runs the command, and ends with its exit code.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        let (connection, options) = (&session.connection, self.options()?);
+        let service = find_service(connection, &self.words[0]).await?;
+        let mut stopped = pin!(stop_signal()?);
+        let job = Job::create(connection, &service, options).await?;
+        let (printer, mut mode) = (Printer::start()?, None);
+        let outcome = tokio::select! {
+            biased;
+            // The reader of the output may be what the user is waiting for.
+            code = &mut stopped => {
+                drop(mode);
+                job.remove().await;
+                return Err(Failure::Exited(code));
+            }
+            outcome = self.follow(&job, &printer, &mut mode) => outcome,
+        };
+        job.remove().await;
+        let printed = printer.finish().await;
+        drop(mode);
+        printed?;
+        result(&outcome?)
+    }
+
+    /// Returns the task when it has ended, and its output is complete.
+    async fn follow(
+        &self,
+        job: &Job<'_>,
+        printer: &Printer,
+        mode: &mut Option<RawMode>,
+    ) -> Result<Task, Failure> {
+        let task = job.prepared().await?;
+        if job::is_over(&task) {
+            return Ok(task);
+        }
+        let output = Output::open(job, &task.id, self.tty, self.interactive).await?;
+        if self.interactive {
+            *mode = Some(RawMode::enter()?);
+        } else if rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
+            && !io::stdin().is_terminal()
+        {
+            eprintln!("Warning: {NO_PIPED_INPUT}");
+        }
+        job.start().await?;
+        output.print(job, printer).await
+    }
+
+    fn options(&self) -> Result<OneOffOptions, Failure> {
+        if self.interactive && !io::stdin().is_terminal() {
+            return Err(Failure::Usage(NO_PIPED_INPUT.into()));
+        }
+        if self.interactive && !self.tty {
+            return Err(Failure::Usage("-i needs a terminal for the command; write -it".into()));
+        }
+        let after_dashes = self.words[1..].strip_prefix(&["--".to_owned()]);
+        let command = after_dashes.unwrap_or(&self.words[1..]);
+        // Options are arguments for an entrypoint, but more often they are misplaced.
+        if after_dashes.is_none()
+            && self.entrypoint.is_none()
+            && command.first().is_some_and(|word| word.starts_with('-'))
+        {
+            return Err(Failure::Usage(
+                "write options before the service (skep run -it web sh), or -- before arguments that begin with a dash"
+                    .into(),
+            ));
+        }
+        let (entrypoint, command) = match (self.entrypoint.as_deref(), command) {
+            (Some(""), []) => return Err(Failure::Usage("--entrypoint '' needs a command".into())),
+            // A spec cannot clear the entrypoint of its image, only replace it.
+            (Some(""), [program, arguments @ ..]) => (Some(program.as_str()), arguments),
+            given => given,
+        };
+        Ok(OneOffOptions {
+            command: command.to_vec(),
+            entrypoint: entrypoint.map(|program| Entrypoint { words: vec![program.to_owned()] }),
+            env: variables(&self.env),
+            user: self.user.clone(),
+            working_dir: self.workdir.clone(),
+            tty: self.tty,
+            stdin: self.interactive,
+        })
+    }
+}
+
+/// An engine never closes the input of a task, so the command would wait for its end for ever.
+const NO_PIPED_INPUT: &str =
+    "a one-off task gets no piped input; pass that to a running task with 'skep exec -i'";
+
+/// In the folder of a project its own service comes first, since `db` may also begin an ID.
+async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
+    let source = Source { env: crate::stack::files::variables(), ..Source::default() };
+    if let Ok(project) = project_name(&Search { source, ..Search::default() })
+        && let Some(service) = named::<Service>(connection, &format!("{project}_{given}")).await?
+        && labels::stack(&service) == Some(project.as_str())
+    {
+        return Ok(service);
+    }
+    resolve(connection, given).await
+}
+
+/// Resolves with the exit code for the first signal that asks this process to end.
+fn stop_signal() -> io::Result<impl Future<Output = u8>> {
+    let (mut terminated, mut hung_up) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+    Ok(async move {
+        let kind = tokio::select! {
+            () = interrupted() => SignalKind::interrupt(),
+            _ = terminated.recv() => SignalKind::terminate(),
+            _ = hung_up.recv() => SignalKind::hangup(),
+        };
+        128 + kind.as_raw_value() as u8
+    })
+}
+
+fn result(task: &Task) -> Result<(), Failure> {
+    let status = task.status.clone().unwrap_or_default();
+    let code = match &status.runtime_status {
+        Some(RuntimeStatus::Container(container)) => container.exit_code,
+        None => 0,
+    };
+    match status.state() {
+        TaskState::Complete => Ok(()),
+        TaskState::Failed if code > 0 && job::has_run(task) => {
+            Err(Failure::Exited(code.try_into().unwrap_or(u8::MAX)))
+        }
+        _ if has_ended(task) && !status.err.is_empty() => {
+            Err(Failure::Invalid(format!("the task has failed: {}", one_line(&status.err))))
+        }
+        _ => Err(Failure::Invalid(
+            "the task was stopped, as when its node is lost or drained; the command may have done a part of its work"
+                .into(),
+        )),
+    }
+}

@@ -19,9 +19,12 @@ async fn a_one_off_task_has_the_data_the_output_and_the_terminal() {
     machine.sh(&deploy("echo migrated > /data/state"));
 
     // Its lease ends while the rest is tested.
-    let killed = machine.converse("exec skep run shop_web sh -c 'echo up; exec sleep 999'");
+    let mut killed = machine.converse(
+        "skep run shop_web sh -c 'echo up; exec sleep 999' & read line; kill -9 $!; echo killed",
+    );
     killed.expect("up");
-    drop(killed);
+    killed.send("\n");
+    killed.expect("killed");
 
     machine.refuses(&deploy("echo no such table >&2; exit 1"), 3, "| no such table");
     let command = "skep run -e A=1 -u 12 -w /data shop_web \

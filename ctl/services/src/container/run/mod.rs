@@ -27,7 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::{job::Job, output::Output};
 use super::{stdio::Printer, terminal::RawMode, variables};
 
-/// Run a command in a new task with the image, variables, secrets, networks and volumes of a service
+/// Run a command in a new task with the image, secrets, networks and volumes of a service
 ///
 /// The service need not have a running task. The new one gets no traffic, and is removed when this
 /// command ends. The exit code is that of the command, or 125 if skep itself fails.

@@ -99,7 +99,12 @@ impl VolumeCommand {
     pub fn is_bulk(&self) -> bool {
         matches!(
             self.action(),
-            Action::Send | Action::SendLast | Action::Receive | Action::Pack | Action::Unpack
+            Action::Send
+                | Action::SendLast
+                | Action::Receive
+                | Action::Pack
+                | Action::Unpack
+                | Action::UnpackPlain
         )
     }
 }

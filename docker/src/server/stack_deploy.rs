@@ -8,10 +8,10 @@ use std::{sync::Arc, time::Duration};
 use axum::extract::Request;
 use http::{StatusCode, header::USER_AGENT};
 use parking_lot::Mutex;
-use skep_objects::{labels, quote::bare, volumes::spec_name};
+use skep_objects::{host_paths::is_compose, labels, quote::bare, volumes::spec_name};
 use skep_proto::{
     skep::{CancelDeploymentsRequest, WaitDeploymentRequest},
-    swarmkit::ServiceSpec,
+    swarmkit::{ListServicesRequest, ServiceSpec, list_services_request::Filters},
 };
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
@@ -68,6 +68,7 @@ impl StackDeploy {
         }
         if let Some(stack) = parameters.any_filters()?.labels("label").remove(labels::STACK) {
             let replaced = wait_for_turn(context, &stack).await?;
+            refuse_project(context, &stack).await?;
             *self.0.lock() = State::Deploying { stack, replaced, services: Vec::new() };
         }
         Ok(())
@@ -112,6 +113,24 @@ impl StackDeploy {
             ))
         })
     }
+}
+
+/// The command would give the file of a Compose project another meaning, and has no option to ask
+/// for that.
+async fn refuse_project(context: &Context, stack: &str) -> Result<(), ApiError> {
+    let labels = [(labels::STACK.to_owned(), stack.to_owned())].into();
+    let request = ListServicesRequest { filters: Some(Filters { labels, ..Default::default() }) };
+    let services = context.swarm().await?.list_services(request).await?.into_inner().services;
+    if !services.iter().filter_map(|service| service.spec.as_ref()).any(is_compose) {
+        return Ok(());
+    }
+    let stack = bare(stack);
+    let text = format!(
+        "stack {stack} was deployed with 'skep up', so nothing was changed: with this command, its \
+         services could lose their files and their data; use 'skep up', or convert it with \
+         'skep stack deploy --convert --prune -c FILE {stack}'"
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, text))
 }
 
 /// A newer deployment replaces this one by itself, and must not end with it.

@@ -68,6 +68,10 @@ checks! {
     skep::WaitDeploymentRequest: |request, scope| scope.require(View, Some(&request.stack));
     skep::CancelDeploymentsRequest: |request, scope| scope.require(Operate, Some(&request.stack));
     skep::ClearDeploymentsRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::ListStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::ListStackObstaclesRequest: |request, scope| deployer_of(scope, &request.stack)?.obstacles(request);
+    skep::SeedVolumeRequest: |request, scope| deployer_of(scope, &request.stack)?.seed(request);
+    skep::RemoveStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::GetPolicyRequest: |request, scope| scope.require(View, Some(&request.stack));
 }
 
@@ -80,6 +84,11 @@ fn checker_for_new<'c>(
     let stack = stack_in(annotations).ok_or_else(|| {
         Refusal::Denied(format!("a {kind} outside of a stack needs the permission 'administer'; give it the label {STACK}=STACK, and a name that begins with STACK_"))
     })?;
+    scope.require(Deploy, Some(stack)).map(|()| Checker::new(scope.tables, stack))
+}
+
+/// The checker for a stack that the user may deploy.
+fn deployer_of<'c>(scope: &Scope<'c>, stack: &'c str) -> Result<Checker<'c>, Refusal> {
     scope.require(Deploy, Some(stack)).map(|()| Checker::new(scope.tables, stack))
 }
 

@@ -14,6 +14,7 @@ pub mod canary;
 mod change;
 mod cluster_volumes;
 mod dirty;
+mod group_release;
 mod holders;
 mod job_progress;
 mod job_run;

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use skep_objects::{
+    data_group::DataGroup,
     names, pinned_data,
     task::{id, is_alive},
     volumes::{mounts_any, of_slot, other_data},
+    writers::mounted_volumes,
 };
 use skep_proto::{
     ids::NodeId,
@@ -14,7 +16,7 @@ use skep_proto::{
     swarmkit::{Service, Task, TaskState},
 };
 use skep_resources::{ReadError, RecordError, Typed as _, sticky, volumes};
-use skep_scheduler::data;
+use skep_scheduler::{data, path_check};
 use skep_store::{By, Tables, Tx};
 
 /// Moves a pin to another node, or removes it. It has no lock afterwards, and the new node is said
@@ -42,13 +44,18 @@ fn dependent_slots(
     if data::has_removed_owner(tables, pin) {
         slots.extend(sticky::get(tables, &pin.service_name, pin.slot)?);
     }
+    let specs = tables.all::<Service>().filter_map(|service| service.spec.as_ref());
+    let mounts = |spec| mounted_volumes(spec).iter().any(|volume| volume.name == pin.name);
+    let groups =
+        Vec::from_iter(specs.filter_map(|spec| DataGroup::of(spec).filter(|_| mounts(spec))));
     for service in tables.all::<Service>() {
         let Some(spec) = &service.spec else { continue };
+        let is_of_group = DataGroup::of(spec).is_some_and(|group| groups.contains(&group));
         if to.is_none() && other_data(spec.task.as_deref()).is_some() {
             continue;
         }
         for slot in sticky::slots(tables, names::service(service)) {
-            if of_slot(spec, slot).iter().any(|volume| volume.name == pin.name) {
+            if is_of_group || of_slot(spec, slot).iter().any(|volume| volume.name == pin.name) {
                 slots.extend(sticky::get(tables, names::service(service), slot)?);
             }
         }
@@ -64,19 +71,21 @@ pub fn update_waiting_tasks(tx: &mut Tx, names: &[String]) -> Result<(), RecordE
     let unassigned = states.flat_map(|state| tx.find::<Task>(By::TaskState(state)));
     let waiting: Vec<Arc<Task>> =
         unassigned.filter(|task| is_alive(task) && mounts_any(task, names)).cloned().collect();
-    for old in waiting {
-        let (Some(id), Some(service)) = (id(&old), tx.get_text::<Service>(&old.service_id)) else {
-            continue;
-        };
-        let mut task = Task::clone(&old);
-        set_label(&mut task, None);
-        let node = data::node_for(tx, service, &task).ok().flatten();
-        if node != pinned_node(&old) || data::is_waiting(&old) {
-            tx.modify::<Task>(&id, |task| {
-                set_label(task, node);
-                task.status.get_or_insert_default().err.clear();
-            })?;
-        }
+    waiting.iter().try_for_each(|task| update_task(tx, task))
+}
+
+/// Has the scheduler look again at an unassigned task, if its data may let it go elsewhere now.
+pub fn update_task(tx: &mut Tx, old: &Task) -> Result<(), RecordError> {
+    let (Some(id), Some(service)) = (id(old), tx.get_text::<Service>(&old.service_id)) else {
+        return Ok(());
+    };
+    let node = data::node_without_label(tx, service, old).ok().flatten();
+    if node != pinned_node(old) || data::is_waiting(old) {
+        tx.modify::<Task>(&id, |task| {
+            set_label(task, node);
+            path_check::clear(task);
+            task.status.get_or_insert_default().err.clear();
+        })?;
     }
     Ok(())
 }

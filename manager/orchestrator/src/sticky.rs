@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use skep_objects::{
+    data_group::DataGroup,
+    host_paths::{self, had_paths, is_compose, lacked_path},
     names,
     sticky::is_sticky_slot,
     task::{has_ended, id, is_on_worker, is_wanted, state},
@@ -15,15 +17,17 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::NodeId,
+    local_data::{local_data, spec_needs_local_data},
     skep::{StickySlot, VolumePin},
     sticky::{self as label, pinned_node},
     swarmkit::{Node, Service, Task, TaskState},
 };
-use skep_resources::{ReadError, RecordError, sticky as records, volumes};
-use skep_scheduler::data;
+use skep_resources::{ReadError, RecordError, data_groups::Members, sticky as records, volumes};
+use skep_scheduler::{data, path_check};
 use skep_store::{BATCH_CHANGES_MAX, By, StoreError, Tables, Tx};
 
 use super::{
+    group_release,
     nodes::is_lost,
     pins,
     restart::node_of,
@@ -61,7 +65,9 @@ pub(super) fn data_node(
     slot: u64,
     tasks: &[&Arc<Task>],
 ) -> Option<NodeId> {
-    let running = tasks.iter().filter(|task| occupies(tables, task)).max_by_key(|task| state(task));
+    let tasks = tasks.iter().filter(|task| shows_data(service, task));
+    let running =
+        tasks.clone().filter(|task| occupies(tables, task)).max_by_key(|task| state(task));
     if let Some(task) = running {
         return task.node_id.parse().ok();
     }
@@ -69,19 +75,30 @@ pub(super) fn data_node(
     if let Some(record) = records::get(tables, names::service(service), slot).ok()? {
         return record.node_id.parse().ok();
     }
-    let assigned = tasks.iter().filter(|task| !task.node_id.is_empty());
+    let assigned = tasks.filter(|task| !task.node_id.is_empty());
     assigned.max_by_key(|task| state(task) != TaskState::Rejected as i32)?.node_id.parse().ok()
 }
 
+/// Whether the node of a task says where the data of its slot is. A service of a Compose project
+/// that gets its first data must be free to go where that exists.
+fn shows_data(service: &Service, task: &Task) -> bool {
+    let had_none = || task.spec.as_deref().is_none_or(|spec| local_data(spec).is_empty());
+    let is_misplaced = service.spec.as_ref().is_some_and(|spec| {
+        is_compose(spec) && (lacked_path(task) || spec_needs_local_data(spec) && had_none())
+    });
+    !is_misplaced && !path_check::is_on_trial(task)
+}
+
 /// Whether the task is wanted, and a node that is up has it.
-fn occupies(tables: &Tables, task: &Task) -> bool {
+pub(super) fn occupies(tables: &Tables, task: &Task) -> bool {
     is_wanted(task) && is_on_worker(task) && !must_stop(task) && !is_lost(node_of(task, tables))
 }
 
 /// Pins a new task of the service, if its sticky slot or one of its volumes has a node.
 pub fn pin(tables: &Tables, source: TaskSource<'_>, task: &mut Task) {
     let service = source.service();
-    if let (true, Ok(service_id)) = (is_sticky_slot(tables, source), service.id.parse()) {
+    let has_own_node = is_sticky_slot(tables, source) && DataGroup::of_service(service).is_none();
+    if let (true, Ok(service_id)) = (has_own_node, service.id.parse()) {
         let tasks = tasks_at(tables, SlotId { service: service_id, slot: Slot::Number(task.slot) });
         label::pin(task, data_node(tables, service, task.slot, &tasks));
     }
@@ -101,10 +118,23 @@ pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<
     }
     let tasks = tasks_at(tx, at);
     let Some(node) = data_node(tx, service, slot, &tasks) else { return Ok(()) };
-    let running =
-        tasks.into_iter().find(|task| occupies(tx, task) && task.node_id == node.as_str()).cloned();
+    let is_there = |task: &&Arc<Task>| {
+        occupies(tx, task) && task.node_id == node.as_str() && shows_data(service, task)
+    };
+    let running = tasks.into_iter().find(is_there).cloned();
+    // The slot of a member follows its group, and must not pin a volume anywhere else.
+    if let Some(members) = Members::of_service(tx, service) {
+        return match running.filter(|task| had_paths(task) && members.node(tx) == Ok(Some(node))) {
+            Some(task) => data::record(tx, service, &task, node),
+            None => Ok(()),
+        };
+    }
     records::set(tx, names::service(service), slot, Some(node))?;
     if let Some(task) = running {
+        if let Some(spec) = source.spec().filter(|_| had_paths(&task)) {
+            let paths = host_paths::of_task(spec, task.spec.as_deref());
+            records::add_paths(tx, names::service(service), slot, paths)?;
+        }
         return volumes::pin_for_task(tx, &task, node.as_str());
     }
     for volume in source.spec().into_iter().flat_map(|spec| of_slot(spec, slot)) {
@@ -168,15 +198,18 @@ pub fn is_waiting(task: &Task) -> bool {
 
 /// Releases slots of the service with this name, or moves them `to` another node. Without a slot it
 /// takes those whose tasks wait, or all of a service without tasks. Returns their former records.
+/// A data group is released as a whole.
 pub fn release(
     tx: &mut Tx,
     name: &str,
     slot: Option<u64>,
     to: Option<NodeId>,
 ) -> Result<Vec<StickySlot>, ReleaseError> {
-    let service = tx
-        .find_one::<Service>(By::Name(name.to_owned()))
-        .and_then(|service| service.id.parse().ok());
+    let stored = tx.find_one::<Service>(By::Name(name.to_owned())).cloned();
+    if let Some(members) = stored.as_ref().and_then(|service| Members::of_service(tx, service)) {
+        return group_release::release(tx, &members, name, to);
+    }
+    let service = stored.and_then(|service| service.id.parse().ok());
     let tasks = service.into_iter().flat_map(|id| tx.find::<Task>(By::Service(id)));
     let tasks: Vec<Arc<Task>> =
         tasks.filter(|task| is_wanted(task) && !has_ended(task)).cloned().collect();
@@ -238,28 +271,39 @@ fn release_pins(
     let mut found: Vec<VolumePin> = skep_resources::list(tx, &[]).flatten().collect();
     found.retain(|pin| released.iter().any(|record| uses(record, pin)));
     for pin in &found {
-        let volume = &pin.name;
-        let is_other_user = |task: &Arc<Task>| {
-            is_wanted(task)
-                && !has_ended(task)
-                && task.job_iteration.is_none()
-                && label::required_node(task).is_some_and(|node| node.as_str() == pin.node_id)
-                && !service_name(task).eq_ignore_ascii_case(name)
-                && of_task(task).iter().any(|mounted| mounted.name == *volume)
-        };
-        if !(is_own(pin) || data::has_removed_owner(tx, pin))
-            || tx.all::<Task>().any(is_other_user)
-            || volumes::active_operation(tx, volume).is_some()
-        {
-            return Err(ReleaseError::Refused(format!(
-                "volume {volume} was pinned by hand, or not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
-            )));
-        }
+        check_pin(tx, pin, name, |service| service.eq_ignore_ascii_case(name))?;
         if !kept.iter().any(|record| uses(record, pin)) {
             pins::relocate(tx, pin, to)?;
         }
     }
     Ok(found.into_iter().map(|pin| pin.name).collect())
+}
+
+/// A release of `name` may change a pin that only the released services need.
+pub(super) fn check_pin(
+    tables: &Tables,
+    pin: &VolumePin,
+    name: &str,
+    is_released: impl Fn(&str) -> bool,
+) -> Result<(), ReleaseError> {
+    let volume = &pin.name;
+    let is_other_user = |task: &Arc<Task>| {
+        is_wanted(task)
+            && !has_ended(task)
+            && task.job_iteration.is_none()
+            && label::required_node(task).is_some_and(|node| node.as_str() == pin.node_id)
+            && !is_released(service_name(task))
+            && of_task(task).iter().any(|mounted| mounted.name == *volume)
+    };
+    if !(is_released(&pin.service_name) || data::has_removed_owner(tables, pin))
+        || tables.all::<Task>().any(is_other_user)
+        || volumes::active_operation(tables, volume).is_some()
+    {
+        return Err(ReleaseError::Refused(format!(
+            "volume {volume} was pinned by hand, or not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
+        )));
+    }
+    Ok(())
 }
 
 fn choose(

@@ -1,12 +1,14 @@
 //! Where a task must run because of its data: on the node of its sticky slot, and of its pinned
-//! volumes. Tasks of global services come with their nodes, and only obey locks.
+//! volumes, or on that of its data group. Tasks of global services come with their nodes, and only
+//! obey locks.
 
 use std::sync::Arc;
 
 use skep_objects::{
     constraint::Constraints,
-    data_wait::WAITING,
-    names,
+    data_wait::{WAITING, WAITING_FOR_GROUP},
+    host_paths, names,
+    one_off::as_task_of_slot,
     pinned_data::{self, Obstacle},
     settings::ServiceSettings,
     sticky::is_sticky,
@@ -19,7 +21,11 @@ use skep_proto::{
     sticky::pinned_node,
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{ReadError, RecordError, sticky, volumes};
+use skep_resources::{
+    ReadError, RecordError,
+    data_groups::{Members, Split},
+    sticky, volumes,
+};
 use skep_store::{By, Tables, Tx};
 
 pub use skep_objects::data_wait::{NODE_UNKNOWN, is_waiting};
@@ -36,6 +42,9 @@ pub enum DataWait {
          'skep volume pin --add' for a second volume of that name", .0.name, .0.hostname
     )]
     Apart(Box<VolumePin>),
+    /// The data of its group is on several nodes.
+    #[error("{WAITING_FOR_GROUP}: {0}")]
+    Group(#[from] Split),
     /// A backup must not run on an empty volume.
     #[error(
         "{WAITING} {0}, which is on no node or on several; name the node with 'skep volume pin'"
@@ -84,7 +93,17 @@ pub fn node_for(
 ) -> Result<Option<NodeId>, DataWait> {
     let (mounted, is_sticky, labelled) =
         (of_task(task), is_sticky(tables, service), pinned_node(task));
-    if !task.node_id.is_empty() || mounted.is_empty() && !is_sticky {
+    if !task.node_id.is_empty() {
+        return Ok(labelled);
+    }
+    if let Some((service, task)) = as_task_of_slot(tables, service, task) {
+        let node = node_for(tables, &service, &task)?;
+        return Ok(node.or_else(|| crate::one_off::node_with_files(tables, &service, &task)));
+    }
+    if let Some(members) = Members::of_service(tables, service) {
+        return Ok(members.node(tables)?.or(labelled));
+    }
+    if mounted.is_empty() && !is_sticky {
         return Ok(labelled);
     }
     let record = match sticky::get(tables, names::service(service), task.slot) {
@@ -99,6 +118,17 @@ pub fn node_for(
     }
     let candidates = slot.common_pins(&ServiceSettings::of_service(service))?;
     Ok(slot.choose(candidates).or(labelled).or_else(|| slot.first_node()))
+}
+
+/// The same, whatever the task's label names.
+pub fn node_without_label(
+    tables: &Tables,
+    service: &Service,
+    task: &Task,
+) -> Result<Option<NodeId>, DataWait> {
+    let mut task = task.clone();
+    skep_proto::sticky::pin(&mut task, None);
+    node_for(tables, service, &task)
 }
 
 /// Checks that no lock and no wrong data keeps the task from its volumes on this node.
@@ -153,17 +183,26 @@ fn is_outdated(tables: &Tables, name: &str, node: NodeId) -> bool {
         && !volumes::is_pinned_on(tables, name, node.as_str())
 }
 
-/// Records where the data of a task is, in the transaction that assigns it.
-pub(crate) fn record(
+/// Records where the data of a task is: in the transaction that assigns it, or once it has shown
+/// that the node has its host paths.
+pub fn record(
     tx: &mut Tx,
     service: &Service,
     task: &Task,
     node: NodeId,
 ) -> Result<(), RecordError> {
-    if is_sticky(tx, service) {
+    if let Some((service, task)) = as_task_of_slot(tx, service, task) {
+        return record(tx, &service, &task, node);
+    }
+    if let Some(members) = Members::of_service(tx, service) {
+        members.pin_volumes(tx, task, node.as_str())?;
+    }
+    if let Some(spec) = service.spec.as_ref().filter(|_| is_sticky(tx, service)) {
         // An unreadable record stays as it is. The task's label names the node.
         if sticky::get(tx, names::service(service), task.slot).is_ok() {
             sticky::set(tx, names::service(service), task.slot, Some(node))?;
+            let paths = host_paths::of_task(spec, task.spec.as_deref());
+            sticky::add_paths(tx, names::service(service), task.slot, paths)?;
         }
         volumes::pin_for_task(tx, task, node.as_str())?;
     }

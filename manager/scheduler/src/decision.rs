@@ -11,7 +11,7 @@ use skep_proto::{
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{data, data_check, placement::node_accepts_tasks, volumes::claim};
+use crate::{data, data_check, path_check, placement::node_accepts_tasks, volumes::claim};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -123,6 +123,7 @@ impl Decision {
                     task.assigned_generic_resources.clone_from(claimed);
                     task.volumes.clone_from(volumes);
                     data_check::finish(task);
+                    path_check::finish(task, *node);
                     task.status = Some(TaskStatus {
                         state: TaskState::Assigned.into(),
                         timestamp,
@@ -165,6 +166,15 @@ fn claim_data(tx: &mut Tx, id: TaskId, task: &Task, node: NodeId) -> Result<Outc
         explain_wait(tx, id, &wait.to_string())?;
         return Ok(Outcome::Held);
     }
+    if !path_check::is_answered(task, node, tx.now())
+        && path_check::is_needed(tx, &service, task, node)
+    {
+        // The leader looks again by itself at a task that waits for a path.
+        if !path_check::is_waiting(task) {
+            tx.modify::<Task>(&id, |task| path_check::request(task, node))?;
+        }
+        return Ok(Outcome::Held);
+    }
     if !data_check::is_answered(task, node, tx.now())
         && !data_check::pins(tx, task, node).is_empty()
     {
@@ -172,7 +182,9 @@ fn claim_data(tx: &mut Tx, id: TaskId, task: &Task, node: NodeId) -> Result<Outc
         tx.modify::<Task>(&id, |task| data_check::request(task, node))?;
         return Ok(Outcome::Held);
     }
-    data::record(tx, &service, task, node)?;
+    if !path_check::is_unchecked_on(task, node) {
+        data::record(tx, &service, task, node)?;
+    }
     Ok(Outcome::Written)
 }
 

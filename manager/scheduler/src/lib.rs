@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod candidates;
 pub mod data;
 pub mod data_check;
 mod decision;
@@ -19,6 +20,8 @@ mod explain;
 mod failures;
 mod filter;
 mod nodes;
+mod one_off;
+pub mod path_check;
 mod place;
 pub mod placement;
 mod predecessor;

@@ -13,6 +13,7 @@ use skep_resources::{
     RecordError, Typed as _, delete, get, list,
     volumes::{is_pinned, is_pinned_on, record_copy},
 };
+use skep_scheduler::path_check::is_on_trial;
 use skep_store::{Tables, Tx};
 use skep_usage::Samples;
 use tokio::time::sleep;
@@ -41,7 +42,7 @@ pub async fn run(volumes: &Volumes) {
     }
 }
 
-fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
+pub fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
     if matches!(get::<VolumeCopy>(tx, &copy.key()), Ok(Some(_))) {
         Ok(())
     } else {
@@ -110,7 +111,8 @@ pub fn present(tables: &Tables, samples: &Samples) -> BTreeSet<[String; 2]> {
         let reported = report.into_iter().flat_map(|report| &report.volumes);
         present.extend(reported.map(|volume| [volume.name.clone(), node.id.clone()]));
     }
-    for task in tables.all::<Task>().filter(|task| is_on_worker(task)) {
+    // An engine that lacks a host path rejects the task before it creates a volume.
+    for task in tables.all::<Task>().filter(|task| is_on_worker(task) && !is_on_trial(task)) {
         present.extend(of_task(task).into_iter().map(|volume| [volume.name, task.node_id.clone()]));
     }
     present

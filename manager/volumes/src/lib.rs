@@ -6,6 +6,7 @@
 //! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
 //! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
 //! the store. [`backups`] saves volumes in a repository, and restores them through such operations.
+//! `host_paths` finds or creates the sources of bind mounts, and `stacks` serves `skep up`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -14,6 +15,8 @@ pub mod anonymous;
 mod archives;
 pub mod backups;
 mod error;
+mod groups;
+mod host_paths;
 mod identity;
 mod inventory;
 pub mod kept;
@@ -27,6 +30,7 @@ mod prune;
 mod removal;
 #[cfg(test)]
 mod single_node;
+mod stacks;
 #[cfg(test)]
 mod tests;
 mod unused;
@@ -62,6 +66,8 @@ impl Volumes {
         tokio::select! {
             () = identity::run(&self) => {}
             () = inventory::run(&self) => {}
+            () = groups::run(&self.store) => {}
+            () = host_paths::run(&self) => {}
             () = operation::run_all(&self, rng) => {}
         }
     }

@@ -6,10 +6,11 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{
     backups::BackupPolicy,
     containers::tasks_of,
-    names,
+    host_paths, names,
     node::{machines, runs_tasks},
     pinned_data::supersedes,
     task::state,
+    volumes::spec_name,
 };
 use skep_proto::{
     prost_types::Timestamp,
@@ -23,6 +24,7 @@ use skep_proto::{
 };
 use skep_resources::{
     backups::{slot_of, status_key, status_of},
+    data_groups::Members,
     get, job_schedule, list, volumes,
 };
 use skep_store::Tables;
@@ -188,5 +190,28 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
             .map(|one| format!("; {} is in the phase {}", one.purpose(), one.phase().word()));
         Some(format!("volume {name} is pinned on {hosts}{}", operation.unwrap_or_default()))
     };
-    names.into_iter().filter_map(note).take(VOLUMES_MAX).collect()
+    let of_volumes = names.into_iter().filter_map(note).take(VOLUMES_MAX);
+    of_volumes.chain(group_note(tables, service)).chain(path_note(service)).collect()
+}
+
+fn group_note(tables: &Tables, service: &Service) -> Option<String> {
+    let members = Members::of_service(tables, service)?;
+    let place = match members.node(tables) {
+        Ok(Some(node)) => format!("runs on {}", volumes::hostname(tables, node.as_str())),
+        Ok(None) => "gets its node with its first task".to_owned(),
+        Err(split) => format!("has no node: {split}"),
+    };
+    let names = shortened(&Vec::from_iter(members.specs().iter().map(spec_name)));
+    Some(format!("its data group ({names}) {place}"))
+}
+
+fn path_note(service: &Service) -> Option<String> {
+    let spec = service.spec.as_ref().filter(|spec| host_paths::is_compose(spec))?;
+    let paths = Vec::from_iter(host_paths::of_spec(spec).into_iter().map(|one| one.path));
+    (!paths.is_empty()).then(|| {
+        format!(
+            "each new task needs a node that has {}; nodes are asked for that only then",
+            shortened(&paths)
+        )
+    })
 }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The label of the volumes that `docker compose` creates.
-const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 /// The volumes that nodes are asked about at a time.
 const INSPECTIONS_MAX: usize = 8;
 

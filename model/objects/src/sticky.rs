@@ -40,9 +40,10 @@ pub fn is_sticky_slot(tables: &Tables, source: TaskSource<'_>) -> bool {
 }
 
 /// Whether a service with this spec is sticky in this cluster. The tasks of global services have
-/// their nodes anyway.
+/// their nodes anyway, and a one-off job uses a slot of its service.
 pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &ServiceSpec) -> bool {
     match (label(spec), &spec.mode) {
+        (_, Some(Mode::ReplicatedJob(_))) if crate::one_off::purpose(spec).is_some() => false,
         (Some(is_sticky), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_))) => is_sticky,
         (_, Some(Mode::Replicated(_))) => {
             spec_needs_local_data(spec) && cluster::is_on(cluster(), STICKY_DEFAULT_LABEL)

@@ -16,6 +16,7 @@ pub mod backups;
 pub mod blocked;
 pub mod canary;
 pub mod cluster_volumes;
+pub mod data_groups;
 pub mod data_warnings;
 pub mod deployment;
 pub mod engine_keys;

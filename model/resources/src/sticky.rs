@@ -1,10 +1,13 @@
 //! The nodes of sticky slots.
 
-use skep_objects::names;
+use skep_objects::{host_paths::HostPath, names};
 use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Node};
 use skep_store::{Tables, Tx};
 
 use crate::{ReadError, RecordError, Typed, save};
+
+/// The host paths of earlier specs that a slot remembers, for rollbacks.
+const FORMER_PATHS_MAX: usize = 32;
 
 impl Typed for StickySlot {
     const KIND: &'static str = "skep.sticky-slot";
@@ -51,10 +54,35 @@ pub fn set(
     node: Option<NodeId>,
 ) -> Result<(), RecordError> {
     let node_id = node.map(|node| node.to_string()).unwrap_or_default();
-    if get(tx, service_name, slot)?.is_some_and(|record| record.node_id == node_id) {
+    let old = get(tx, service_name, slot)?;
+    if old.as_ref().is_some_and(|record| record.node_id == node_id) {
         return Ok(());
     }
+    let mut former = old.into_iter().flat_map(|record| [record.node_id, record.left_node_id]);
+    let left_node_id = former.find(|id| !id.is_empty() && *id != node_id).unwrap_or_default();
     let hostname =
         tx.get_text::<Node>(&node_id).map_or("", |node| names::hostname(node)).to_owned();
-    save(tx, &StickySlot { service_name: service_name.to_owned(), slot, node_id, hostname })
+    let (service_name, host_paths) = (service_name.to_owned(), Vec::new());
+    save(tx, &StickySlot { service_name, slot, node_id, hostname, host_paths, left_node_id })
+}
+
+/// Records that the node of a slot has these host paths.
+pub fn add_paths(
+    tx: &mut Tx,
+    service_name: &str,
+    slot: u64,
+    paths: Vec<HostPath>,
+) -> Result<(), RecordError> {
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let Some(mut record) = get(tx, service_name, slot)? else { return Ok(()) };
+    let mut paths = Vec::from_iter(paths.into_iter().map(|one| one.path));
+    if paths.iter().all(|path| record.host_paths.contains(path)) {
+        return Ok(());
+    }
+    record.host_paths.retain(|path| !paths.contains(path));
+    record.host_paths.truncate(FORMER_PATHS_MAX);
+    paths.append(&mut record.host_paths);
+    save(tx, &StickySlot { host_paths: paths, ..record })
 }

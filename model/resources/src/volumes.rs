@@ -2,7 +2,8 @@
 
 use skep_objects::{
     containers::tasks_of,
-    names,
+    data_group::DataGroup,
+    host_paths, names,
     service::is_global,
     sticky::is_sticky,
     task::is_alive,
@@ -10,7 +11,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{VolumeCopy, VolumeOperation, VolumePin},
-    swarmkit::{Node, Service, Task},
+    swarmkit::{Node, Service, ServiceSpec, Task},
 };
 use skep_store::{Tables, Tx};
 
@@ -73,12 +74,19 @@ pub fn stays_on_node(tables: &Tables, task: &Task) -> bool {
     let has_pin =
         || of_task(task).iter().any(|volume| is_pinned_on(tables, &volume.name, &task.node_id));
     let service = tables.get_text::<Service>(&task.service_id);
-    service.is_some_and(|service| is_sticky(tables, service) || !is_global(service) && has_pin())
+    service.is_some_and(|service| {
+        is_sticky(tables, service)
+            || DataGroup::of_service(service).is_some()
+            || !is_global(service) && has_pin()
+    })
 }
 
-/// Whether the service is sticky, or has a task on the node of a pinned volume.
+/// Whether the service is sticky, follows its host paths, or has a task that stays on its node.
 pub fn keeps_its_nodes(tables: &Tables, service: &Service) -> bool {
+    let follows_paths =
+        |spec: &ServiceSpec| host_paths::is_compose(spec) && !host_paths::of_spec(spec).is_empty();
     is_sticky(tables, service)
+        || service.spec.as_ref().is_some_and(follows_paths)
         || tasks_of(tables, service).any(|task| is_alive(task) && stays_on_node(tables, task))
 }
 

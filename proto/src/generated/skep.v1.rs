@@ -2936,6 +2936,75 @@ pub struct ImportVolumeRequest {
     #[prost(bool, tag = "6")]
     pub dry_run: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStackVolumesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStackVolumesResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStackObstaclesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStackObstaclesResponse {
+    /// A sentence each.
+    #[prost(string, repeated, tag = "1")]
+    pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The first message describes the volume, and the others have the archive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeedVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The mounts and the placement of the services that will run where the volume is.
+    #[prost(message, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::ServiceSpec,
+    >,
+    /// Relative paths of folders that the volume gets unless the archive has them.
+    #[prost(string, repeated, tag = "4")]
+    pub folders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub data: ::prost::bytes::Bytes,
+    /// An archive without this message is incomplete.
+    #[prost(bool, tag = "6")]
+    pub is_end: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveStackVolumesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// What the services have mounted as volumes of the stack. Only these may be from docker compose.
+    #[prost(string, repeated, tag = "2")]
+    pub own_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What they have mounted as external volumes. These stay, whoever has created them.
+    #[prost(string, repeated, tag = "3")]
+    pub external_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The services may still exist then.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoveStackVolumesResponse {
+    /// Each was removed, unless it has a problem.
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<UnusedVolume>,
+    /// Sentences about volumes that stay on purpose.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListVolumeOperationsRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2988,6 +3057,14 @@ pub struct VolumeCommand {
     /// For COMMIT: fail with FAILED_PRECONDITION if the transfer is gone, because no further attempt brings it back.
     #[prost(bool, tag = "15")]
     pub refuse_if_lost: bool,
+    /// For UNPACK_PLAIN, FIND_PATHS and CREATE_PATHS.
+    #[prost(string, repeated, tag = "16")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For FIND_LEFTOVERS.
+    #[prost(string, repeated, tag = "17")]
+    pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "18")]
+    pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `VolumeCommand`.
 pub mod volume_command {
@@ -3028,6 +3105,15 @@ pub mod volume_command {
         Save = 17,
         /// Begins a transfer whose data is a snapshot of the repository.
         Fetch = 18,
+        /// UNPACK for an archive of a user: no devices, and no files with privileges. It also creates
+        /// the folders in paths.
+        UnpackPlain = 19,
+        /// The answer is a FoundPaths.
+        FindPaths = 20,
+        /// Creates the paths of the host that are missing, as folders.
+        CreatePaths = 21,
+        /// The answer is a Leftovers.
+        FindLeftovers = 22,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3055,6 +3141,10 @@ pub mod volume_command {
                 Self::Dump => "ACTION_DUMP",
                 Self::Save => "ACTION_SAVE",
                 Self::Fetch => "ACTION_FETCH",
+                Self::UnpackPlain => "ACTION_UNPACK_PLAIN",
+                Self::FindPaths => "ACTION_FIND_PATHS",
+                Self::CreatePaths => "ACTION_CREATE_PATHS",
+                Self::FindLeftovers => "ACTION_FIND_LEFTOVERS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3079,10 +3169,78 @@ pub mod volume_command {
                 "ACTION_DUMP" => Some(Self::Dump),
                 "ACTION_SAVE" => Some(Self::Save),
                 "ACTION_FETCH" => Some(Self::Fetch),
+                "ACTION_UNPACK_PLAIN" => Some(Self::UnpackPlain),
+                "ACTION_FIND_PATHS" => Some(Self::FindPaths),
+                "ACTION_CREATE_PATHS" => Some(Self::CreatePaths),
+                "ACTION_FIND_LEFTOVERS" => Some(Self::FindLeftovers),
                 _ => None,
             }
         }
     }
+}
+/// What a host has at each of some paths.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundPaths {
+    #[prost(enumeration = "found_paths::State", repeated, tag = "1")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+}
+/// Nested message and enum types in `FoundPaths`.
+pub mod found_paths {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Missing = 0,
+        /// A folder without entries.
+        Empty = 1,
+        Filled = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Missing => "STATE_MISSING",
+                Self::Empty => "STATE_EMPTY",
+                Self::Filled => "STATE_FILLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_MISSING" => Some(Self::Missing),
+                "STATE_EMPTY" => Some(Self::Empty),
+                "STATE_FILLED" => Some(Self::Filled),
+                _ => None,
+            }
+        }
+    }
+}
+/// What an engine has under some names.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Leftovers {
+    #[prost(string, repeated, tag = "1")]
+    pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By volume: a running container that uses it, and is not a task.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub containers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Those that are not networks of the swarm.
+    #[prost(string, repeated, tag = "3")]
+    pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeFacts {
@@ -3176,6 +3334,13 @@ crate::grpc::impl_wire!(UploadVolumeResponse);
 crate::grpc::impl_wire!(ImportVolumeRequest);
 crate::grpc::impl_wire!(RestoreVolumeRequest);
 crate::grpc::impl_wire!(RestoreVolumeResponse);
+crate::grpc::impl_wire!(ListStackVolumesRequest);
+crate::grpc::impl_wire!(ListStackVolumesResponse);
+crate::grpc::impl_wire!(ListStackObstaclesRequest);
+crate::grpc::impl_wire!(ListStackObstaclesResponse);
+crate::grpc::impl_wire!(SeedVolumeRequest);
+crate::grpc::impl_wire!(RemoveStackVolumesRequest);
+crate::grpc::impl_wire!(RemoveStackVolumesResponse);
 crate::grpc::impl_wire!(ListVolumeOperationsRequest);
 crate::grpc::impl_wire!(CancelVolumeOperationsRequest);
 /// The client of `LocalVolumes`.
@@ -3345,6 +3510,53 @@ pub mod local_volumes_client {
                 .unary("/skep.v1.LocalVolumes/RestoreVolume", request.into_request())
                 .await
         }
+        /// The volumes of a stack that have or had data, also without its services.
+        pub async fn list_stack_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListStackVolumesRequest>,
+        ) -> Result<tonic::Response<super::ListStackVolumesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/ListStackVolumes", request.into_request())
+                .await
+        }
+        /// Asks the nodes what stands in the way of the tasks of a stack.
+        pub async fn list_stack_obstacles(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListStackObstaclesRequest>,
+        ) -> Result<tonic::Response<super::ListStackObstaclesResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.LocalVolumes/ListStackObstacles",
+                    request.into_request(),
+                )
+                .await
+        }
+        /// Creates a volume of a stack with the content of an archive, and pins it.
+        pub async fn seed_volume(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SeedVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.LocalVolumes/SeedVolume",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
+                .await
+        }
+        /// Removes the volumes that the removed services of a stack have left.
+        pub async fn remove_stack_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveStackVolumesRequest>,
+        ) -> Result<tonic::Response<super::RemoveStackVolumesResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.LocalVolumes/RemoveStackVolumes",
+                    request.into_request(),
+                )
+                .await
+        }
         pub async fn list_volume_operations(
             &mut self,
             request: impl tonic::IntoRequest<super::ListVolumeOperationsRequest>,
@@ -3456,6 +3668,26 @@ pub mod local_volumes_server {
             &self,
             request: tonic::Request<super::RestoreVolumeRequest>,
         ) -> Result<tonic::Response<super::RestoreVolumeResponse>, tonic::Status>;
+        /// The volumes of a stack that have or had data, also without its services.
+        async fn list_stack_volumes(
+            &self,
+            request: tonic::Request<super::ListStackVolumesRequest>,
+        ) -> Result<tonic::Response<super::ListStackVolumesResponse>, tonic::Status>;
+        /// Asks the nodes what stands in the way of the tasks of a stack.
+        async fn list_stack_obstacles(
+            &self,
+            request: tonic::Request<super::ListStackObstaclesRequest>,
+        ) -> Result<tonic::Response<super::ListStackObstaclesResponse>, tonic::Status>;
+        /// Creates a volume of a stack with the content of an archive, and pins it.
+        async fn seed_volume(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SeedVolumeRequest>>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// Removes the volumes that the removed services of a stack have left.
+        async fn remove_stack_volumes(
+            &self,
+            request: tonic::Request<super::RemoveStackVolumesRequest>,
+        ) -> Result<tonic::Response<super::RemoveStackVolumesResponse>, tonic::Status>;
         async fn list_volume_operations(
             &self,
             request: tonic::Request<super::ListVolumeOperationsRequest>,
@@ -3565,6 +3797,34 @@ pub mod local_volumes_server {
                 "/skep.v1.LocalVolumes/RestoreVolume" => {
                     self.0
                         .unary(request, |service, call| T::restore_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/ListStackVolumes" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_stack_volumes(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/ListStackObstacles" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_stack_obstacles(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/SeedVolume" => {
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::seed_volume(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/RemoveStackVolumes" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_stack_volumes(service, call),
+                        )
                 }
                 "/skep.v1.LocalVolumes/ListVolumeOperations" => {
                     self.0
@@ -4281,6 +4541,9 @@ pub enum ContainerOperation {
     PutArchive = 11,
     /// A TCP connection within the container's network namespace.
     Forward = 12,
+    /// These two are only for one-off tasks, also before they start.
+    Attach = 13,
+    Resize = 14,
 }
 impl ContainerOperation {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4302,6 +4565,8 @@ impl ContainerOperation {
             Self::GetArchive => "CONTAINER_OPERATION_GET_ARCHIVE",
             Self::PutArchive => "CONTAINER_OPERATION_PUT_ARCHIVE",
             Self::Forward => "CONTAINER_OPERATION_FORWARD",
+            Self::Attach => "CONTAINER_OPERATION_ATTACH",
+            Self::Resize => "CONTAINER_OPERATION_RESIZE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4320,6 +4585,8 @@ impl ContainerOperation {
             "CONTAINER_OPERATION_GET_ARCHIVE" => Some(Self::GetArchive),
             "CONTAINER_OPERATION_PUT_ARCHIVE" => Some(Self::PutArchive),
             "CONTAINER_OPERATION_FORWARD" => Some(Self::Forward),
+            "CONTAINER_OPERATION_ATTACH" => Some(Self::Attach),
+            "CONTAINER_OPERATION_RESIZE" => Some(Self::Resize),
             _ => None,
         }
     }
@@ -4352,7 +4619,7 @@ pub mod containers_client {
                 .unary("/skep.v1.Containers/ListContainers", request.into_request())
                 .await
         }
-        /// CREATE_EXEC.
+        /// CREATE_EXEC and ATTACH.
         pub async fn exec(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
@@ -4440,7 +4707,7 @@ pub mod containers_server {
             >
             + Send
             + 'static;
-        /// CREATE_EXEC.
+        /// CREATE_EXEC and ATTACH.
         async fn exec(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
@@ -4654,6 +4921,9 @@ pub struct DeploymentRequest {
     /// Fail after this time without progress. Not set: 10 minutes; 0: never.
     #[prost(message, optional, tag = "5")]
     pub progress_deadline: ::core::option::Option<::prost_types::Duration>,
+    /// Allow a file of 'skep up' for a stack of 'stack deploy', or the other way round.
+    #[prost(bool, tag = "6")]
+    pub converts: bool,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -4788,6 +5058,15 @@ pub struct Deployment {
     /// Not set for root. Older managers may drop it.
     #[prost(message, optional, tag = "25")]
     pub submitter: ::core::option::Option<Submitter>,
+    /// The mounts and the placement of the services that it adds to data groups or changes there. The
+    /// first task of a group needs them to find the node for all. Older managers may drop it.
+    #[prost(message, repeated, tag = "40")]
+    pub group_members: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::ServiceSpec,
+    >,
+    /// Names of the services that it prunes when its steps have succeeded. If older managers drop it, they stay.
+    #[prost(string, repeated, tag = "30")]
+    pub pending_removals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The rights by which a deployment runs. It is cancelled when they are revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4819,6 +5098,9 @@ pub struct AppliedService {
     pub index: u32,
     #[prost(enumeration = "ChangeAction", tag = "2")]
     pub action: i32,
+    /// Whether it is a step that this deployment does not run.
+    #[prost(bool, tag = "3")]
+    pub is_skipped: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceProgress {
@@ -4972,6 +5254,72 @@ pub struct ClearDeploymentsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearDeploymentsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateOneOffRequest {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// Random letters and digits for the name of the job. A repeated request finds the job by them.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<OneOffOptions>,
+}
+/// How a one-off task differs from the tasks of its service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OneOffOptions {
+    /// Empty for that of the service, unless there is an entrypoint.
+    #[prost(string, repeated, tag = "1")]
+    pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub entrypoint: ::core::option::Option<one_off_options::Entrypoint>,
+    /// NAME=VALUE, added to the variables of the service.
+    #[prost(string, repeated, tag = "3")]
+    pub env: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub working_dir: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub tty: bool,
+    #[prost(bool, tag = "7")]
+    pub stdin: bool,
+}
+/// Nested message and enum types in `OneOffOptions`.
+pub mod one_off_options {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entrypoint {
+        /// Empty for that of the image.
+        #[prost(string, repeated, tag = "1")]
+        pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateOneOffResponse {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartOneOffRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartOneOffResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitOneOffRequest {
+    /// Empty to find out only whether the leader knows one-off jobs.
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    /// The version of the task in the last response; 0 at first.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WaitOneOffResponse {
+    /// Without its spec. Not set until the job has a task.
+    #[prost(message, optional, tag = "1")]
+    pub task: ::core::option::Option<super::super::docker::swarmkit::v1::Task>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DependencyCondition {
@@ -5089,6 +5437,12 @@ crate::grpc::impl_wire!(CancelDeploymentsRequest);
 crate::grpc::impl_wire!(CancelDeploymentsResponse);
 crate::grpc::impl_wire!(ClearDeploymentsRequest);
 crate::grpc::impl_wire!(ClearDeploymentsResponse);
+crate::grpc::impl_wire!(CreateOneOffRequest);
+crate::grpc::impl_wire!(CreateOneOffResponse);
+crate::grpc::impl_wire!(StartOneOffRequest);
+crate::grpc::impl_wire!(StartOneOffResponse);
+crate::grpc::impl_wire!(WaitOneOffRequest);
+crate::grpc::impl_wire!(WaitOneOffResponse);
 /// The client of `Deployments`.
 pub mod deployments_client {
     use tonic::codegen::*;
@@ -5163,6 +5517,34 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/ClearDeployments", request.into_request())
                 .await
         }
+        /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
+        /// attach to it first. The client removes the job with RemoveService.
+        pub async fn create_one_off(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateOneOffRequest>,
+        ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/CreateOneOff", request.into_request())
+                .await
+        }
+        /// Starts the prepared task.
+        pub async fn start_one_off(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartOneOffRequest>,
+        ) -> Result<tonic::Response<super::StartOneOffResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/StartOneOff", request.into_request())
+                .await
+        }
+        /// Returns the task as soon as it has another version, or after a second. The leader removes a job for which nobody calls this.
+        pub async fn wait_one_off(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitOneOffRequest>,
+        ) -> Result<tonic::Response<super::WaitOneOffResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/WaitOneOff", request.into_request())
+                .await
+        }
     }
 }
 /// The server of `Deployments`.
@@ -5198,6 +5580,22 @@ pub mod deployments_server {
             &self,
             request: tonic::Request<super::ClearDeploymentsRequest>,
         ) -> Result<tonic::Response<super::ClearDeploymentsResponse>, tonic::Status>;
+        /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
+        /// attach to it first. The client removes the job with RemoveService.
+        async fn create_one_off(
+            &self,
+            request: tonic::Request<super::CreateOneOffRequest>,
+        ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status>;
+        /// Starts the prepared task.
+        async fn start_one_off(
+            &self,
+            request: tonic::Request<super::StartOneOffRequest>,
+        ) -> Result<tonic::Response<super::StartOneOffResponse>, tonic::Status>;
+        /// Returns the task as soon as it has another version, or after a second. The leader removes a job for which nobody calls this.
+        async fn wait_one_off(
+            &self,
+            request: tonic::Request<super::WaitOneOffRequest>,
+        ) -> Result<tonic::Response<super::WaitOneOffResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct DeploymentsServer<T>(crate::grpc::server::Responder<T>);
@@ -5251,6 +5649,17 @@ pub mod deployments_server {
                             request,
                             |service, call| T::clear_deployments(service, call),
                         )
+                }
+                "/skep.v1.Deployments/CreateOneOff" => {
+                    self.0
+                        .unary(request, |service, call| T::create_one_off(service, call))
+                }
+                "/skep.v1.Deployments/StartOneOff" => {
+                    self.0
+                        .unary(request, |service, call| T::start_one_off(service, call))
+                }
+                "/skep.v1.Deployments/WaitOneOff" => {
+                    self.0.unary(request, |service, call| T::wait_one_off(service, call))
                 }
                 _ => crate::grpc::server::unimplemented(),
             }
@@ -9238,6 +9647,12 @@ pub struct StickySlot {
     /// To name a node that was removed.
     #[prost(string, tag = "4")]
     pub hostname: ::prost::alloc::string::String,
+    /// The host paths that its tasks have had on this node. They are never created again.
+    #[prost(string, repeated, tag = "5")]
+    pub host_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its former node, whose host paths the operator has given up. Older managers may drop both.
+    #[prost(string, tag = "6")]
+    pub left_node_id: ::prost::alloc::string::String,
 }
 /// An update that advances in steps. The stable spec is the previous spec of the service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

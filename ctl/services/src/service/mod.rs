@@ -23,7 +23,7 @@ mod runs;
 #[cfg(test)]
 mod spellings;
 mod update;
-mod warnings;
+pub(crate) mod warnings;
 
 use clap::Subcommand;
 use skep_ctl_base::{connect::Connection, errors::Failure, resolve::resolve, session::Session};

@@ -40,9 +40,8 @@ pub async fn print(connection: &Connection, service: &Service) {
     print_cluster_volumes(connection, service).await;
     print_missing_repository(connection, service).await;
     let mut ignored = Vec::new();
-    for since in
-        [Since::Moves, Since::Workloads, Since::Volumes, Since::Certificates, Since::Repository]
-    {
+    use Since::{Certificates, Moves, Projects, Repository, Volumes, Workloads};
+    for since in [Moves, Workloads, Volumes, Certificates, Repository, Projects] {
         let used: Vec<&str> = SETTINGS
             .iter()
             .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
@@ -145,7 +144,7 @@ pub fn print_new(service: &Service) {
 }
 
 /// Whether the leader lacks the gRPC service that was released with a setting.
-async fn leader_predates(connection: &Connection, since: Since) -> bool {
+pub(crate) async fn leader_predates(connection: &Connection, since: Since) -> bool {
     let error = match since {
         Since::Moves => {
             let probe = connection.request(ListMovesRequest::default());
@@ -162,6 +161,10 @@ async fn leader_predates(connection: &Connection, since: Since) -> bool {
         Since::Repository => {
             let probe = connection.request(Default::default());
             connection.repository().list_backup_runs(probe).await.err()
+        }
+        Since::Projects => {
+            let probe = connection.request(Default::default());
+            connection.volumes().list_stack_obstacles(probe).await.err()
         }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());

@@ -12,6 +12,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::wait::WaitOptions;
 use skep_deployer::history::{History, Record, state_word};
 use skep_input::duration::duration;
+use skep_objects::host_paths::is_compose;
 use skep_proto::skep::{Deployment, DeploymentState, ServiceProgress};
 use skep_shapes::{time, words};
 
@@ -77,6 +78,10 @@ impl Status {
                 &WaitOptions::attached(self.wait, self.quiet),
             )
             .await;
+        }
+        let services = super::list::services(&session.connection, &self.stack).await?;
+        if services.iter().filter_map(|service| service.spec.as_ref()).any(is_compose) {
+            session.output.line("Kind: Compose project, deployed with 'skep up'")?;
         }
         let active: Vec<&Record> =
             records.iter().rev().filter(|record| record.is_active()).collect();

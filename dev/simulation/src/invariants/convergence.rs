@@ -157,7 +157,10 @@ fn check_count(
     wanted: &[&Task],
     waits_for_room: bool,
 ) -> Result<(), Violation> {
-    let alive = || wanted.iter().filter(|task| !has_ended(task));
+    // A task that cannot be prepared spends nearly all of its restart delay as a rejected one.
+    let awaits_restart =
+        |task: &Task| task.desired_state() == TaskState::Ready && is_failing(task.spec.as_deref());
+    let alive = || wanted.iter().filter(|task| !has_ended(task) || awaits_restart(task));
     let (found, expected) = match mode(service) {
         Some(Mode::Replicated(replicated)) => (
             alive().map(|task| task.slot).collect::<BTreeSet<_>>().len(),

@@ -10,6 +10,7 @@ pub mod change;
 pub mod cleanup;
 mod cluster_volumes;
 pub mod convergence;
+mod data_groups;
 mod durability;
 pub mod healing;
 mod https;
@@ -43,6 +44,7 @@ pub struct Invariants {
     restored_tasks: BTreeSet<String>,
 
     autoscaling: autoscaling::Autoscaling,
+    data_groups: data_groups::DataGroups,
     https: https::Https,
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
@@ -71,7 +73,8 @@ impl Invariants {
             match self.checked.replace((new.clone(), world.restores())) {
                 Some((_, restores)) if restores != world.restores() => {
                     self.restored_tasks.extend(new.all::<Task>().map(|task| task.id.clone()));
-                    (self.leaving, self.schedules, self.sticky) = Default::default();
+                    (self.leaving, self.schedules, self.sticky, self.data_groups) =
+                        Default::default();
                 }
                 Some((old, _)) if old.version() != new.version() => {
                     self.check_change(world, &old, new)?;
@@ -99,6 +102,7 @@ impl Invariants {
         named("addresses", addresses::check(change))?;
         named("placement", placement::check(change))?;
         named("sticky", self.sticky.check(change, &self.ledger.lock()))?;
+        named("data_groups", self.data_groups.check(change, &self.ledger.lock()))?;
         named("leaving", self.leaving.check(change))?;
         named("autoscaling", self.autoscaling.check(change))?;
         named("canaries", canaries::check(change))?;

@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use skep_objects::{labels, names, service::starts_first};
 use skep_proto::swarmkit::{Service, Task, TaskState};
 
-use super::change::{Change, describe_task, state};
+use super::{
+    change::{Change, describe_task, state},
+    data_groups,
+};
 use crate::{Violation, operator::ledger::Ledger};
 
 #[derive(Default)]
@@ -30,8 +33,9 @@ impl Sticky {
                     .insert(slot.clone(), task.node_id.clone())
                     .is_some_and(|former| former != task.node_id)
                 && !ledger.released.contains(&slot)
-// The invariant `volumes` checks that the data has moved too.
-&& skep_objects::volumes::of_task(task).is_empty()
+                && !(data_groups::is_member(task) && data_groups::was_released(ledger))
+                // The invariant `volumes` checks that the data has moved too.
+                && skep_objects::volumes::of_task(task).is_empty()
             {
                 return Err(violation!("{} has left its data", describe_task(change.new, task)));
             }

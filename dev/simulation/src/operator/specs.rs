@@ -156,7 +156,7 @@ pub fn replicated(replicas: u64) -> Mode {
     Mode::Replicated(ReplicatedService { replicas })
 }
 
-/// A database, a migration after it, and a web service after that.
+/// A database, a migration after it, and a web service after that. Beside them, a data group.
 pub fn stack(revision: u32, rng: &mut StdRng) -> StackFile {
     let mut member = |name: &str, mode: Mode, after: Option<(&str, DependencyCondition)>| {
         let is_job = matches!(mode, Mode::ReplicatedJob(_));
@@ -176,7 +176,20 @@ pub fn stack(revision: u32, rng: &mut StdRng) -> StackFile {
         member("migrate", job(1, 1), Some(("db", DependencyCondition::Healthy))),
         member("web", replicated(2), Some(("migrate", DependencyCondition::Completed))),
     ];
-    StackFile { services, ..Default::default() }
+    StackFile { services: [services, data_group(revision)].concat(), ..Default::default() }
+}
+
+/// A sticky writer and two readers that must have its node. All begin at the same time.
+fn data_group(revision: u32) -> Vec<StackService> {
+    let member = |(name, replicas, is_sticky): (&str, u64, &str)| {
+        let mut spec = service(&format!("{STACK}_{name}"), replicated(replicas), "");
+        set_image(&mut spec, revision, WORKING_SCRIPTS[0]);
+        set_label(&mut spec, STACK_LABEL, STACK);
+        set_label(&mut spec, labels::DATA_GROUP, "files");
+        set_label(&mut spec, labels::STICKY, is_sticky);
+        StackService { spec: Some(spec), after: Vec::new() }
+    };
+    [("reader", 2, "false"), ("writer", 1, "true")].map(member).into()
 }
 
 pub fn is_of_stack(service: &Service) -> bool {

@@ -84,6 +84,7 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
         source: Some(Source::File(StackFile { services, ..Default::default() })),
         prune: rng.random(),
         progress_deadline: Duration::from_secs(60).try_into().ok(),
+        converts: false,
     };
     Call::new(format!("deploy {name}, prune: {}", request.prune), Request::Deploy(request))
 }

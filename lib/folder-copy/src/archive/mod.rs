@@ -7,12 +7,14 @@ mod checksum;
 mod layout;
 mod pack;
 mod pax;
+mod plain;
 mod reader;
 mod unpack;
 
 pub use self::{
     layout::Layout,
     pack::pack,
+    plain::unpack_plain,
     unpack::{ambiguity, unpack},
 };
 

@@ -6,13 +6,23 @@ use super::{
     layout::{CommonFolder, Layout, no_folder, normalized, relative_to},
     reader::Reader,
 };
-use crate::{error::invalid, target::Target};
+use crate::{entry::Entry, error::invalid, target::Target};
 
 /// Writes the content of an archive into a folder, and syncs it to the disk. Owners are taken by
 /// number. An archive without its end, or with a wrong checksum, is an error. After an error, the
 /// folder has a part of the archive.
 pub fn unpack(input: &mut dyn Read, target: &mut Target, layout: &Layout) -> io::Result<()> {
-    match unpack_entries(Reader::new(input), target, layout) {
+    unpack_with(input, target, layout, Ok)
+}
+
+/// The same, and `filter` changes or refuses each entry.
+pub(super) fn unpack_with(
+    input: &mut dyn Read,
+    target: &mut Target,
+    layout: &Layout,
+    filter: fn(Entry) -> io::Result<Entry>,
+) -> io::Result<()> {
+    match unpack_entries(Reader::new(input), target, layout, filter) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             Err(invalid("the input is not a tar archive, or it was cut off"))
         }
@@ -34,7 +44,12 @@ pub fn ambiguity(input: &mut dyn Read) -> io::Result<Option<String>> {
     Ok(common.ambiguity())
 }
 
-fn unpack_entries(mut reader: Reader<'_>, target: &mut Target, layout: &Layout) -> io::Result<()> {
+fn unpack_entries(
+    mut reader: Reader<'_>,
+    target: &mut Target,
+    layout: &Layout,
+    filter: fn(Entry) -> io::Result<Entry>,
+) -> io::Result<()> {
     let folder = match layout {
         Layout::FromFolder(folder) => normalized(folder.as_bytes()),
         Layout::AsIs | Layout::WithoutTopFolder => Vec::new(),
@@ -43,7 +58,7 @@ fn unpack_entries(mut reader: Reader<'_>, target: &mut Target, layout: &Layout) 
     while let Some(mut member) = reader.next_member()? {
         common.add(&member.entry);
         if let Some(entry) = relative_to(&folder, &member.entry)? {
-            member.entry = entry;
+            member.entry = filter(entry)?;
             reader.read_content(member, Some(&mut *target))?;
             is_empty = false;
         } else {

@@ -15,6 +15,7 @@ mod proxy;
 mod resources;
 #[cfg(test)]
 mod route_tests;
+mod stack_volumes;
 mod task;
 #[cfg(test)]
 mod tests;

@@ -104,7 +104,7 @@ impl Checker<'_> {
         self.volume(source)
     }
 
-    fn volume(&self, name: &str) -> Checked {
+    pub(super) fn volume(&self, name: &str) -> Checked {
         if name.is_empty() || self.policy.shares(Kind::Volume, name) {
             return Ok(());
         }

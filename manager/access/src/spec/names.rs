@@ -13,7 +13,7 @@ use crate::scope::stack_of;
 
 impl Checker<'_> {
     /// Whether the stack may give this name to an object or a volume.
-    pub(crate) fn owns_name(&self, name: &str) -> bool {
+    pub fn owns_name(&self, name: &str) -> bool {
         name.strip_prefix(self.stack).is_some_and(|rest| rest.starts_with('_'))
             && !self.has_longer_owner(name, &['_'])
     }

@@ -1,4 +1,4 @@
-//! The managers' commands. Each reaches only the volume that it names.
+//! The managers' commands. Each reaches only the volumes or the host paths that it names.
 
 use std::{
     io::{self, Read},
@@ -42,6 +42,16 @@ impl Volumes {
         let progress = Progress::default();
         match command.action() {
             Action::PullImage => self.docker.pull(&command.image, &command.registry_auth).await,
+            Action::FindPaths => {
+                let found = self.find_paths(command.paths.clone()).await?;
+                output.send_data(found.encode_to_vec().into()).await;
+                Ok(())
+            }
+            Action::CreatePaths => self.create_paths(command.paths.clone()).await,
+            Action::FindLeftovers => {
+                output.send_data(self.leftovers(command).await?.encode_to_vec().into()).await;
+                Ok(())
+            }
             _ if !is_valid_name(name) => Err(Status::invalid_argument("invalid name of a volume")),
             Action::Inspect => {
                 output.send_data(self.inspect(name).await?.encode_to_vec().into()).await;
@@ -70,6 +80,13 @@ impl Volumes {
                 let confirmation = UploadVolumeResponse { transfer_id: id, is_checked: true };
                 output.send_data(confirmation.encode_to_vec().into()).await;
                 Ok(())
+            }
+            Action::UnpackPlain => {
+                let folders = command.paths.clone();
+                self.write(name, id, input, move |target, input| {
+                    archive::unpack_plain(input, target, &folders)
+                })
+                .await
             }
             Action::Pack => self.pack(name, id, output).await,
             Action::Commit => self.commit(command).await,

@@ -130,6 +130,13 @@ impl Docker {
         }
     }
 
+    /// The names of the networks that are not the swarm's.
+    pub async fn local_networks(&self) -> Result<Vec<String>, Status> {
+        let all: Vec<Value> = self.read(get("/networks")).await?;
+        let local = all.iter().filter(|network| network["Scope"] == "local");
+        Ok(local.filter_map(|network| Some(network["Name"].as_str()?.to_owned())).collect())
+    }
+
     pub async fn info(&self) -> Result<Value, Status> {
         self.read(get("/info")).await
     }

@@ -43,7 +43,7 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
         service_spec(tables, old, whole, &existing, kind)
             .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
     }
-    Ok(())
+    skep_deployer::check_data_groups(tables, &plan.changes)
 }
 
 /// Checks the networks and services that a plan creates or changes by the policy of the stack. The

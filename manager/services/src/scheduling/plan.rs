@@ -5,8 +5,8 @@ use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::{
-    names, service::update_config, settings::ServiceSettings, successor, task::state,
-    task_source::TaskSource,
+    data_group::DataGroup, names, service::update_config, settings::ServiceSettings, successor,
+    task::state, task_source::TaskSource,
 };
 use skep_orchestrator::{
     PredictedSlot, SlotChange, predict, sticky,
@@ -16,7 +16,7 @@ use skep_proto::{
     ids::{NodeId, TaskId},
     prost_types::Timestamp,
     skep::{PlacementExplanation, PlanResponse, PlannedAction, PlannedTask},
-    sticky::pinned_node,
+    sticky::{pin, pinned_node},
     swarmkit::{Node, Service, Task, TaskState, TaskStatus, update_config::UpdateOrder},
 };
 use skep_scheduler::{
@@ -74,6 +74,9 @@ pub fn plan(tables: &Tables, service: &Service, now: SystemTime) -> PlanResponse
     for step in steps.iter().filter(|step| step.change == SlotChange::Stop) {
         step.old_id().into_iter().for_each(|old| state.revert(old));
     }
+    if DataGroup::of_service(service).is_some() {
+        keep_together(&mut state, &mut steps, now);
+    }
     let placed = place(&mut state, service, &steps, now);
     let waits = |step: &&Step| step.new.as_ref().is_some_and(|(id, _)| !placed.contains_key(id));
     let waiting: Vec<&Step> = steps.iter().filter(waits).collect();
@@ -125,6 +128,19 @@ fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
         Step { change, slot, old, new: new.flatten() }
     });
     step.collect()
+}
+
+/// In a data group that has no node yet, all tasks follow the first one.
+fn keep_together(state: &mut SchedulerState, steps: &mut [Step], now: SystemTime) {
+    let new = steps.iter_mut().filter_map(|step| step.new.as_mut());
+    let mut free = new.filter(|(_, task)| pinned_node(task).is_none());
+    let Some((id, first)) = free.next() else { return };
+    let mut placed = HashMap::new();
+    state.put_task(*id, first, now);
+    settle(state, &mut placed, now);
+    state.revert(*id);
+    let node = placed.get(id).copied();
+    free.map(|(_, task)| task).chain([first]).for_each(|task| pin(task, node));
 }
 
 /// Schedules the new tasks: first the additional ones, then the replacements, as many at a time as

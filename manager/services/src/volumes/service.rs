@@ -2,24 +2,30 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
+use skep_access::spec::Checker;
 use skep_control::query::QueryPool;
 use skep_csi::members;
 use skep_proto::skep::{
     AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
     ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
-    ListNodeDataRequest, ListNodeDataResponse, ListUnusedVolumesRequest,
-    ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest,
-    PruneStickySlotsResponse, RemoveLocalVolumeRequest, RestoreVolumeRequest,
-    RestoreVolumeResponse, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes,
-    UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
+    ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest,
+    ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse,
+    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest,
+    PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest,
+    RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest,
+    RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest,
+    UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
     local_volumes_server::LocalVolumes,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
-use skep_store::{Tx, UpdateError};
+use skep_store::{Tables, Tx, UpdateError};
 use skep_volumes::{VolumeError, Volumes, cancel, kept, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -53,6 +59,13 @@ impl VolumesService {
     ) -> Reply<T> {
         Ok(Response::new(self.volumes.store.update(transaction).await.map_err(VolumeError::from)?))
     }
+}
+
+/// Whether a name is reserved for the stack.
+fn owned_by(stack: &str) -> impl Fn(&Tables, &str) -> bool + Sync + use<> {
+    let stack = stack.to_owned();
+    // The first test spares reading the policy for the volumes of all other stacks.
+    move |tables, name| name.starts_with(&stack) && Checker::new(tables, &stack).owns_name(name)
 }
 
 #[tonic::async_trait]
@@ -208,6 +221,50 @@ impl LocalVolumes for VolumesService {
         let transfer_id = self.rng.lock().random_range(1..u64::MAX);
         let archive = parts.map_ok(|part| part.data).boxed();
         Ok(Response::new(self.volumes.upload(&first, transfer_id, archive).await?))
+    }
+
+    async fn list_stack_volumes(
+        &self,
+        request: Request<ListStackVolumesRequest>,
+    ) -> Reply<ListStackVolumesResponse> {
+        self.queries.read_barrier().await?;
+        let names = self.volumes.with_data(owned_by(&request.get_ref().stack)).await;
+        Ok(Response::new(ListStackVolumesResponse { names }))
+    }
+
+    async fn list_stack_obstacles(
+        &self,
+        request: Request<ListStackObstaclesRequest>,
+    ) -> Reply<ListStackObstaclesResponse> {
+        self.queries.read_barrier().await?;
+        let obstacles = self.volumes.obstacles(request.get_ref()).await?;
+        Ok(Response::new(ListStackObstaclesResponse { obstacles }))
+    }
+
+    async fn seed_volume(
+        &self,
+        request: Request<Streaming<SeedVolumeRequest>>,
+    ) -> Reply<VolumeChange> {
+        let mut parts = request.into_inner();
+        let first = parts.message().await?.unwrap_or_default();
+        self.queries.read_barrier().await?;
+        let transfer_id = self.rng.lock().random_range(1..u64::MAX);
+        let archive = stream::try_unfold(parts, |mut parts| async move {
+            match parts.message().await? {
+                Some(part) => Ok((!part.is_end).then_some((part.data, parts))),
+                None => Err(Status::aborted("the archive is incomplete")),
+            }
+        });
+        Ok(Response::new(self.volumes.seed(&first, transfer_id, archive.boxed()).await?))
+    }
+
+    async fn remove_stack_volumes(
+        &self,
+        request: Request<RemoveStackVolumesRequest>,
+    ) -> Reply<RemoveStackVolumesResponse> {
+        self.queries.read_barrier().await?;
+        let request = request.get_ref();
+        Ok(Response::new(self.volumes.remove_of_stack(request, owned_by(&request.stack)).await?))
     }
 
     async fn list_volume_operations(

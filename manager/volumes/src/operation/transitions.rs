@@ -2,7 +2,7 @@
 
 use skep_objects::{
     task::{id, is_alive, is_of_job, is_on_worker},
-    volumes::{STOP_LABEL, service_name},
+    volumes::{STOP_LABEL, mounts_any, service_name},
 };
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
@@ -25,7 +25,7 @@ use super::{marks, tasks_on};
 use crate::{
     error::{Result, VolumeError, refuse},
     plan::checks,
-    users::service_names,
+    users::{self, service_names},
 };
 
 /// Locks the volumes, and has their tasks stopped.
@@ -99,6 +99,12 @@ pub fn lock(tx: &mut Tx, operation: &VolumeOperation, job_id: &str) -> Result<()
 }
 
 pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str) -> Result<()> {
+    // Members of a data group that mount none of the volumes have kept running.
+    let followers = users::with_groups(tx, &operation.volumes, from).into_iter().filter(|user| {
+        user.is_active() && user.should_run() && !mounts_any(&user.task, &operation.volumes)
+    });
+    let ids: Vec<TaskId> = followers.filter_map(|user| id(&user.task)).collect();
+    replace_tasks(tx, &ids, &operation.purpose())?;
     for name in &operation.volumes {
         let pin = own_pin(tx, name, from)?;
         relocate(tx, &pin, to.parse().ok())?;

@@ -2,6 +2,7 @@
 //! the nodes do. A running operation repeats both.
 
 pub mod checks;
+mod host_paths;
 mod moves;
 mod room;
 
@@ -74,6 +75,7 @@ impl Volumes {
             }
         }
         self.check_store(operation).await?;
+        self.check_host_paths(operation).await?;
         operation.size_bytes = total_bytes(&self.check_nodes(operation).await?);
         Ok(())
     }

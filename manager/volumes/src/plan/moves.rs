@@ -126,7 +126,13 @@ fn groups(tables: &Tables, request: &MoveVolumesRequest) -> Result<Vec<VolumeOpe
     let Some(node_id) = nodes.pop_first().filter(|_| nodes.is_empty()) else {
         return refuse("these volumes are on different nodes; move them one by one");
     };
-    let names = BTreeSet::from_iter(names.iter().cloned());
+    let mut names = BTreeSet::from_iter(names.iter().cloned());
+    // A data group moves only as a whole, so one of its volumes stands for all.
+    for user in users::with_groups(tables, &request.names, &node_id) {
+        let mounted = user.volumes.iter().filter(|_| user.group().is_some());
+        let needed = mounted.filter(|volume| needs(tables, &user, &volume.name, &node_id));
+        names.extend(needed.map(|volume| volume.name.clone()));
+    }
     Ok(vec![new(tables, Kind::Move, names.into_iter().collect(), &node_id)])
 }
 

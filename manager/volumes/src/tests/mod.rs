@@ -2,11 +2,14 @@
 
 mod backups;
 mod checks;
+mod groups;
+mod host_paths;
 mod identity;
 mod nodes;
 mod operations;
 mod repository;
 mod specs;
+mod stacks;
 mod swarm;
 
 use std::time::Duration;

@@ -29,6 +29,13 @@ pub struct Disk {
     /// Whether its `skepd` has restarted since the last transfer began.
     pub is_transfer_lost: bool,
     incoming: u64,
+    /// Whether it has no `skepd`.
+    pub is_stock: bool,
+    /// The host paths, and whether each has files.
+    pub paths: BTreeMap<String, bool>,
+    /// The volumes with other names, which have no data, and their labels.
+    pub others: BTreeMap<String, BTreeMap<String, String>>,
+    other_marks: BTreeMap<String, Option<DataMark>>,
 }
 
 impl Disk {
@@ -43,8 +50,48 @@ impl Disk {
             mark: self.mark.clone(),
             ..Default::default()
         });
-        let volumes = VolumeReport { volumes: Vec::from_iter(volume), ..Default::default() };
+        let named = |name: &String| ReportedVolume {
+            name: name.clone(),
+            can_have_mark: true,
+            mark: self.other_marks.get(name).cloned().flatten(),
+            ..Default::default()
+        };
+        let volumes = volume.into_iter().chain(self.others.keys().map(named)).collect();
+        let volumes = VolumeReport { volumes, ..Default::default() };
         NodeReport { volumes: Some(volumes), ..Default::default() }
+    }
+
+    /// Answers about host paths and other volumes.
+    fn execute_other(&mut self, command: VolumeCommand) -> Vec<u8> {
+        let labels = self.others.get(&command.name).cloned();
+        match command.action() {
+            Action::FindPaths => {
+                let state = |path| match self.paths.get(path) {
+                    None => found_paths::State::Missing as i32,
+                    Some(false) => found_paths::State::Empty as i32,
+                    Some(true) => found_paths::State::Filled as i32,
+                };
+                return FoundPaths { states: command.paths.iter().map(state).collect() }
+                    .encode_to_vec();
+            }
+            Action::CreatePaths => self.paths.extend(command.paths.into_iter().map(|p| (p, false))),
+            Action::Inspect if labels.is_some() => {
+                let labels = labels.unwrap_or_default();
+                return VolumeFacts { exists: true, labels, ..Default::default() }.encode_to_vec();
+            }
+            Action::Identify if labels.is_some() => {
+                let mark = self.other_marks.get(&command.name).cloned().flatten();
+                return FoundData { exists: true, mark, ..Default::default() }.encode_to_vec();
+            }
+            Action::Mark => drop(self.other_marks.insert(command.name, command.mark)),
+            Action::Commit => {
+                self.other_marks.insert(command.name.clone(), command.mark);
+                self.others.insert(command.name, command.labels);
+            }
+            Action::Remove => drop(self.others.remove(&command.name)),
+            _ => {}
+        }
+        Vec::new()
     }
 
     fn execute(
@@ -139,7 +186,7 @@ impl Nodes for FakeNodes {
         if self.disk(node).is_silent {
             return Err(Status::unavailable("no link"));
         }
-        if !matches!(command.action(), Action::Identify | Action::Mark) {
+        if !matches!(command.action(), Action::Identify | Action::Mark | Action::FindPaths) {
             pass(1).await;
         }
         let fault = self.fault.lock().clone().filter(|(action, _)| *action == command.action());
@@ -152,7 +199,8 @@ impl Nodes for FakeNodes {
             return Ok(stream::iter([Ok(progress.encode_length_delimited_to_vec().into())]).boxed());
         }
         if command.name != "data" {
-            return Ok(stream::empty().boxed());
+            let answer = self.disk(node).execute_other(command);
+            return Ok(stream::iter([Ok(answer.into())]).boxed());
         }
         let answer = self.disk(node).execute(command, &input)?;
         Ok(stream::iter([Ok(answer.into())]).boxed())

@@ -17,6 +17,20 @@ pub const STOPS: &str = "skep.stop-volume-users=60s";
 pub struct Spec(pub ServiceSpec);
 
 pub fn service(name: &str) -> Spec {
+    without_mounts(name).volume("data")
+}
+
+/// A service of the Compose project `shop`.
+pub fn of_project(name: &str) -> Spec {
+    without_mounts(name).label("com.docker.stack.namespace=shop").label("skep.compose=true")
+}
+
+/// A member of its data group.
+pub fn member(name: &str) -> Spec {
+    of_project(name).label("skep.data-group=files")
+}
+
+fn without_mounts(name: &str) -> Spec {
     let task =
         TaskSpec { runtime: Some(Runtime::Container(Default::default())), ..Default::default() };
     let spec = ServiceSpec {
@@ -24,7 +38,7 @@ pub fn service(name: &str) -> Spec {
         task: Some(task.into()),
         ..Default::default()
     };
-    Spec(spec).image("image").replicas(1).volume("data")
+    Spec(spec).image("image").replicas(1)
 }
 
 pub fn database() -> Spec {
@@ -79,6 +93,25 @@ impl Spec {
         let mount =
             Mount { r#type: kind.into(), source: source.into(), target, ..Default::default() };
         self.container(|container| container.mounts.push(mount))
+    }
+
+    /// A writable bind mount whose source may be created.
+    pub fn folder(self, path: &str) -> Spec {
+        let options = mount::BindOptions { createmountpoint: true, ..Default::default() };
+        self.mount(mount::Type::Bind, path).container(|container| {
+            container.mounts.last_mut().unwrap().bind_options = Some(options)
+        })
+    }
+
+    /// Changes the last mount.
+    pub fn read_only(self) -> Spec {
+        self.container(|container| container.mounts.last_mut().unwrap().readonly = true)
+    }
+
+    /// A job that ends at once.
+    pub fn once(self) -> Spec {
+        let mode = Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 1, total_completions: 1 });
+        self.image(EXITS).mode(mode).never_restarted()
     }
 
     pub fn on(self, node: &str) -> Spec {

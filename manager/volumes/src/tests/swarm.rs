@@ -10,7 +10,7 @@ use skep_control::control::service as services;
 use skep_objects::{
     containers::is_running,
     task::{is_alive, is_on_lost_node, is_on_worker, state},
-    volumes::{of_task, service_name},
+    volumes::{mounts, of_task, service_name},
 };
 use skep_proto::swarmkit::task_spec::Runtime;
 use skep_resources::volumes::operations;
@@ -98,7 +98,7 @@ impl Swarm {
     }
 
     pub async fn write(&self, Spec(spec): Spec) {
-        let name = spec.annotations.clone().unwrap().name;
+        let name = id_of(&spec.annotations.clone().unwrap().name);
         let written = self.store.update(|tx| match tx.get_text::<Service>(&name).cloned() {
             Some(old) => services::replace(tx, Service::clone(&old), &spec).map(drop),
             None => services::insert(tx, name.clone(), &spec).map(drop),
@@ -107,7 +107,7 @@ impl Swarm {
     }
 
     pub async fn remove(&self, name: &str) {
-        self.store.update(|tx| services::delete(tx, name)).await.unwrap();
+        self.store.update(|tx| services::delete(tx, &id_of(name))).await.unwrap();
         pass(10).await;
     }
 
@@ -216,8 +216,9 @@ impl Swarm {
     /// All tasks of a service, by slot.
     pub fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
         let view = self.store.view();
-        let mut tasks =
-            Vec::from_iter(view.all::<Task>().filter(|task| task.service_id == name).cloned());
+        let mut tasks = Vec::from_iter(
+            view.all::<Task>().filter(|task| task.service_id == id_of(name)).cloned(),
+        );
         tasks.sort_by_key(|task| task.slot);
         tasks
     }
@@ -246,6 +247,11 @@ impl Swarm {
     }
 }
 
+/// The ID of a service is its name, as far as IDs allow.
+fn id_of(name: &str) -> String {
+    name.replace('_', "")
+}
+
 fn create_swarm(tx: &mut Tx) -> std::result::Result<(), StoreError> {
     let orchestration = Some(OrchestrationConfig { task_history_retention_limit: 5 });
     let spec = Some(ClusterSpec { orchestration, ..Default::default() });
@@ -265,7 +271,8 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
     const INTERVAL: Duration = Duration::from_millis(200);
     loop {
         for node in NODES {
-            if nodes.disk(node).is_silent {
+            let is_stock = nodes.disk(node).is_stock;
+            if is_stock || nodes.disk(node).is_silent {
                 volumes.reports.remove(node);
             } else {
                 volumes.reports.put(node.into(), nodes.disk(node).report());
@@ -277,15 +284,25 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
             let tasks =
                 tx.all::<Task>().filter(|task| is_on_worker(task) && !is_on_lost_node(tx, task));
             for mut task in Vec::from_iter(tasks.map(|task| Task::clone(task))) {
-                let Some(next) = next_state(&task) else { continue };
+                let Some(mut next) = next_state(&task) else { continue };
+                let lacked = lacked_path(&nodes, &task).filter(|_| next <= TaskState::Running);
+                let err = lacked.map(|path| format!("bind source path does not exist: {path}"));
+                if err.is_some() {
+                    next = TaskState::Rejected;
+                }
                 if next == TaskState::Running {
                     starts.lock().push((service_name(&task).into(), start(&nodes, &task)));
                 }
                 let (state, timestamp) = (next.into(), Some(tx.now()));
                 let runtime_status =
                     Some(task_status::RuntimeStatus::Container(Default::default()));
-                task.status =
-                    Some(TaskStatus { state, timestamp, runtime_status, ..Default::default() });
+                task.status = Some(TaskStatus {
+                    state,
+                    timestamp,
+                    runtime_status,
+                    err: err.unwrap_or_default(),
+                    ..Default::default()
+                });
                 tx.update(task)?;
             }
             Ok::<_, StoreError>(())
@@ -294,10 +311,23 @@ async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Sta
     }
 }
 
+/// The source of a bind mount of a project that the task's node lacks.
+fn lacked_path(nodes: &FakeNodes, task: &Task) -> Option<String> {
+    let binds = mounts(task.spec.as_deref()).iter().filter(|mount| mount.bind_options.is_some());
+    let disk = nodes.disk(&task.node_id);
+    binds.map(|mount| mount.source.clone()).find(|path| !disk.paths.contains_key(path))
+}
+
 /// Creates the volume as an engine does, writes to it, and returns the writes before.
 fn start(nodes: &FakeNodes, task: &Task) -> u64 {
     let mut disk = nodes.disk(&task.node_id);
     let found = disk.writes.unwrap_or(0);
+    if service_name(task).starts_with("shop_") {
+        for volume in of_task(task) {
+            disk.others.entry(volume.name).or_default();
+        }
+        return found;
+    }
     let writes = !of_task(task)[0].is_read_only && image(task) != IDLES;
     disk.writes = Some(found + u64::from(writes));
     found

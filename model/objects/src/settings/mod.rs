@@ -92,6 +92,13 @@ impl<'s> ServiceSettings<'s> {
         self.route_options().map(drop)
     }
 
+    fn check_run(&self) -> Result<(), InvalidLabel> {
+        if matches!(self.spec.mode, Some(Mode::ReplicatedJob(_))) {
+            return self.run.checked().map(drop);
+        }
+        Err(self.run.invalid("only 'skep run' sets it; remove it"))
+    }
+
     fn check_backup(&self) -> Result<(), InvalidLabel> {
         let reads_volume = volumes::of_slot(self.spec, 0).iter().any(|volume| volume.is_read_only);
         if self.backup.checked()? == Some(true) && !reads_volume {

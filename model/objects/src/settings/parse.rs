@@ -55,6 +55,11 @@ pub(super) fn local_data(text: &str) -> Parsed<()> {
     require(text == DISPOSABLE, DISPOSABLE)
 }
 
+pub(super) fn slot(text: &str) -> Parsed<u64> {
+    require(["0", "1"].contains(&text), "write 1, or 0 for the slot of a job")?;
+    Ok((text == "1").into())
+}
+
 pub(super) fn rebalance(text: &str) -> Parsed<()> {
     require(text == REBALANCE_ON_RETURN, REBALANCE_ON_RETURN)
 }

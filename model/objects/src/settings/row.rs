@@ -68,6 +68,8 @@ pub enum Since {
     Certificates,
     /// `skep.v1.Repository`.
     Repository,
+    /// The method `ListStackObstacles` of `skep.v1.LocalVolumes`.
+    Projects,
 }
 
 impl Setting {

@@ -110,6 +110,25 @@ settings! {
             constraint on the node",
     }
 
+    DATA_GROUP = "skep.data-group", data_group: String = parse::text {
+        help: "Run all tasks of the stack's services with this value on the one node that has \
+            their data",
+        form: Named("NAME"),
+        since: Since::Projects,
+        validate: Some(crate::data_group::check),
+        without_skep: "may run on different nodes, each with its own copy of the data; first \
+            add a constraint on the node",
+    }
+
+    COMPOSE = "skep.compose", compose: bool = parse::boolean {
+        help: "Give bind mounts and the restart condition on-failure the meaning that they have \
+            in Compose; set by skep up",
+        form: Switch,
+        since: Since::Projects,
+        without_skep: "may get a node that lacks their host paths, and are no longer protected \
+            from docker stack deploy",
+    }
+
     LOCAL_DATA = LOCAL_DATA_LABEL, local_data: () = parse::local_data {
         help: "Let tasks move without their local data",
         form: Named("disposable"),
@@ -261,6 +280,28 @@ settings! {
         option: option("autoscale-down-after", "Autoscaling"),
         needs: Some(names::AUTOSCALE_MAX),
         validate: Some(autoscaling),
+    }
+
+    PRE_START = "skep.pre-start", pre_start: String = parse::text {
+        help: "The job is a step of this service; set for pre_start in a Compose file",
+        form: Named("SERVICE"),
+    }
+
+    PRE_START_DONE = "skep.pre-start.done", pre_start_done: String = parse::text {
+        help: "The steps that run before the service gets this spec; set by deployments",
+        form: Named("DIGEST,…"),
+    }
+
+    RUN = "skep.run", run: String = parse::text {
+        help: "The job is a one-off task of this service, and is removed when its client has gone; \
+            set by skep run",
+        form: Named("SERVICE"),
+        validate: Some(|settings| settings.check_run()),
+    }
+
+    DATA_SLOT = "skep.data-slot", data_slot: u64 = parse::slot {
+        help: "The step or one-off task uses the data of this slot of its service",
+        form: Named("0|1"),
     }
 
     // `skep-cron` parses schedules and time zones, so that only the daemon needs its libraries.

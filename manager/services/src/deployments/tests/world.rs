@@ -414,7 +414,7 @@ pub fn shop_with(file: StackFile, services: impl IntoIterator<Item = Wanted>) ->
         stack: "shop".into(),
         source: Some(Source::File(file)),
         prune: true,
-        progress_deadline: None,
+        ..Default::default()
     }
 }
 

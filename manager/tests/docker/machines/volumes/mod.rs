@@ -3,6 +3,7 @@
 pub mod archives;
 mod identity;
 mod postgres;
+mod projects;
 mod repository;
 mod restic;
 

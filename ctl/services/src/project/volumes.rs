@@ -1,0 +1,162 @@
+//! The volumes of a project on the nodes: which exist, what stands in their way, and their removal.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    session::Session,
+    stored,
+};
+use skep_objects::{
+    data_group::DataGroup,
+    host_paths::{self, is_compose},
+    labels::STACK,
+    settings::Since,
+    sticky,
+    volumes::{mounts, spec_name},
+    writers::mounted_volumes,
+};
+use skep_proto::{
+    skep::{
+        ListStackObstaclesRequest, ListStackVolumesRequest, RemoveStackVolumesRequest, StackFile,
+        UnusedVolume,
+    },
+    swarmkit::{Service, ServiceSpec},
+};
+use tonic::{Code, Request, Status};
+
+use crate::{service::warnings::leader_predates, stack::list};
+
+/// The leader asks nodes, and a node that hangs takes this long to be given up.
+const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2 * 60);
+/// A slow disk needs this long for millions of files.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const OLD_LEADER: &str = "this manager or the leader is a stock or older one";
+
+/// The stack's local volumes that have or had data. An older leader knows of none, and takes no
+/// seed either.
+pub async fn existing(session: &mut Session, stack: &str) -> Result<BTreeSet<String>, Failure> {
+    let connection = &session.connection;
+    let request = slow_request(connection, ListStackVolumesRequest { stack: stack.to_owned() });
+    match connection.volumes().list_stack_volumes(request).await {
+        Ok(reply) => Ok(reply.into_inner().names.into_iter().collect()),
+        Err(status) if status.code() == Code::Unimplemented => Ok(BTreeSet::new()),
+        Err(status) => Err(Failure::call(format!("list the volumes of {stack}"))(status)),
+    }
+}
+
+/// Refuses a project that still runs under `docker compose`, and one whose data the leader would
+/// not keep with its services.
+pub async fn check_unused(
+    session: &mut Session,
+    stack: &str,
+    file: &StackFile,
+) -> Result<(), Failure> {
+    let connection = &session.connection;
+    let specs = Vec::from_iter(file.services.iter().filter_map(|service| service.spec.as_ref()));
+    let networks = file.networks.iter().filter_map(|network| network.annotations.as_ref());
+    let request = ListStackObstaclesRequest {
+        stack: stack.to_owned(),
+        volume_names: volume_names(stack, &specs).0,
+        network_names: networks.map(|network| network.name.clone()).collect(),
+    };
+    let reply = connection.volumes().list_stack_obstacles(slow_request(connection, request)).await;
+    let obstacles = match reply {
+        Ok(reply) => reply.into_inner().obstacles,
+        Err(status) if status.code() == Code::Unimplemented => {
+            return check_old_leader(connection, stack, &specs).await;
+        }
+        Err(status) => return Err(Failure::call(format!("check the volumes of {stack}"))(status)),
+    };
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "{}. If the project is from Docker Compose, run 'docker compose down' there, without --volumes; the stack then gets its volumes",
+        obstacles.join("; ")
+    ))))
+}
+
+/// Removes the volumes of a stack that had these `services`. Their nodes keep the data for a week.
+pub async fn remove(
+    session: &mut Session,
+    stack: &str,
+    services: &[Service],
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let Session { connection, output } = session;
+    let specs = Vec::from_iter(services.iter().filter_map(|service| service.spec.as_ref()));
+    let (own_names, external_names) = volume_names(stack, &specs);
+    let request =
+        RemoveStackVolumesRequest { stack: stack.to_owned(), own_names, external_names, dry_run };
+    let request = connection.request_within(request, REMOVAL_TIMEOUT);
+    let reply = connection.volumes().remove_stack_volumes(request).await;
+    let reply = reply.map_err(failed(format!("remove the volumes of {stack}")))?.into_inner();
+    reply.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+    let (mut failures, mut had_files) = (Vec::new(), false);
+    for UnusedVolume { name, hostname, problem, size_bytes, .. } in reply.volumes {
+        if problem.is_empty() {
+            had_files |= !dry_run && size_bytes.is_some_and(|bytes| bytes > 0);
+            let verb = if dry_run { "Would remove" } else { "Removed" };
+            output.line(one_line(&format!("{verb} volume {name} from {hostname}")))?;
+        } else {
+            let text = format!("cannot remove volume {name} from {hostname}: {problem}");
+            failures.push(Failure::Invalid(one_line(&text)));
+        }
+    }
+    if had_files {
+        eprintln!("Nodes with room keep the data for 7 days; see 'skep volume ls --kept'");
+    }
+    stored::all_done(failures)
+}
+
+/// Like [`Failure::call`], and says what to do if the managers lack the method.
+pub(super) fn failed(doing: String) -> impl FnOnce(Status) -> Failure {
+    move |status| match status.code() {
+        Code::Unimplemented => Failure::Invalid(one_line(&format!(
+            "cannot {doing}: {OLD_LEADER}; upgrade all managers"
+        ))),
+        _ => Failure::call(doing)(status),
+    }
+}
+
+/// Such a leader ignores the labels, and does not know the kinds of stacks.
+async fn check_old_leader(
+    connection: &Connection,
+    stack: &str,
+    specs: &[&ServiceSpec],
+) -> Result<(), Failure> {
+    let ignores_sticky = leader_predates(connection, Since::Workloads).await;
+    let has_data = |spec: &&&ServiceSpec| {
+        DataGroup::of(spec).is_some()
+            || !host_paths::of_spec(spec).is_empty()
+            || ignores_sticky && sticky::label(spec) == Some(true)
+    };
+    let live = list::services(connection, stack).await?;
+    let mut kinds = live.iter().filter_map(|service| service.spec.as_ref()).map(is_compose);
+    let why = match specs.iter().find(has_data) {
+        Some(spec) => format!("could start {} on a node without its data", spec_name(spec)),
+        None if !live.is_empty() && !kinds.any(|is_compose| is_compose) => {
+            format!("cannot convert stack {stack}, which is from 'stack deploy'")
+        }
+        None => return Ok(()),
+    };
+    Err(Failure::Invalid(one_line(&format!("{OLD_LEADER}, and {why}; upgrade all managers"))))
+}
+
+/// The local volumes that the specs create for the stack, and the external ones.
+fn volume_names(stack: &str, specs: &[&ServiceSpec]) -> (Vec<String>, Vec<String>) {
+    let all = specs.iter().flat_map(|spec| mounts(spec.task.as_deref()));
+    let external = all.filter(|mount| {
+        let label = mount.volume_options.as_ref().and_then(|options| options.labels.get(STACK));
+        label.is_none_or(|label| label != stack)
+    });
+    let external = BTreeSet::from_iter(external.map(|mount| &mount.source));
+    let local = specs.iter().flat_map(|spec| mounted_volumes(spec)).map(|volume| volume.name);
+    BTreeSet::from_iter(local).into_iter().partition(|name| !external.contains(name))
+}
+
+fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
+    connection.request_within(message, connection.timeout().max(CHECK_TIMEOUT_MIN))
+}

@@ -1,0 +1,38 @@
+//! The storage of `skep up` on real engines: host paths, seeds, and what Compose has left.
+
+use super::form_swarm;
+use crate::docker::machines::machine::{IMAGE, Machine};
+
+const UP: &str = "cd shop && skep up --quiet --pull never --seed ./data";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_gets_its_host_paths_and_its_files() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (manager, worker) = (&machines[0], &machines[1]);
+    form_swarm(&machines);
+    let file = format!(
+        "{{services: {{app: {{image: '{IMAGE}', command: [/bin/sleep, '1000'], stop_grace_period: 1s, \
+         volumes: ['./data:/data', '/run/media:/media:ro', '/run/new/logs:/logs'], \
+         deploy: {{update_config: {{monitor: 1s}}}}}}}}}}"
+    );
+    manager
+        .sh("mkdir -p shop/data && echo seeded > shop/data/app.db && chmod 4755 shop/data/app.db");
+    manager.sh("head -c 3000000 /dev/urandom > shop/data/large");
+    std::fs::write(manager.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    worker.sh(
+        "mkdir /run/media && echo film > /run/media/film && docker network create shop_default",
+    );
+
+    manager.refuses(UP, 1, "has a network shop_default of its own");
+    worker.sh("docker network rm shop_default");
+    manager.sh(UP);
+    let shown = "cat /data/app.db /media/film; stat -c %a /data/app.db /logs; wc -c < /data/large";
+    let expected = "seeded\nfilm\n755\n755\n3000000";
+    assert_eq!(worker.sh(&format!("docker exec $(docker ps -q) sh -c '{shown}'")), expected);
+    manager.sh("test ! -e /run/new && test ! -e /run/media");
+
+    manager.refuses("docker stack deploy -c shop/compose.yaml shop", 1, "deployed with 'skep up'");
+    let removed = manager.sh("skep down --volumes -p shop -f shop/compose.yaml");
+    assert!(removed.contains("Removed volume shop_"), "{removed}");
+    worker.sh("! docker volume ls -q | grep shop_ && test -d /run/new/logs");
+}

@@ -1,0 +1,59 @@
+//! The volumes of a stack, for `skep up` and `skep down`.
+//!
+//! `owns` says whether a name is reserved for the stack, and not for one with a longer name.
+
+mod obstacles;
+mod removal;
+mod seed;
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt as _, stream};
+use skep_objects::{pinned_data::may_be_new, task::is_on_worker};
+use skep_proto::{
+    skep::{VolumeCopy, VolumePin},
+    swarmkit::Node,
+};
+use skep_resources::{list, volumes};
+use skep_store::Tables;
+
+use crate::{Volumes, operation::tasks_on};
+
+/// Nodes that are asked at a time.
+const QUESTIONS_MAX: usize = 32;
+
+impl Volumes {
+    /// The names of the volumes that have or had data.
+    pub async fn with_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
+        let keys = copies(&self.store.view(), owns);
+        let asked = Vec::from_iter(keys.into_iter().map(|key| self.name_if_used(key)));
+        let names: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
+        Vec::from_iter(BTreeSet::from_iter(names.into_iter().flatten()))
+    }
+
+    /// In doubt a volume has data. An empty one that no task has had is what a seed may leave.
+    async fn name_if_used(&self, [name, node_id]: [String; 2]) -> Option<String> {
+        let view = self.store.view();
+        let pin = volumes::pin(&view, &name, &node_id);
+        if matches!(pin, Ok(None)) && view.get_text::<Node>(&node_id).is_none() {
+            return None;
+        }
+        let is_known = !pin.is_ok_and(|pin| pin.as_ref().is_none_or(may_be_new))
+            || tasks_on(&view, std::slice::from_ref(&name), &node_id).any(is_on_worker);
+        drop(view);
+        if is_known {
+            return Some(name);
+        }
+        let found = self.identify(&node_id, &name).await;
+        let is_unused =
+            found.is_ok_and(|found| !found.exists || found.is_empty && found.mark.is_none());
+        (!is_unused).then_some(name)
+    }
+}
+
+/// The name and the node of each copy and each pin with such a name.
+fn copies(tables: &Tables, is_meant: impl Fn(&Tables, &str) -> bool) -> BTreeSet<[String; 2]> {
+    let copies = list::<VolumeCopy>(tables, &[]).flatten().map(|copy| [copy.name, copy.node_id]);
+    let pins = list::<VolumePin>(tables, &[]).flatten().map(|pin| [pin.name, pin.node_id]);
+    copies.chain(pins).filter(|[name, _]| is_meant(tables, name)).collect()
+}

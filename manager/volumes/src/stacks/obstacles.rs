@@ -1,0 +1,98 @@
+//! Finds what `docker compose` has left on the nodes, before a project is deployed as a stack.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures::{StreamExt as _, stream};
+use prost::Message as _;
+use skep_objects::{names::hostname, node::machines, task::is_on_worker};
+use skep_proto::{
+    skep::{
+        Leftovers, ListStackObstaclesRequest, VolumeCommand, VolumeCopy, volume_command::Action,
+    },
+    swarmkit::Node,
+};
+use skep_resources::volumes::holders;
+
+use super::QUESTIONS_MAX;
+use crate::{
+    Volumes,
+    error::{Result, refuse},
+    inventory,
+    nodes::check_reachable,
+    operation::tasks_on,
+};
+
+/// A larger swarm asks only so many nodes: first those that have one of the volumes.
+const NODES_MAX: usize = 100;
+const NAMES_MAX: usize = 1_000;
+const OBSTACLES_MAX: usize = 10;
+
+impl Volumes {
+    /// A sentence for each obstacle. A node that does not answer has none.
+    pub async fn obstacles(&self, request: &ListStackObstaclesRequest) -> Result<Vec<String>> {
+        let ListStackObstaclesRequest { volume_names, network_names, .. } = request;
+        match volume_names.len() + network_names.len() {
+            0 => return Ok(Vec::new()),
+            1..=NAMES_MAX => {}
+            _ => return refuse(format!("a stack may have {NAMES_MAX} volumes and networks")),
+        }
+        let asked = self.nodes_to_ask(volume_names).into_iter();
+        let asked = Vec::from_iter(asked.map(|node| self.leftovers(node, request)));
+        let answers: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
+
+        let (mut obstacles, mut copies) = (Vec::new(), Vec::new());
+        let view = self.store.view();
+        for (node, found) in answers.into_iter().flatten() {
+            let host = hostname(&node);
+            for name in volume_names.iter().filter(|name| found.volume_names.contains(name)) {
+                copies.push(VolumeCopy {
+                    name: name.clone(),
+                    node_id: node.id.clone(),
+                    is_old: false,
+                });
+                // Beside running tasks, such a container is the operator's, such as a backup.
+                let has_tasks =
+                    tasks_on(&view, std::slice::from_ref(name), &node.id).any(is_on_worker);
+                if let Some(container) = found.containers.get(name).filter(|_| !has_tasks) {
+                    obstacles.push(format!(
+                        "container {container:.100} on {host} uses volume {name}, and is not a task"
+                    ));
+                }
+            }
+            let networks = network_names.iter().filter(|name| found.network_names.contains(name));
+            obstacles
+                .extend(networks.map(|name| format!("{host} has a network {name} of its own")));
+        }
+        drop(view);
+        // The plan must know these volumes, and the inventory may be seconds behind.
+        self.store.batch(&copies, inventory::add).await;
+        obstacles.truncate(OBSTACLES_MAX);
+        Ok(obstacles)
+    }
+
+    fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {
+        let (view, samples) = (self.store.view(), self.reports.samples());
+        let with_volume = volume_names.iter().flat_map(|name| holders(&view, name));
+        let mut seen = BTreeSet::new();
+        with_volume
+            .chain(machines(&view))
+            .filter(|node| check_reachable(&samples, node).is_ok() && seen.insert(node.id.clone()))
+            .filter_map(|node| view.get_text::<Node>(&node.id).cloned())
+            .take(NODES_MAX)
+            .collect()
+    }
+
+    async fn leftovers(
+        &self,
+        node: Arc<Node>,
+        request: &ListStackObstaclesRequest,
+    ) -> Option<(Arc<Node>, Leftovers)> {
+        let command = VolumeCommand {
+            volume_names: request.volume_names.clone(),
+            network_names: request.network_names.clone(),
+            ..VolumeCommand::new(Action::FindLeftovers, "", 0)
+        };
+        let answer = self.ask_at_once(&node.id, command).await.ok()?;
+        Some((node, Leftovers::decode(&*answer).ok()?))
+    }
+}

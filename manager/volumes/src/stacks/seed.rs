@@ -1,0 +1,180 @@
+//! Creates a volume with the content of a client's folder.
+//!
+//! The node unpacks the archive beside the volume and commits it in one step, as in an import. The
+//! pin comes last, and no operation is stored, so an interrupted seed leaves nothing in the store.
+
+use std::collections::BTreeMap;
+
+use futures::TryStreamExt as _;
+use rand::{SeedableRng as _, rngs::StdRng};
+use skep_objects::{
+    labels::STACK,
+    node::is_ours,
+    quote::bare,
+    task_source::TaskSource,
+    volumes::{is_valid_name, mounts},
+};
+use skep_orchestrator::{
+    pins::update_waiting_tasks,
+    task::{Slot, new_task},
+};
+use skep_proto::{
+    skep::{SeedVolumeRequest, VolumeChange, VolumeCommand, VolumeCopy, volume_command::Action},
+    swarmkit::{Node, Service, ServiceSpec},
+};
+use skep_resources::{data_groups::Members, volumes};
+use skep_scheduler::{candidates::Candidate, placement::node_accepts_tasks};
+use skep_store::{Tables, Tx};
+
+use super::copies;
+use crate::{
+    Data, Volumes,
+    error::{Result, VolumeError, refuse},
+    host_paths::{
+        rules::{self, Answer, Verdict},
+        survey::{Survey, candidates},
+    },
+    nodes::check_reachable,
+    pins::check_idle,
+    users::nodes_in_use,
+};
+
+/// Bounds the records that a user can create without any service.
+const VOLUMES_MAX: usize = 1_000;
+/// Bounds the work of choosing a node, and the command for it.
+const LIST_MAX: usize = 1_000;
+
+impl Volumes {
+    /// Never replaces data. `archive` must end with an error if it is incomplete.
+    pub async fn seed(
+        &self,
+        request: &SeedVolumeRequest,
+        transfer_id: u64,
+        archive: Data,
+    ) -> Result<VolumeChange> {
+        let SeedVolumeRequest { stack, name, services, folders, .. } = request;
+        if !is_valid_name(name) {
+            return refuse(format!("{} is not a valid name of a volume", bare(name)));
+        }
+        let prefix = format!("{stack}_");
+        if copies(&self.store.view(), |_, name| name.starts_with(&prefix)).len() >= VOLUMES_MAX
+            || services.len().max(folders.len()) > LIST_MAX
+        {
+            return refuse("the stack has too many volumes or mounts; see 'skep volume prune'");
+        }
+        if !self.with_data(|_, other| other == name).await.is_empty() {
+            return refuse("it has data already; 'skep volume import --replace' replaces that");
+        }
+        let members = Members::new(services.iter().cloned());
+        let node_id = &self.node_for_seed(&members).await?;
+        let node = self.store.view().get_text::<Node>(node_id).cloned();
+        if node.is_some_and(|node| is_ours(node.description.as_ref())) {
+            // A simulated node has no files.
+            let read = archive.try_for_each(|_| async { Ok(()) }).await;
+            read.or_else(|status| refuse(status.message()))?;
+        } else {
+            let filled = self.fill(request, node_id, transfer_id, archive).await;
+            let discard = VolumeCommand::new(Action::Discard, name, transfer_id);
+            // A node that is away cleans up by itself.
+            let _ = self.ask_at_once(node_id, discard).await;
+            filled?;
+        }
+        let pin = |tx: &mut Tx| -> Result<()> {
+            check_pin(tx, name, node_id)?;
+            let pin = members.new_pin(tx, name, node_id);
+            volumes::add_pin(tx, &pin)?;
+            let copy = VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false };
+            volumes::record_copy(tx, &copy)?;
+            Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
+        };
+        self.store.update(pin).await?;
+        let hostname = volumes::hostname(&self.store.view(), node_id).to_owned();
+        Ok(VolumeChange { hostname, ..Default::default() })
+    }
+
+    async fn fill(
+        &self,
+        request: &SeedVolumeRequest,
+        node_id: &str,
+        transfer_id: u64,
+        archive: Data,
+    ) -> Result<()> {
+        let name = &request.name;
+        let command = |action| VolumeCommand::new(action, name, transfer_id);
+        self.ask(node_id, command(Action::Begin)).await?;
+        let unpack =
+            VolumeCommand { paths: request.folders.clone(), ..command(Action::UnpackPlain) };
+        self.execute(node_id, unpack, archive).await?;
+        // The upload may have taken long. This transaction also proves that the state is current.
+        let check = |tx: &mut Tx| {
+            check_idle(tx, name)?;
+            check_pin(tx, name, node_id)?;
+            if nodes_in_use(tx, name).is_empty() { Ok(()) } else { refuse("a task uses it now") }
+        };
+        self.store.update(check).await?;
+        let (labels, refuse_if_lost) = (labels(request), true);
+        let commit = VolumeCommand { labels, refuse_if_lost, ..command(Action::Commit) };
+        self.ask(node_id, commit).await.map(drop)
+    }
+
+    /// The node of the services' other data, else one with their host paths and the most room.
+    async fn node_for_seed(&self, members: &Members) -> Result<String> {
+        let view = self.store.view();
+        if let Some(node) = members.node(&view).or_else(|split| refuse(split.to_string()))? {
+            return Ok(node.to_string());
+        }
+        // The IDs of these tasks are not used.
+        let mut rng = StdRng::seed_from_u64(0);
+        let tasks = Vec::from_iter(members.specs().iter().map(|spec: &ServiceSpec| {
+            let service = Service { spec: Some(spec.clone()), ..Default::default() };
+            let source = TaskSource::current(&service);
+            new_task(None, source, Slot::Number(1), Default::default(), &mut rng)
+        }));
+        let (mut nodes, samples) = (candidates(view, tasks).await?, self.reports.samples());
+        nodes.sort_by_cached_key(|Candidate { node, fits, tasks: _ }| {
+            let disk = samples.of_node(node).and_then(|report| report.disk.as_ref());
+            (!fits, std::cmp::Reverse(disk.map_or(0, |disk| disk.free_bytes)))
+        });
+        let is_simulated = |node: &Node| is_ours(node.description.as_ref());
+        let first = nodes.iter().map(|one| &one.node).find(|node| {
+            node_accepts_tasks(node)
+                && (is_simulated(node) || check_reachable(&samples, node).is_ok())
+        });
+        let Some(first) = first.cloned() else {
+            return refuse(
+                "no active node that its services may run on has skepd; install it there",
+            );
+        };
+        let paths = members.host_paths();
+        if paths.is_empty() || is_simulated(&first) {
+            return Ok(first.id.clone());
+        }
+        let mut hosts = Survey::new(self, &paths).hosts(&nodes).await;
+        // A node that cannot be asked cannot take the archive either.
+        hosts.retain(|host| host.answer != Answer::Unknown);
+        match rules::choose(&paths, &hosts) {
+            Verdict::Run { node_id, .. } | Verdict::Try { node_id } => Ok(node_id),
+            Verdict::Wait(why) => {
+                Err(VolumeError::Refused(format!("its services need the host path {why}")))
+            }
+        }
+    }
+}
+
+fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
+    if volumes::is_pinned(tables, name) && !volumes::is_pinned_on(tables, name, node_id) {
+        return refuse("it has been pinned on another node meanwhile");
+    }
+    Ok(())
+}
+
+/// Those that the first task would give the volume.
+fn labels(request: &SeedVolumeRequest) -> BTreeMap<String, String> {
+    let mut all = request.services.iter().flat_map(|spec| mounts(spec.task.as_deref()));
+    let options = all
+        .find(|mount| mount.source == request.name)
+        .and_then(|mount| mount.volume_options.as_ref());
+    let mut labels = options.map(|options| options.labels.clone()).unwrap_or_default();
+    labels.insert(STACK.to_owned(), request.stack.clone());
+    labels
+}

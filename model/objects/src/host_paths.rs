@@ -1,0 +1,114 @@
+//! The sources of bind mounts that must exist on a node before it gets a task.
+
+use std::path::Path;
+
+use skep_proto::{
+    local_data::is_local_data,
+    swarmkit::{Mount, ServiceSpec, Task, TaskSpec, TaskState, mount::Type},
+};
+
+use crate::{
+    labels::{self, COMPOSE},
+    task::state,
+    volumes::mounts,
+};
+
+/// No node is asked for these.
+const ON_EVERY_NODE: [&str; 17] = [
+    "/",
+    "/dev",
+    "/etc",
+    "/etc/group",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/proc",
+    "/run",
+    "/run/docker.sock",
+    "/sys",
+    "/sys/fs/cgroup",
+    "/tmp",
+    "/var/log",
+    "/var/run",
+    "/var/run/docker.sock",
+];
+/// An engine's words before a path that it lacks.
+const ENGINE_LACKS: &str = "bind source path does not exist: ";
+
+/// A path of the host that a task mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostPath {
+    /// As the mount has it.
+    pub path: String,
+    /// Whether a missing one becomes a folder.
+    pub may_create: bool,
+    /// Whether the task keeps data there.
+    pub is_written: bool,
+}
+
+/// Whether the service is from `skep up`.
+pub fn is_compose(spec: &ServiceSpec) -> bool {
+    labels::text(spec, COMPOSE).is_some_and(|text| labels::boolean(text) == Ok(true))
+}
+
+/// The paths that Skep looks for when a service has a task with the spec `task`. Outside of a
+/// Compose project these are only the ones to create.
+pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> {
+    let path = |mount: &Mount| {
+        let may_create = mount.bind_options.is_some_and(|options| options.createmountpoint);
+        let source = source(mount)?;
+        let is_checked = (may_create || is_compose(service))
+            && source.starts_with('/')
+            && !source.contains("{{")
+            && !ON_EVERY_NODE.iter().any(|known| Path::new(known) == Path::new(source));
+        let is_written = is_local_data(mount) && !mount.readonly;
+        is_checked.then(|| HostPath { path: source.to_owned(), may_create, is_written })
+    };
+    merged(mounts(task).iter().filter_map(path))
+}
+
+/// The path of a bind mount, or of a local volume that binds one.
+pub fn source(mount: &Mount) -> Option<&str> {
+    if mount.r#type() == Type::Bind {
+        return Some(&mount.source);
+    }
+    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
+    let is_bind = is_local_data(mount) && binds_device(options.get("o")?);
+    options.get("device").filter(|_| is_bind).map(String::as_str)
+}
+
+/// Whether the option `o` of the `local` driver makes a volume a bind mount of its `device`.
+pub fn binds_device(options: &str) -> bool {
+    options.split(',').any(|option| matches!(option.trim(), "bind" | "rbind"))
+}
+
+/// The same for the next task of a service.
+pub fn of_spec(spec: &ServiceSpec) -> Vec<HostPath> {
+    of_task(spec, spec.task.as_deref())
+}
+
+/// Each path once, in order. It may be created if any mount allows that.
+pub fn merged(paths: impl IntoIterator<Item = HostPath>) -> Vec<HostPath> {
+    let mut paths = Vec::from_iter(paths);
+    paths.sort_by(|one, other| one.path.cmp(&other.path));
+    paths.dedup_by(|next, kept| {
+        let is_same = next.path == kept.path;
+        kept.may_create |= is_same && next.may_create;
+        kept.is_written |= is_same && next.is_written;
+        is_same
+    });
+    paths
+}
+
+/// Whether the task has ended because its engine lacks a path.
+pub fn lacked_path(task: &Task) -> bool {
+    task.status.as_ref().is_some_and(|status| status.err.contains(ENGINE_LACKS))
+}
+
+/// Whether the task has shown that its node has its paths.
+pub fn had_paths(task: &Task) -> bool {
+    use TaskState::{Complete, Failed, Running};
+    matches!(TaskState::try_from(state(task)), Ok(Running | Complete | Failed))
+        && !lacked_path(task)
+}

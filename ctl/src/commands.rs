@@ -7,6 +7,7 @@ use skep_ctl_backup as backup;
 use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
 };
+use skep_ctl_images as image;
 use skep_ctl_services::{
     certificate, config, container, project, proxy, secret, service, stack, stats, task,
 };
@@ -114,6 +115,9 @@ enum Command {
     /// Deploy and manage stacks: services of Compose files, together
     #[command(subcommand)]
     Stack(stack::Command),
+    /// Send images to the managers, so that services need no registry
+    #[command(subcommand)]
+    Image(image::Command),
     /// Deploy Traefik, which serves HTTPS for services with the label skep.https
     #[command(subcommand)]
     Proxy(proxy::Command),
@@ -261,6 +265,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Stack(command) => stack::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,
         Command::Proxy(command) => proxy::run(command, session).await,
+        Command::Image(command) => image::run(command, session).await,
         Command::Certificate(command) => certificate::run(command, session).await,
         Command::Notify(command) => notify::run(command, session).await,
         Command::Raft(command) => raft::run(command, session).await,

@@ -19,6 +19,8 @@ pub const SOCKET_LABEL: &str = "skep.pair.socket";
 /// On the node of an engine that its daemon made join: as a manager, it would listen on another
 /// port than the daemon.
 pub const OWN_PORT_LABEL: &str = "skep.pair.own-port";
+/// On the engine's node: its daemon serves the swarm's images.
+pub const IMAGES_LABEL: &str = "skep.pair.images";
 /// On the engine's node: `manager` while the daemon has that role.
 pub const ROLE_LABEL: &str = "skep.pair.role";
 /// `manager` on every manager, while role constraints are stored as label constraints.

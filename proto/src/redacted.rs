@@ -53,6 +53,9 @@ redacted! {
     skep::SignInResponse { name; token }
     skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
     skep::ResticAccess { key_id; url, password, environment, ssh_key }
+    skep::SwarmImage { repository, digest, tags, holders; token }
+    skep::PullBlobRequest { repository, reference, offset; token }
+    skep::BlobPiece { plain_bytes, blob; data }
     skep::ResticCommand { host, tags, snapshot_id, task_id; command }
     skep::ReadBackupResponse { is_end; data }
     skep::AcmeAccount { directory, email, profile, url; key }

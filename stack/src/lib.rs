@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+mod builds;
 mod error;
 pub mod fields;
 mod forms;
@@ -23,6 +24,7 @@ mod source;
 mod translation;
 mod tree;
 
+pub use builds::Build;
 pub use error::{Error, Note};
 pub use forms::port;
 pub use objects::{Condition, Dependency, Objects, Seed, Service};

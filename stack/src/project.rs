@@ -9,6 +9,7 @@ use crate::{
 };
 
 /// Merged and checked files.
+#[derive(Clone)]
 pub struct Project {
     pub(crate) tree: Node,
     /// Whether the files were read as `docker compose` reads them.

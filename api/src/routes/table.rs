@@ -91,6 +91,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Diagnosis", ANY_MANAGER)
     },
     service("skep.v1.FormerMembers", NODES_ONLY),
+    service("skep.v1.ImageFiles", NODES_ONLY),
     service("skep.v1.Images", CLIENTS_ONLY),
     service("skep.v1.Lists", CLIENTS_ONLY),
     Service {
@@ -128,6 +129,14 @@ pub(super) const SERVICES: &[Service] = &[
     },
     service("skep.v1.Stats", CLIENTS_ONLY),
     service("skep.v1.Summaries", CLIENTS_ONLY),
+    Service {
+        exceptions: &[
+            ("PutSwarmImage", LEADER_FOR_CLIENTS),
+            ("RemoveSwarmImage", LEADER_FOR_CLIENTS),
+        ],
+        repeatable: &["PutSwarmImage", "RemoveSwarmImage"],
+        ..service("skep.v1.SwarmImages", ANY_MANAGER)
+    },
     Service {
         repeatable: &["GetPolicy", "ListProviders", "ListUsers"],
         ..service("skep.v1.Users", LEADER_FOR_CLIENTS)

@@ -18,7 +18,8 @@ use skep_proto::{
         moves_client::MovesClient, networks_client::NetworksClient,
         notifications_client::NotificationsClient, raft_admin_client::RaftAdminClient,
         repository_client::RepositoryClient, restore_client::RestoreClient,
-        scheduling_client::SchedulingClient, stats_client::StatsClient, users_client::UsersClient,
+        scheduling_client::SchedulingClient, stats_client::StatsClient,
+        swarm_images_client::SwarmImagesClient, users_client::UsersClient,
         workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
@@ -190,6 +191,11 @@ impl Connection {
     /// The client for the images of nodes.
     pub fn images(&self) -> ImagesClient<Channel> {
         ImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// The client for the images that the managers keep.
+    pub fn swarm_images(&self) -> SwarmImagesClient<Channel> {
+        SwarmImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The client for the local volumes of nodes.

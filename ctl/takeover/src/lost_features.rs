@@ -8,6 +8,7 @@ use skep_objects::{
     image_cleanup::{self, ImageCleanup},
     service::is_job,
     settings::SETTINGS,
+    swarm_images::Name,
 };
 use skep_proto::{
     skep::{LocalVolume, User},
@@ -54,6 +55,16 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
         sentence(
             "are not suspended, and write to their data at each update or deployment; first remove them, also from their files",
             &|service| written_while_suspended(service).is_some(),
+        ),
+        sentence(
+            "start only on nodes that still have their image, which Skep's managers keep; first give them one of a registry",
+            &|service| {
+                service
+                    .spec
+                    .as_ref()
+                    .and_then(|spec| Name::of_task(spec.task.as_deref()?))
+                    .is_some()
+            },
         ),
         sentence("need swarm-cronjob again", &|service| is_scheduled(service) && !is_job(service)),
         sentence("can be rolled back only to their previous spec, not to a revision", &|service| {

@@ -13,6 +13,7 @@ mod docker_api;
 mod exec;
 mod failover;
 mod http;
+mod images;
 mod kv;
 mod lists;
 mod machine;
@@ -72,6 +73,8 @@ enum Command {
     Volumes(volumes::Volumes),
     /// Compare backups of a volume with restic by hand, on a real engine and MinIO; needs root
     Backups(backups::Backups),
+    /// Compare 'skep up' of a built image with a registry and 'docker stack deploy'; needs root
+    Images(images::Images),
     /// Measure the CPU that the usage reports of simulated nodes cost each manager
     Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
@@ -99,6 +102,7 @@ async fn main() -> ExitCode {
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Backups(backups) => tokio::task::spawn_blocking(|| backups.run()).await?,
+            Command::Images(images) => tokio::task::spawn_blocking(|| images.run()).await?,
             Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Train(train) => train.run().await,

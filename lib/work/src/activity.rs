@@ -50,6 +50,9 @@ activities! {
     HttpsCertificates: "certificates", CHECK_LOG;
     ImageCleanup: "image-cleanup",
         "Check Docker on that node. 'skep node prune' tries again, and shows all errors.";
+    ImageFiles: "image-files",
+        "Check the disk of that manager. 'skep image ls' shows how many managers have each image.";
+    ImageRecords: "image-records", CHECK_LOG;
     LeaderStart: "leader-start", CHECK_LOG;
     Listener: "listener", "Raise the limit of open files (LimitNOFILE in the systemd unit).";
     Logging: "logging", "Check what reads the log of skepd, such as journald.";

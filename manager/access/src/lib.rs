@@ -9,6 +9,7 @@
 
 pub mod changes;
 mod containers;
+mod images;
 mod one_offs;
 mod operate;
 pub mod policy;

@@ -1,6 +1,6 @@
 //! What a request is about, for the audit log: names, never payloads.
 
-use skep_objects::names;
+use skep_objects::{names, swarm_images::repository};
 use skep_proto::{
     roles::Permission,
     skep::{self, canary_selector, deployment_request::Source},
@@ -13,7 +13,7 @@ use skep_resources::volumes::hostname;
 use skep_store::{By, Object, Tables};
 
 use crate::{
-    Principal, changes, redact,
+    Principal, changes, images, redact,
     scope::{stack_in, stack_of_task},
 };
 
@@ -77,6 +77,10 @@ targets! {
     skep::GetUsageRequest: |request, tables| services(tables, &request.service_ids);
     skep::GetUsageHistoryRequest: |_request, _| Target::default();
     skep::PruneImagesRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).flag(request.dry_run, "dry run");
+    skep::ListMissingBlobsRequest: |request, _| stack(&request.stack);
+    skep::UploadBlobRequest: |request, _| stack(&request.stack).with(&request.digest);
+    skep::PutSwarmImageRequest: |request, _| Target { stack: request.stack.clone(), ..named(&format!("{}:{}", repository(&request.stack, &request.name), request.tag)) }.with(&request.configs.join(", "));
+    skep::SwarmImageRequest: |request, tables| Target { stack: images::stack_of(tables, request), ..named(&format!("{}@{}", request.repository, request.digest)) };
     skep::PinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
     skep::AcceptVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.empty, "empty").flag(request.dry_run, "dry run");
     skep::UnpinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");

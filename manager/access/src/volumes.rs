@@ -93,7 +93,7 @@ fn show_by_services(service_names: &mut Vec<String>, scope: &Scope<'_>) -> bool 
     !service_names.is_empty()
 }
 
-fn sees(scope: &Scope<'_>, name: &str) -> bool {
+pub(crate) fn sees(scope: &Scope<'_>, name: &str) -> bool {
     service(scope.tables, name).is_some_and(|service| scope.may(View, stack_of(service)))
 }
 

@@ -12,14 +12,14 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::task::state;
+use skep_objects::{swarm_images::Name, task::state};
 use skep_proto::{
     ids::{Id, NodeId, TaskId, VolumeId},
     leaving::is_leaving,
     swarmkit::{
         Assignment, AssignmentChange, AssignmentsMessage, Task, TaskState, Volume,
         VolumeAssignment, assignment::Item, assignment_change::AssignmentAction,
-        assignments_message::Type,
+        assignments_message::Type, task_spec::Runtime,
     },
 };
 use skep_secret_drivers::DriverSecrets;
@@ -223,10 +223,22 @@ impl AssignmentSet {
 fn as_assigned(tables: &Tables, task: &Task) -> Task {
     let mut task = task.clone();
     docker_socket::redirect(tables, &mut task);
+    add_pull_token(tables, &mut task);
     if is_leaving(&task) {
         task.desired_state = TaskState::Running.into();
     }
     task
+}
+
+/// Only the assignment has the token for an image of the swarm, so no spec shows it, and the
+/// service keeps its login for a registry.
+fn add_pull_token(tables: &Tables, task: &mut Task) {
+    if task.spec.as_deref().and_then(Name::of_task).is_some()
+        && let Some(Runtime::Container(container)) =
+            task.spec.as_mut().and_then(|spec| spec.runtime.as_mut())
+    {
+        container.pull_options = skep_resources::swarm_images::pull_options(tables, container);
+    }
 }
 
 /// The tasks that a node must know: those that were assigned to it, ended ones too.

@@ -14,5 +14,6 @@ mod net_namespace;
 mod overlays;
 mod plugins;
 mod proxy;
+mod registry;
 pub mod socket_mounts;
 mod volumes;

@@ -16,6 +16,7 @@ mod engine_versions;
 mod failures;
 mod health;
 mod https;
+mod images;
 mod machines;
 mod managers;
 mod networks;
@@ -83,6 +84,7 @@ const CHECKS: &[Check] = &[
     machines::open_files,
     machines::memory,
     nodes::nodes,
+    images::lost,
     node_disks::disks,
     pairs::engines,
     pairs::demoted_engines,

@@ -5,7 +5,7 @@
 //! are evaluated once for each node and group of tasks. The others depend on the tasks on the node,
 //! and are evaluated again after every placement.
 
-use skep_objects::cluster_volumes::IN_USE;
+use skep_objects::{cluster_volumes::IN_USE, swarm_images::can_pull};
 use skep_proto::swarmkit::Node;
 
 use super::{
@@ -28,6 +28,8 @@ pub enum Filter {
     Constraints,
     /// The image runs on it.
     Platform,
+    /// It gets the image, if the managers keep that.
+    SwarmImage,
     /// The task's ports are free on the node.
     HostPorts,
     /// It runs fewer tasks of the service than it may.
@@ -43,12 +45,13 @@ pub enum Filter {
 
 impl Filter {
     /// Every filter, in order.
-    pub const ALL: [Filter; 10] = [
+    pub const ALL: [Filter; 11] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Plugins,
         Filter::Constraints,
         Filter::Platform,
+        Filter::SwarmImage,
         Filter::HostPorts,
         Filter::MaxReplicas,
         Filter::Volumes,
@@ -60,7 +63,11 @@ impl Filter {
     /// node.
     fn is_static(self) -> bool {
         match self {
-            Filter::Plugins | Filter::Constraints | Filter::Platform | Filter::Ingress => true,
+            Filter::Plugins
+            | Filter::Constraints
+            | Filter::Platform
+            | Filter::SwarmImage
+            | Filter::Ingress => true,
             Filter::Ready
             | Filter::Resources
             | Filter::HostPorts
@@ -78,6 +85,7 @@ impl Filter {
             Filter::Plugins => "plugins",
             Filter::Constraints => "constraints",
             Filter::Platform => "platform",
+            Filter::SwarmImage => "swarm-image",
             Filter::HostPorts => "host-ports",
             Filter::MaxReplicas => "max-replicas",
             Filter::Volumes => "volumes",
@@ -97,6 +105,7 @@ impl Filter {
                 format!("scheduling constraints not satisfied on {count} {nodes}")
             }
             Filter::Platform => format!("unsupported platform on {count} {nodes}"),
+            Filter::SwarmImage => format!("no skepd that serves the image on {count} {nodes}"),
             Filter::HostPorts => format!("host-mode port already in use on {count} {nodes}"),
             Filter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Filter::VolumeUse => IN_USE.to_owned(),
@@ -125,6 +134,7 @@ impl Filter {
                 requirements.constraints.as_ref().is_some_and(|all| all.matches(node.object()))
             }
             Filter::Platform => platform_matches(&requirements.platforms, node.object()),
+            Filter::SwarmImage => !requirements.has_swarm_image || can_pull(node.object()),
             Filter::HostPorts => node.ports_free(&requirements.ports),
             Filter::MaxReplicas => {
                 requirements.max_replicas == 0 || u64::from(of_service) < requirements.max_replicas

@@ -1,6 +1,6 @@
 //! What a task requires of its node, extracted once for all tasks of a spec.
 
-use skep_objects::{cluster_volumes::GROUP_PREFIX, volume_groups::Owner};
+use skep_objects::{cluster_volumes::GROUP_PREFIX, swarm_images::Name, volume_groups::Owner};
 use skep_proto::{
     ids::Id,
     network::is_ingress,
@@ -106,6 +106,8 @@ pub struct Requirements {
     pub constraints: Option<Constraints>,
     /// Platforms that the image is made for; empty for any.
     pub platforms: Vec<Platform>,
+    /// Whether the managers keep the image.
+    pub has_swarm_image: bool,
     /// Plugins of the engine.
     pub plugins: Vec<RequiredPlugin>,
     /// Labels to spread the tasks over, outermost first.
@@ -141,6 +143,7 @@ impl Requirements {
                 None => Some(Constraints::default()),
             },
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
+            has_swarm_image: spec.and_then(Name::of_task).is_some(),
             plugins: plugins(task, container),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
             cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),

@@ -107,11 +107,16 @@ impl std::ops::DerefMut for Engines {
 
 /// Starts engines; `None` if engines cannot run here, unless all tests are required.
 pub async fn engines(count: u8) -> Option<Engines> {
+    engines_with(&vec![&[] as &[&str]; count.into()]).await
+}
+
+/// Like [`engines`], with further arguments for each.
+pub async fn engines_with(arguments: &[&[&str]]) -> Option<Engines> {
     if skipped() {
         return None;
     }
     let permit = permit::acquire().await;
-    let engines = block_in_place(|| DockerHosts::start(count)).unwrap();
+    let engines = block_in_place(|| DockerHosts::start_with(arguments)).unwrap();
     Some(Engines { engines, _permit: permit })
 }
 

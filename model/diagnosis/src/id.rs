@@ -36,6 +36,7 @@ string_enum! {
         Fips = "fips",
         GossipPort = "gossip-port",
         Https = "https",
+        ImageLost = "image-lost",
         IpamDriver = "ipam-driver",
         JobFailed = "job-failed",
         ManagerConstraint = "manager-constraint",

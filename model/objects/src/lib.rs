@@ -39,6 +39,7 @@ pub mod slot_failures;
 pub mod spec_change;
 pub mod sticky;
 pub mod successor;
+pub mod swarm_images;
 pub mod task;
 pub mod task_end;
 pub mod task_source;

@@ -33,6 +33,15 @@ pub fn engine_release(node: &Node) -> Option<(u32, u32, u32)> {
     Some((major, minor, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))
 }
 
+/// The kernel's and the image formats' names of one architecture are one.
+pub fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        name => name,
+    }
+}
+
 /// Whether the node is down or silent, so that its last reports say nothing.
 pub fn is_lost(node: &Node) -> bool {
     held_reason(node).is_some()

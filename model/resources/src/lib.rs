@@ -27,6 +27,7 @@ mod read;
 pub mod revision;
 pub mod settings;
 pub mod sticky;
+pub mod swarm_images;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod users;
@@ -65,7 +66,7 @@ pub fn is_reserved(name: &str) -> bool {
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
         AcmeAccount, BackupRepository, DnsZone, IdentityProvider, NotificationReceiver,
-        SiteCertificate, User, UserAuthority,
+        SiteCertificate, SwarmImage, User, UserAuthority,
     };
     [
         User::KIND,
@@ -76,6 +77,7 @@ pub fn is_confidential(kind: &str) -> bool {
         SiteCertificate::KIND,
         NotificationReceiver::KIND,
         BackupRepository::KIND,
+        SwarmImage::KIND,
     ]
     .contains(&kind)
 }

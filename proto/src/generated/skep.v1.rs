@@ -3885,6 +3885,9 @@ pub struct NodeReport {
     /// Set if the node has IPv6, and its proxy does not see the addresses of such visitors.
     #[prost(message, optional, tag = "15")]
     pub proxy_shared_address: ::core::option::Option<SharedAddress>,
+    /// Whether the node's engine can pull the swarm's images from it.
+    #[prost(bool, tag = "30")]
+    pub serves_images: bool,
 }
 /// The one address that all visitors over IPv6 have at a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8682,6 +8685,503 @@ pub mod summaries_server {
                             request,
                             |service, call| T::watch_summaries(service, call),
                         )
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+/// Stored as a resource.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SwarmImage {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// STACK/NAME, or NAME.
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+    /// Of its manifest, or of the index if it has several platforms.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    /// A tag is on one image of its repository.
+    #[prost(string, repeated, tag = "4")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The layers and configurations.
+    #[prost(message, repeated, tag = "5")]
+    pub blobs: ::prost::alloc::vec::Vec<Blob>,
+    #[prost(message, repeated, tag = "6")]
+    pub manifests: ::prost::alloc::vec::Vec<Blob>,
+    /// The digest of each platform's configuration, sorted.
+    #[prost(string, repeated, tag = "7")]
+    pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "8")]
+    pub platforms: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::Platform,
+    >,
+    /// The paths that it declares with VOLUME.
+    #[prost(string, repeated, tag = "9")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its IDs in the engines that it last came from. A client need not export an image with these IDs again.
+    #[prost(string, repeated, tag = "10")]
+    pub source_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Of the last push, in Unix seconds.
+    #[prost(int64, tag = "11")]
+    pub pushed_at: i64,
+    /// Until then it stays, even if nothing names it.
+    #[prost(int64, tag = "12")]
+    pub kept_until: i64,
+    /// The node IDs of the managers that had all of its blobs at the leader's last check. Empty if it is lost.
+    #[prost(string, repeated, tag = "13")]
+    pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The password for pulling it. Tasks get it with their assignment.
+    #[prost(string, tag = "14")]
+    pub token: ::prost::alloc::string::String,
+}
+/// The newest complete snapshot of images in the repository for backups. Stored as a resource.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageBackup {
+    #[prost(string, tag = "1")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    /// Of the names of its files.
+    #[prost(string, tag = "2")]
+    pub content_digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Blob {
+    /// sha256:…
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct BlobPiece {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// If not 0, the data is an LZ4 block of this many bytes.
+    #[prost(uint32, tag = "2")]
+    pub plain_bytes: u32,
+    #[prost(message, optional, tag = "3")]
+    pub blob: ::core::option::Option<Blob>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMissingBlobsRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MissingBlobs {
+    #[prost(string, repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why they could not be fetched.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadBlobRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Empty if the client does not know it yet.
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub piece: ::core::option::Option<BlobPiece>,
+    #[prost(bool, tag = "4")]
+    pub is_end: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutSwarmImageRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Without the stack.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub tag: ::prost::alloc::string::String,
+    /// The digests of uploaded configurations, one for each platform.
+    #[prost(string, repeated, tag = "4")]
+    pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub source_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a deployment follows at once, so that it need not be kept for long without one.
+    #[prost(bool, tag = "6")]
+    pub is_for_deployment: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSwarmImagesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSwarmImagesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub images: ::prost::alloc::vec::Vec<SwarmImageSummary>,
+    /// The number of managers in the raft group.
+    #[prost(uint32, tag = "2")]
+    pub managers: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwarmImageSummary {
+    /// Without its token.
+    #[prost(message, optional, tag = "1")]
+    pub image: ::core::option::Option<SwarmImage>,
+    /// The services that have it in their spec.
+    #[prost(string, repeated, tag = "2")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a service, a task, a revision or a deployment names it.
+    #[prost(bool, tag = "3")]
+    pub is_named: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwarmImageRequest {
+    #[prost(string, tag = "1")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveSwarmImageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct PullBlobRequest {
+    #[prost(string, tag = "1")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+    /// A digest; for a manifest also a tag.
+    #[prost(string, tag = "3")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_manifest: bool,
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+    /// Send only the first piece.
+    #[prost(bool, tag = "6")]
+    pub is_head: bool,
+    #[prost(bool, tag = "7")]
+    pub compress: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyBlobRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckBlobsRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub blobs: ::prost::alloc::vec::Vec<Blob>,
+    /// First fetch the missing ones from the other managers, and keep all until their image is stored.
+    #[prost(bool, tag = "3")]
+    pub fetch: bool,
+}
+crate::grpc::impl_wire!(ListMissingBlobsRequest);
+crate::grpc::impl_wire!(MissingBlobs);
+crate::grpc::impl_wire!(UploadBlobRequest);
+crate::grpc::impl_wire!(Blob);
+crate::grpc::impl_wire!(PutSwarmImageRequest);
+crate::grpc::impl_wire!(SwarmImage);
+crate::grpc::impl_wire!(ListSwarmImagesRequest);
+crate::grpc::impl_wire!(ListSwarmImagesResponse);
+crate::grpc::impl_wire!(SwarmImageRequest);
+crate::grpc::impl_wire!(RemoveSwarmImageResponse);
+/// The client of `SwarmImages`.
+pub mod swarm_images_client {
+    use tonic::codegen::*;
+    /// A client uploads the missing blobs to any manager, and then has the leader store the image. All methods can be repeated.
+    #[derive(Clone, Debug)]
+    pub struct SwarmImagesClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(SwarmImagesClient);
+    impl<T> SwarmImagesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// The blobs that the called manager lacks. It keeps the others for some hours.
+        pub async fn list_missing_blobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMissingBlobsRequest>,
+        ) -> Result<tonic::Response<super::MissingBlobs>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.SwarmImages/ListMissingBlobs", request.into_request())
+                .await
+        }
+        /// The first message names the blob, the following ones have a piece each, and the last has `is_end`.
+        pub async fn upload_blob(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::UploadBlobRequest>,
+        ) -> Result<tonic::Response<super::Blob>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.SwarmImages/UploadBlob",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
+                .await
+        }
+        /// Returns when a majority of the managers has all blobs. Fails with NOT_FOUND if no manager has one of them.
+        pub async fn put_swarm_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutSwarmImageRequest>,
+        ) -> Result<tonic::Response<super::SwarmImage>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.SwarmImages/PutSwarmImage", request.into_request())
+                .await
+        }
+        pub async fn list_swarm_images(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSwarmImagesRequest>,
+        ) -> Result<tonic::Response<super::ListSwarmImagesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.SwarmImages/ListSwarmImages", request.into_request())
+                .await
+        }
+        pub async fn remove_swarm_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SwarmImageRequest>,
+        ) -> Result<tonic::Response<super::RemoveSwarmImageResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.SwarmImages/RemoveSwarmImage", request.into_request())
+                .await
+        }
+        /// The image with its token.
+        pub async fn reveal_swarm_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SwarmImageRequest>,
+        ) -> Result<tonic::Response<super::SwarmImage>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.SwarmImages/RevealSwarmImage", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `SwarmImages`.
+pub mod swarm_images_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.SwarmImages";
+    /// The methods that a [`SwarmImagesServer`] calls.
+    #[async_trait]
+    pub trait SwarmImages: Send + Sync + 'static {
+        /// The blobs that the called manager lacks. It keeps the others for some hours.
+        async fn list_missing_blobs(
+            &self,
+            request: tonic::Request<super::ListMissingBlobsRequest>,
+        ) -> Result<tonic::Response<super::MissingBlobs>, tonic::Status>;
+        /// The first message names the blob, the following ones have a piece each, and the last has `is_end`.
+        async fn upload_blob(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::UploadBlobRequest>>,
+        ) -> Result<tonic::Response<super::Blob>, tonic::Status>;
+        /// Returns when a majority of the managers has all blobs. Fails with NOT_FOUND if no manager has one of them.
+        async fn put_swarm_image(
+            &self,
+            request: tonic::Request<super::PutSwarmImageRequest>,
+        ) -> Result<tonic::Response<super::SwarmImage>, tonic::Status>;
+        async fn list_swarm_images(
+            &self,
+            request: tonic::Request<super::ListSwarmImagesRequest>,
+        ) -> Result<tonic::Response<super::ListSwarmImagesResponse>, tonic::Status>;
+        async fn remove_swarm_image(
+            &self,
+            request: tonic::Request<super::SwarmImageRequest>,
+        ) -> Result<tonic::Response<super::RemoveSwarmImageResponse>, tonic::Status>;
+        /// The image with its token.
+        async fn reveal_swarm_image(
+            &self,
+            request: tonic::Request<super::SwarmImageRequest>,
+        ) -> Result<tonic::Response<super::SwarmImage>, tonic::Status>;
+    }
+    /// A client uploads the missing blobs to any manager, and then has the leader store the image. All methods can be repeated.
+    #[derive(Debug)]
+    pub struct SwarmImagesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(SwarmImagesServer);
+    impl<T, B> Service<http::Request<B>> for SwarmImagesServer<T>
+    where
+        T: SwarmImages,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.SwarmImages/ListMissingBlobs" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_missing_blobs(service, call),
+                        )
+                }
+                "/skep.v1.SwarmImages/UploadBlob" => {
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::upload_blob(service, call),
+                        )
+                }
+                "/skep.v1.SwarmImages/PutSwarmImage" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::put_swarm_image(service, call),
+                        )
+                }
+                "/skep.v1.SwarmImages/ListSwarmImages" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_swarm_images(service, call),
+                        )
+                }
+                "/skep.v1.SwarmImages/RemoveSwarmImage" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_swarm_image(service, call),
+                        )
+                }
+                "/skep.v1.SwarmImages/RevealSwarmImage" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::reveal_swarm_image(service, call),
+                        )
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+crate::grpc::impl_wire!(PullBlobRequest);
+crate::grpc::impl_wire!(BlobPiece);
+crate::grpc::impl_wire!(CopyBlobRequest);
+crate::grpc::impl_wire!(CheckBlobsRequest);
+/// The client of `ImageFiles`.
+pub mod image_files_client {
+    use tonic::codegen::*;
+    /// Each manager answers from its own files.
+    #[derive(Clone, Debug)]
+    pub struct ImageFilesClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(ImageFilesClient);
+    impl<T> ImageFilesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// For the registry of a node. The first piece has the blob and no data.
+        pub async fn pull_blob(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PullBlobRequest>,
+        ) -> Result<tonic::Response<tonic::Streaming<super::BlobPiece>>, tonic::Status> {
+            self.caller
+                .server_streaming("/skep.v1.ImageFiles/PullBlob", request.into_request())
+                .await
+        }
+        pub async fn copy_blob(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyBlobRequest>,
+        ) -> Result<tonic::Response<tonic::Streaming<super::BlobPiece>>, tonic::Status> {
+            self.caller
+                .server_streaming("/skep.v1.ImageFiles/CopyBlob", request.into_request())
+                .await
+        }
+        pub async fn check_blobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckBlobsRequest>,
+        ) -> Result<tonic::Response<super::MissingBlobs>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.ImageFiles/CheckBlobs", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `ImageFiles`.
+pub mod image_files_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.ImageFiles";
+    /// The methods that a [`ImageFilesServer`] calls.
+    #[async_trait]
+    pub trait ImageFiles: Send + Sync + 'static {
+        /// The responses of `pull_blob`.
+        type PullBlobStream: tokio_stream::Stream<
+                Item = Result<super::BlobPiece, tonic::Status>,
+            >
+            + Send
+            + 'static;
+        /// For the registry of a node. The first piece has the blob and no data.
+        async fn pull_blob(
+            &self,
+            request: tonic::Request<super::PullBlobRequest>,
+        ) -> Result<tonic::Response<Self::PullBlobStream>, tonic::Status>;
+        /// The responses of `copy_blob`.
+        type CopyBlobStream: tokio_stream::Stream<
+                Item = Result<super::BlobPiece, tonic::Status>,
+            >
+            + Send
+            + 'static;
+        async fn copy_blob(
+            &self,
+            request: tonic::Request<super::CopyBlobRequest>,
+        ) -> Result<tonic::Response<Self::CopyBlobStream>, tonic::Status>;
+        async fn check_blobs(
+            &self,
+            request: tonic::Request<super::CheckBlobsRequest>,
+        ) -> Result<tonic::Response<super::MissingBlobs>, tonic::Status>;
+    }
+    /// Each manager answers from its own files.
+    #[derive(Debug)]
+    pub struct ImageFilesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ImageFilesServer);
+    impl<T, B> Service<http::Request<B>> for ImageFilesServer<T>
+    where
+        T: ImageFiles,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.ImageFiles/PullBlob" => {
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::pull_blob(service, call),
+                        )
+                }
+                "/skep.v1.ImageFiles/CopyBlob" => {
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::copy_blob(service, call),
+                        )
+                }
+                "/skep.v1.ImageFiles/CheckBlobs" => {
+                    self.0.unary(request, |service, call| T::check_blobs(service, call))
                 }
                 _ => crate::grpc::server::unimplemented(),
             }

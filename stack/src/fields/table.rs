@@ -38,7 +38,7 @@ pub const FIELDS: &[Field] = &[
     not(
         "services.*.build",
         "swarm mode does not build images",
-        "build and push the image, and set 'image' to it",
+        "add --build, or push the image to a registry and set 'image' to it",
     ),
     same("services.*.cap_add"),
     same("services.*.cap_drop"),

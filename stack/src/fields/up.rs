@@ -37,7 +37,7 @@ const CPU_LIMIT: &str = "a limit of CPUs";
 const WORDS: &str = "split into words as by Compose";
 
 const TRANSLATED: &[(&str, &str)] = &[
-    ("services.*.build", "not built; the service needs `image`"),
+    ("services.*.build", "built by your Docker, and [sent to the managers](../guides/builds.md)"),
     ("services.*.command", WORDS),
     ("services.*.container_name", "a name that resolves"),
     ("services.*.cpu_period", CPU_LIMIT),

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The values of a service that depend on variables and other files.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Resolved {
     /// Sorted `NAME=VALUE`, or `NAME` if it has no value.
     pub env: Vec<String>,

@@ -71,6 +71,7 @@ pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
     Ok(ComposeProject {
         project: project(tree, application.variables, &search.source.profiles, state)?,
         name: found.name,
+        paths: found.files,
         folder: found.folder,
         working_folder: search.absolute(Path::new("")),
         own_paths,

@@ -18,7 +18,6 @@ const CPU_PERIOD: f64 = 100_000.0;
 
 /// Changes `node`, which is a copy of `service`.
 pub fn rewrite(service: &Entry, node: &mut Node, report: &mut Report) -> Result<(), Error> {
-    check_build(service, report)?;
     split_commands(service, node, report)?;
     if let Some(steps) = service.get("pre_start").and_then(|steps| steps.items().ok())
         && let Some(Node { value: Value::List(nodes), .. }) = edit::get_mut(node, &["pre_start"])
@@ -46,17 +45,6 @@ pub fn rewrite(service: &Entry, node: &mut Node, report: &mut Report) -> Result<
         (None, _) => {}
     }
     move_labels(service, node, report)
-}
-
-fn check_build(service: &Entry, report: &mut Report) -> Result<(), Error> {
-    let Some(build) = service.get("build") else { return Ok(()) };
-    match service.read("image", Entry::text)? {
-        Some(image) => {
-            report.warn(&build, format!("{image} is not built"), "build and push it first");
-            Ok(())
-        }
-        None => Err(build.refuse("images are not built: build and push it, and set 'image' to it")),
-    }
 }
 
 fn split_commands(owner: &Entry, node: &mut Node, report: &mut Report) -> Result<(), Error> {

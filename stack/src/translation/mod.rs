@@ -40,9 +40,12 @@ use crate::{
 };
 
 /// A project that was read as `docker compose` reads it.
+#[derive(Clone)]
 pub struct ComposeProject {
     pub(crate) project: Project,
     pub(crate) name: String,
+    /// As they are opened.
+    pub(crate) paths: Vec<PathBuf>,
     /// This and the following paths are absolute.
     pub(crate) folder: PathBuf,
     pub(crate) working_folder: PathBuf,
@@ -95,6 +98,16 @@ impl ComposeProject {
     /// The merged files.
     pub fn files(&self) -> &Project {
         &self.project
+    }
+
+    /// The same, for changing their images.
+    pub fn files_mut(&mut self) -> &mut Project {
+        &mut self.project
+    }
+
+    /// The paths of the files, and the base of the relative paths in them.
+    pub fn paths(&self) -> (&[PathBuf], &std::path::Path) {
+        (&self.paths, &self.folder)
     }
 
     /// The names in the swarm of the services whose profiles are not active.

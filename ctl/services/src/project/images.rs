@@ -5,9 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
-use skep_ctl_base::errors::one_line;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
 use skep_deployer::{content::name, references::container};
-use skep_objects::labels::{self, DATA_GROUP};
+use skep_objects::{
+    labels::{self, DATA_GROUP},
+    swarm_images::{Name, has_registry},
+};
 use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Objects, Pull, common_platforms};
@@ -80,6 +86,20 @@ impl Images {
         changed.into_iter().filter_map(volumes).collect()
     }
 
+    /// The volumes that the images declare which the managers keep, by the name of the service.
+    pub async fn volumes_in_swarm(
+        &self,
+        connection: &Connection,
+    ) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+        let names = self.of_services.iter().map(|image| image.name.as_str());
+        let names = Vec::from_iter(names.filter(|name| Name::of(name).is_some()));
+        let found = skep_ctl_images::declared_volumes(connection, &names).await?;
+        let volumes = |image: &Image| {
+            Some((image.service.clone(), found.get(&image.name)?.iter().cloned().collect()))
+        };
+        Ok(self.of_services.iter().filter_map(volumes).collect())
+    }
+
     /// Writes the digests and platforms into the specs.
     pub async fn pin(mut self, objects: &mut Objects, context: &Context) {
         // Steps may have images of their own.
@@ -129,6 +149,9 @@ impl Images {
 
     /// What a name means: by its lookup, or else by the service or another that runs it.
     fn pinned(&self, service: &str, name: &str, context: &Context) -> Option<Pinned> {
+        if !has_registry(name) {
+            return None;
+        }
         if let Some(Ok(pinned)) = self.lookups.get(name) {
             return Some(pinned.clone());
         }

@@ -23,7 +23,9 @@ use super::{
     volumes,
 };
 use crate::stack::{
-    RolloutOptions, deploy, deployments,
+    RolloutOptions,
+    builds::ProjectBuilds,
+    deploy, deployments,
     files::{check_prune, invalid, warn_of_files},
     images::add_credentials,
     list::services,
@@ -34,6 +36,7 @@ const HEADING: &str = "Translation";
 /// Create or update the stack of a Compose project, with the meaning that it has in Compose
 ///
 /// Files and folders of the project reach the tasks on any node, and services stay with their data.
+/// Images with 'build' are built with your Docker, and sent to the managers.
 /// The command waits until all services have converged. --dry-run shows each translation, and its
 /// exit code is 10 if there are changes.
 #[derive(Debug, clap::Args)]
@@ -53,6 +56,12 @@ pub struct Up {
     /// Take over a stack that 'stack deploy' has made
     #[arg(long, help_heading = HEADING)]
     convert: bool,
+    /// Build no images; use those of a registry, or the last ones that were built
+    #[arg(long)]
+    no_build: bool,
+    /// Accepted for scripts of Compose; images are built anyway
+    #[arg(long, hide = true, conflicts_with = "no_build")]
+    build: bool,
     /// When to ask registries for new versions of images [default: each service's pull_policy]
     #[arg(long, value_name = "WHEN")]
     pull: Option<PullPolicy>,
@@ -67,30 +76,27 @@ impl Up {
     /// Deploys the project, or shows what would change.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let ignored = self.ignored()?;
-        let project = load_project(&self.project.search()).map_err(invalid)?;
+        let mut project = load_project(&self.project.search()).map_err(invalid)?;
         warn_of_files(project.files());
-        let stack = project.name();
+        let stack = &project.name().to_owned();
         let running = running(&session.connection, stack).await?;
         if self.remove_orphans {
             check_orphans(&project, &running)?;
         }
         let mut context = Context {
             ignored,
-            seeded: self.seed,
+            seeded: self.seed.clone(),
             volumes: volumes::existing(&mut session, stack).await?,
             running,
             image_volumes: BTreeMap::new(),
             has_proxy: has_proxy(&session.connection).await?,
         };
+        self.build(&session.connection, &mut project, &context).await?;
 
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         context.image_volumes = images.look_up(&context).await;
-        let Translation { mut objects, changes, warnings } =
-            project.translate(&context).map_err(|errors| {
-                let failure =
-                    |error: skep_stack::Error| Failure::Invalid(one_line(&error.to_string()));
-                Failure::Several(errors.into_iter().map(failure).collect())
-            })?;
+        context.image_volumes.extend(images.volumes_in_swarm(&session.connection).await?);
+        let Translation { mut objects, changes, warnings } = translate(&project, &context)?;
         warnings.iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
         images.pin(&mut objects, &context).await;
         // Public images need no login, so a broken credential helper must not stop them.
@@ -122,6 +128,28 @@ impl Up {
         self.rollout.run(&mut session, request).await
     }
 
+    /// Gives the services with `build` their images.
+    async fn build(
+        &self,
+        connection: &Connection,
+        project: &mut ComposeProject,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        let builds = ProjectBuilds::of(project.files(), project.name())?;
+        if self.no_build || builds.is_empty() {
+            builds.without_named_images().use_last_images(project.files_mut());
+            return Ok(());
+        }
+        // A mistake in the file is found before a long build.
+        let mut checked = project.clone();
+        builds.use_last_images(checked.files_mut());
+        translate(&checked, context)?;
+        let (files, folder) = project.paths();
+        let (files, folder) = (files.to_vec(), Some(folder.to_owned()));
+        let source = skep_stack::Source { files, folder, ..self.project.search().source };
+        builds.run(connection, project.files_mut(), &source, &self.rollout).await
+    }
+
     /// A field may be written with its path, as the manual has it.
     fn ignored(&self) -> Result<Vec<String>, Failure> {
         let name = |field: &String| match field.trim().rsplit('.').next() {
@@ -132,6 +160,12 @@ impl Up {
         };
         self.ignore.iter().map(name).collect()
     }
+}
+
+fn translate(project: &ComposeProject, context: &Context) -> Result<Translation, Failure> {
+    let failure = |error: skep_stack::Error| Failure::Invalid(one_line(&error.to_string()));
+    let all = |errors: Vec<_>| Failure::Several(errors.into_iter().map(failure).collect());
+    project.translate(context).map_err(all)
 }
 
 async fn running(

@@ -13,6 +13,7 @@ use skep_proto::skep::{
 use skep_stack::{Condition, Dependency, Objects};
 
 use super::{
+    builds::ProjectBuilds,
     files::{Files, check_prune, invalid},
     follow::RolloutOptions,
     images::{self, ResolveImage},
@@ -37,6 +38,9 @@ pub struct Deploy {
     /// Deploy although the stack is from 'skep up', which gives the file another meaning
     #[arg(long)]
     convert: bool,
+    /// Build the services that have 'build', and send their images to the managers
+    #[arg(long)]
+    build: bool,
     /// When to ask registries for the digests of images [default: always]
     #[arg(long, help_heading = "Registry", value_name = "WHEN")]
     resolve_image: Option<ResolveImage>,
@@ -60,6 +64,7 @@ impl Deploy {
             files: Files::only(file),
             prune: false,
             convert: false,
+            build: false,
             // A new digest would restart the proxy unasked.
             resolve_image: is_resolving_by_default().then_some(ResolveImage::Changed),
             with_registry_auth: false,
@@ -71,18 +76,29 @@ impl Deploy {
     /// Deploys the stack, or shows what would change.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let is_strict = self.files.strict;
-        let project = self.files.read()?;
+        let (source, mut project) = (self.files.source(), self.files.load()?);
+        if !self.build {
+            self.files.check_notes(&project)?;
+        }
         if self.prune {
             check_prune(&project, "--prune")?;
         }
         for note in project.relative_binds() {
             eprintln!("Warning: {}", one_line(&note.to_string()));
         }
-        let stack = self.stack.or(project.name().map(str::to_owned)).ok_or_else(|| {
+        let stack = self.stack.clone().or(project.name().map(str::to_owned)).ok_or_else(|| {
             let text =
                 "name the stack: 'skep stack deploy -c FILE NAME', or 'name: NAME' in the file";
             Failure::Usage(text.into())
         })?;
+        if self.build {
+            // A mistake in the file is found before a long build.
+            let (builds, mut checked) = (ProjectBuilds::of(&project, &stack)?, project.clone());
+            builds.use_last_images(&mut checked);
+            self.files.check_notes(&checked)?;
+            checked.objects(&stack).map_err(invalid)?;
+            builds.run(&session.connection, &mut project, &source, &self.rollout).await?;
+        }
         let mut objects = project.objects(&stack).map_err(invalid)?;
         let mut warnings = objects
             .services

@@ -43,24 +43,35 @@ impl Files {
 
     /// Reads the files. Says which fields a swarm ignores.
     pub(crate) fn read(self) -> Result<Project, Failure> {
-        let source = Source {
-            files: self.files,
+        let project = self.load()?;
+        self.check_notes(&project).map(|()| project)
+    }
 
-            env_files: self.env_file,
-            profiles: self.profile,
+    pub(super) fn source(&self) -> Source {
+        Source {
+            files: self.files.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
             ..Source::default()
-        };
+        }
+    }
+
+    pub(super) fn load(&self) -> Result<Project, Failure> {
         let project = match uploads() {
-            Some(files) => load_uploaded(&source, files),
-            None => load(&Source { env: variables(), ..source }),
+            Some(files) => load_uploaded(&self.source(), files),
+            None => load(&Source { env: variables(), ..self.source() }),
         };
-        let project = project.map_err(invalid)?;
+        project.map_err(invalid)
+    }
+
+    /// Prints the warnings, or fails for them.
+    pub(super) fn check_notes(&self, project: &Project) -> Result<(), Failure> {
         if self.strict && !project.notes().is_empty() {
             let notes = project.notes().iter().map(|note| one_line(&note.to_string()));
             return Err(Failure::Several(notes.map(Failure::Invalid).collect()));
         }
-        warn_of_files(&project);
-        Ok(project)
+        warn_of_files(project);
+        Ok(())
     }
 }
 

@@ -89,6 +89,10 @@ impl RolloutOptions {
             .await
     }
 
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.wait.is_quiet()
+    }
+
     pub(crate) fn is_dry_run(&self) -> bool {
         self.dry_run.is_asked()
     }

@@ -5,6 +5,7 @@
 //! `fallback` runs them in this process. A stack is known by a label of its objects, which Docker's
 //! clients use too.
 
+pub(crate) mod builds;
 mod canary;
 mod config;
 pub(crate) mod deploy;

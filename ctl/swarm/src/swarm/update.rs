@@ -8,6 +8,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL},
     image_cleanup::{self, ImageCleanup},
+    swarm_images::{QUOTA_LABEL, parse_quota},
 };
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
@@ -35,6 +36,9 @@ pub struct Update {
     /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: off]
     #[arg(long, value_name = "on|off|PERCENT")]
     image_cleanup: Option<ImageCleanup>,
+    /// Space that the images of 'skep up' and 'skep image push' may take on each manager [default: 20G]
+    #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
+    image_quota: Option<u64>,
     /// Make replicated services with local data sticky, unless their label says otherwise
     #[arg(long, help_heading = "Services", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     sticky_default: Option<bool>,
@@ -128,6 +132,7 @@ impl Update {
             (SWARM_CRONJOB_LABEL, self.swarm_cronjob.map(|is_on| is_on.to_string())),
             (PROMETHEUS_URL_LABEL, self.prometheus_url.clone()),
             (image_cleanup::LABEL, self.image_cleanup.map(|setting| setting.to_string())),
+            (QUOTA_LABEL, self.image_quota.map(|bytes| bytes.to_string())),
         ];
         for (label, value) in settings {
             let Some(value) = value else { continue };

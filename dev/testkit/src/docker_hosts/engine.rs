@@ -137,13 +137,22 @@ impl DockerHost {
         image::import_busybox(self.docker_command(), &self.dir.join("image"), name)
     }
 
+    /// Lets `docker` on this host find the plugin buildx that was unpacked beside it.
+    pub fn install_buildx(&self) -> Result<(), HostsError> {
+        let script = r#"mkdir -p "$DOCKER_CONFIG/cli-plugins"
+            plugin=$(dirname "$(command -v docker)")/../libexec/docker/cli-plugins/docker-buildx
+            [ ! -e "$plugin" ] || ln -sf "$plugin" "$DOCKER_CONFIG/cli-plugins/"
+            docker buildx version"#;
+        Ok(run(self.command("sh").args(["-ec", script])).map(drop)?)
+    }
+
     /// Starts the host and the engine if they are not running, without waiting for the engine.
     pub fn start(&self) -> Result<(), HostsError> {
         self.boot()?;
         let mut command = self.command("dockerd");
         command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
-        command.args(&self.arguments);
         command.args(std::env::var(ENGINE_OPTIONS).unwrap_or_default().split_whitespace());
+        command.args(&self.arguments);
         // Fewer garbage collections save CPU time in the engine's many short helper processes.
         command.env("GOGC", "800");
         let mut processes = self.processes();

@@ -207,7 +207,7 @@ mod tests {
 
     /// Services for nodes. A user who called them would act as the manager's node, so not even an
     /// administrator may.
-    const NODE_SERVICES: [&str; 11] = [
+    const NODE_SERVICES: [&str; 12] = [
         "docker.swarmkit.v1.Dispatcher",
         "docker.swarmkit.v1.LogBroker",
         "docker.swarmkit.v1.NodeCA",
@@ -215,6 +215,7 @@ mod tests {
         "docker.swarmkit.v1.RaftMembership",
         "docker.swarmkit.v1.ResourceAllocator",
         "skep.v1.FormerMembers",
+        "skep.v1.ImageFiles",
         "skep.v1.NodeLinks",
         "skep.v1.Pairing",
         "skep.v1.RaftStream",

@@ -149,6 +149,14 @@ rules! {
     "skep.v1.Images" {
         PruneImages => admin().names::<skep::PruneImagesRequest>();
     }
+    "skep.v1.SwarmImages" {
+        ListMissingBlobs => needs(Deploy).checks::<skep::ListMissingBlobsRequest>();
+        UploadBlob => needs(Deploy).checks::<skep::UploadBlobRequest>().only_first();
+        PutSwarmImage => needs(Deploy).checks::<skep::PutSwarmImageRequest>();
+        ListSwarmImages => needs(View).filters::<skep::ListSwarmImagesResponse>();
+        RemoveSwarmImage => needs(Deploy).checks::<skep::SwarmImageRequest>();
+        RevealSwarmImage => admin().names::<skep::SwarmImageRequest>();
+    }
     "skep.v1.LocalVolumes" {
         ListLocalVolumes => needs(View).filters::<skep::ListLocalVolumesResponse>();
         ListVolumeOperations => needs(View).filters::<skep::VolumeOperations>();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use skep_objects::quote::bare;
+use skep_objects::{quote::bare, swarm_images::Name};
 use skep_proto::swarmkit::{ContainerSpec, Service};
 use skep_shapes::image::{DOCKER_HUB, ImageReference};
 
@@ -61,6 +61,14 @@ impl Checker<'_> {
             return Ok(());
         }
         let (exception, shown) = (Exception::Image(name.clone()), bare(&name));
+        match Name::of(&container.image) {
+            Some(stored) if stored.belongs_to(self.stack) => return Ok(()),
+            Some(_) => {
+                return self
+                    .needs(exception, &format!("image {shown}, which is not of this stack,"));
+            }
+            None => {}
+        }
         // A spec without credentials keeps those of the service.
         let own = auth(container).or(old.and_then(auth)).and_then(login);
         if own.is_some() && own == old.and_then(auth).and_then(login) {

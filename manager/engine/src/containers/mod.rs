@@ -33,7 +33,14 @@ use tonic::transport::Channel;
 
 use self::answer::Answerer;
 pub use self::request::checked_id;
-use crate::{images::Images, local_engine::EngineConfig, overlays, proxy::Proxy, volumes::Volumes};
+use crate::{
+    images::Images,
+    local_engine::EngineConfig,
+    overlays,
+    proxy::Proxy,
+    registry::{self, Connections},
+    volumes::Volumes,
+};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
@@ -92,6 +99,8 @@ fn serve(
         images: images.clone(),
         access,
     };
+    let dial = Arc::new(LinkDial { node: Arc::downgrade(node), is_bulk: true });
+    let registry = registry::run(Connections::new(Arc::downgrade(node), dial), report.clone());
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
     let answer = move |mut command: NodeCommand, addr: &str, channel: Channel| {
         if let Some(next) = command.overlays.take() {
@@ -122,6 +131,7 @@ fn serve(
             links,
             probes,
             site_checks,
+            registry,
             sampler::run(engine, report),
             images.observe(),
             volumes.observe()

@@ -35,6 +35,8 @@ pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
         Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
         Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
+        Loop::spawned("swarm-images", context.images.clone().lead()),
+        Loop::spawned("image-pullers", images::label_pullers(store(), reports.clone())),
         Loop::spawned("volumes", context.services.volumes(store()).run(rng())),
         Loop::spawned("backups", context.backups.clone().run(rng())),
         Loop::spawned("cluster-volumes", skep_csi::run(store(), group(), context.services.plugins.clone())),

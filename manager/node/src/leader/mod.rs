@@ -46,6 +46,8 @@ pub struct ManagerContext {
     pub services: LeaderServices,
     /// The backups in the swarm's repository. They too work only on the leader.
     pub backups: skep_volumes::backups::Backups,
+    /// The images that the managers keep.
+    pub images: skep_images::Images,
 }
 
 /// The dependencies of the leader's control loops.

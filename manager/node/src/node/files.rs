@@ -152,6 +152,11 @@ impl NodeFiles {
         self.state.join("restic-cache")
     }
 
+    /// The images that a manager keeps.
+    pub fn images(&self) -> PathBuf {
+        self.state.join("images")
+    }
+
     fn write_line(&self, path: PathBuf, line: &str) -> Result<(), NodeError> {
         let write = || {
             let mut file = OpenOptions::new()

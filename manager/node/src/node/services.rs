@@ -15,14 +15,15 @@ use skep_proto::{
         backups_server::BackupsServer, certificates_server::CertificatesServer,
         containers_server::ContainersServer, deployments_server::DeploymentsServer,
         diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
-        images_server::ImagesServer, lists_server::ListsServer,
-        local_volumes_server::LocalVolumesServer, moves_server::MovesServer,
-        networks_server::NetworksServer, node_links_server::NodeLinksServer,
-        notifications_server::NotificationsServer, pairing_server::PairingServer,
-        raft_admin_server::RaftAdminServer, repository_server::RepositoryServer,
-        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
-        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
-        workloads_server::WorkloadsServer,
+        image_files_server::ImageFilesServer, images_server::ImagesServer,
+        lists_server::ListsServer, local_volumes_server::LocalVolumesServer,
+        moves_server::MovesServer, networks_server::NetworksServer,
+        node_links_server::NodeLinksServer, notifications_server::NotificationsServer,
+        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
+        repository_server::RepositoryServer, scheduling_server::SchedulingServer,
+        sessions_server::SessionsServer, stats_server::StatsServer,
+        summaries_server::SummariesServer, swarm_images_server::SwarmImagesServer,
+        users_server::UsersServer, workloads_server::WorkloadsServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -34,7 +35,7 @@ use skep_services::{
     containers::ContainersService,
     deployments::DeploymentsService,
     https::CertificatesService,
-    images::Cleaner,
+    images::{Cleaner, SwarmImagesService},
     moves::MovesService,
     networks::NetworksService,
     pairing::PairingService,
@@ -85,6 +86,12 @@ impl ManagerServices<'_> {
         let (reports, history) = (leader.reports.clone(), self.history.clone());
         let stats = StatsService { store: store(), reports, history };
         let images = Cleaner::new(store(), group(), leader.reports.clone(), leader.links.clone());
+        let swarm_images = SwarmImagesService {
+            store: store(),
+            group: group(),
+            clock: clock(),
+            images: self.context.images.clone(),
+        };
         let volumes = VolumesService::new(leader.volumes(store()), group(), random.rng());
         let repository =
             RepositoryService { backups: self.context.backups.clone(), group: group() };
@@ -104,6 +111,7 @@ impl ManagerServices<'_> {
             .with(DispatcherServer::new(leader.dispatcher.clone()))
             .with(FormerMembersServer::from_arc(self.former_members.clone()))
             .with(health.service())
+            .with(ImageFilesServer::new(self.context.images.clone()))
             .with(ImagesServer::new(images))
             .with(ListsServer::new(control(self.context)))
             .with(LocalVolumesServer::new(volumes))
@@ -125,6 +133,7 @@ impl ManagerServices<'_> {
             .with(SessionsServer::new(leader.dispatcher.clone()))
             .with(StatsServer::new(stats))
             .with(SummariesServer::new(WatchService::new(store())))
+            .with(SwarmImagesServer::new(swarm_images))
             .with(UsersServer::new(users))
             .with(WatchServer::new(WatchService::new(store())))
             .with(WorkloadsServer::new(WorkloadsService::new(store(), group(), clock())))

@@ -40,6 +40,9 @@ pub fn detail(
                 requirements.max_replicas
             )
         }
+        Filter::SwarmImage => {
+            "the managers keep the image, and no skepd on the node serves it".to_owned()
+        }
         Filter::Ingress => "the node has no address in the ingress network".to_owned(),
         Filter::Volumes | Filter::VolumeUse => {
             let chosen = state.nodes.volumes.choose(requirements, node);

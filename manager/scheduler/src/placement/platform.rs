@@ -1,5 +1,6 @@
 //! Whether an image runs on a node's platform.
 
+use skep_objects::node::architecture;
 use skep_proto::swarmkit::{Node, Platform};
 
 /// Whether the node has one of the platforms. An empty list or field matches everything. A node
@@ -16,15 +17,6 @@ pub fn platform_matches(platforms: &[Platform], node: &Node) -> bool {
             && (wanted.architecture.is_empty()
                 || architecture(&wanted.architecture) == architecture(&actual.architecture))
     })
-}
-
-/// The kernel's and the image formats' names of one architecture are one.
-fn architecture(name: &str) -> &str {
-    match name {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        name => name,
-    }
 }
 
 #[cfg(test)]

@@ -233,6 +233,14 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
             let limited = |task| with_placement(task, |placement| placement.max_replicas = 1);
             (node("n"), on_node(limited(super::task("web.2"))), limited(task))
         }
+        Filter::SwarmImage => {
+            let image = "127.0.0.1:377/shop/web".into();
+            let container = skep_proto::swarmkit::ContainerSpec { image, ..Default::default() };
+            let mut task = task;
+            task.spec.get_or_insert_default().runtime =
+                Some(skep_proto::swarmkit::task_spec::Runtime::Container(container));
+            (node("n"), Vec::new(), task)
+        }
         Filter::VolumeUse => (with_csi(node("n1")), Vec::new(), mounting(task, &["busy"])),
         Filter::Ingress => (node("n"), Vec::new(), Task { networks: ingress(), ..task }),
         Filter::Volumes => {

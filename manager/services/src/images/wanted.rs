@@ -1,13 +1,9 @@
 //! The images that a task of the swarm may still need.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
-use skep_deployer::{Refused, history::History};
-use skep_objects::{labels, task::has_ended};
-use skep_proto::{
-    skep::{Deployment, NodeImage, ServiceRevision},
-    swarmkit::{Service, ServiceSpec, Task, TaskSpec, task_spec::Runtime},
-};
+use skep_deployer::Refused;
+use skep_proto::skep::NodeImage;
 use skep_shapes::image::ImageReference;
 use skep_store::Tables;
 
@@ -22,29 +18,10 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The images of all specs that run or can be rolled back to. An unreadable record could name
-    /// any image, so it is an error.
+    /// The images of all specs that run or can be rolled back to.
     pub fn of(tables: &Tables) -> Result<Wanted, Refused> {
-        let (mut wanted, mut stacks) = (Wanted::default(), BTreeSet::new());
-        for service in tables.all::<Service>() {
-            wanted.add_specs(service.spec.iter().chain(&service.previous_spec));
-            stacks.extend(labels::stack(service).map(str::to_owned));
-        }
-        for revision in skep_resources::list::<ServiceRevision>(tables, &[]) {
-            wanted.add_specs(revision?.spec.iter());
-        }
-        for deployment in skep_resources::list::<Deployment>(tables, &[]) {
-            stacks.insert(deployment?.stack);
-        }
-        for stack in stacks {
-            let history = History::read(tables, &stack)?;
-            for content in history.records.iter().filter_map(|record| record.content(tables)) {
-                wanted.add_specs(content.services.iter().flat_map(|service| &service.spec));
-            }
-        }
-        let tasks = tables.all::<Task>().filter(|task| !has_ended(task));
-        let of_tasks: HashSet<&str> = tasks.filter_map(|task| image(task.spec.as_ref()?)).collect();
-        of_tasks.into_iter().for_each(|image| wanted.add(image));
+        let mut wanted = Wanted::default();
+        skep_images::named::in_specs(tables)?.iter().for_each(|image| wanted.add(image));
         Ok(wanted)
     }
 
@@ -55,10 +32,6 @@ impl Wanted {
         image.references.iter().chain([&image.id]).for_each(|name| of_image.add(name));
         of_image.names.is_disjoint(&self.names)
             && (image.was_used || !of_image.repositories.is_disjoint(&self.repositories))
-    }
-
-    fn add_specs<'s>(&mut self, specs: impl Iterator<Item = &'s ServiceSpec>) {
-        specs.filter_map(|spec| image(spec.task.as_ref()?)).for_each(|image| self.add(image));
     }
 
     fn add(&mut self, image: &str) {
@@ -75,12 +48,5 @@ impl Wanted {
             });
             self.repositories.insert(repository);
         }
-    }
-}
-
-fn image(task: &TaskSpec) -> Option<&str> {
-    match &task.runtime {
-        Some(Runtime::Container(container)) => Some(&container.image),
-        _ => None,
     }
 }

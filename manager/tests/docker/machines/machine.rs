@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 use skep_testkit::{
     command::{CommandError, run},
-    docker_hosts::{DockerHost, HostProcess},
+    docker_hosts::{DockerHost, HostProcess, skipped_before},
     log_tail::log_tail,
     wait::until_blocking,
 };
@@ -19,7 +19,7 @@ use tokio::task::block_in_place;
 
 use crate::docker::{
     services::command::program,
-    support::{ENGINE_LIMIT, Engines, engines},
+    support::{ENGINE_LIMIT, Engines, engines, engines_with},
 };
 
 /// The engine's socket on a machine.
@@ -42,12 +42,34 @@ impl Machine {
     /// Starts machines on one network, outside a swarm and without `skepd`. `None` if the test is
     /// skipped.
     pub async fn start(count: u8) -> Option<Vec<Machine>> {
-        let engines = Arc::new(engines(count).await?);
+        engines(count).await.map(Machine::on)
+    }
+
+    /// Like [`start`](Self::start). The first engine has the containerd image store, the second
+    /// the classic one, and so on.
+    pub async fn start_with_both_stores(count: usize) -> Option<Vec<Machine>> {
+        if skipped_before(28, 0) {
+            return None;
+        }
+        let stores: [&[&str]; 2] = [
+            &["--feature=containerd-snapshotter=true"],
+            &["--feature=containerd-snapshotter=false"],
+        ];
+        let arguments = Vec::from_iter(stores.into_iter().cycle().take(count));
+        let machines = Machine::on(engines_with(&arguments).await?);
+        let driver =
+            |at: usize| machines[at].engine_docker(&["info", "-f", "{{.Driver}}"]).unwrap();
+        assert_ne!(driver(0), driver(1));
+        Some(machines)
+    }
+
+    fn on(engines: Engines) -> Vec<Machine> {
+        let engines = Arc::new(engines);
         let machines = engines.hosts().iter().enumerate().map(|(number, host)| {
             block_in_place(|| host.import_busybox(IMAGE)).unwrap();
             Machine { skepd: Mutex::default(), number, engines: Arc::clone(&engines) }
         });
-        Some(machines.collect())
+        machines.collect()
     }
 
     /// Like [`start`](Self::start), and all engines are managers of a stock swarm.

@@ -4,6 +4,7 @@
 mod addresses;
 mod auto_engine;
 mod broken_containers;
+mod builds;
 mod canary;
 mod compose;
 mod copies;

@@ -11,7 +11,7 @@ use skep_proto::skep::{
 use skep_resources::{backups::status_key, get, save};
 use skep_restic::{
     ResticError,
-    catalog::{Catalog, SWARM_FILE, Series, series},
+    catalog::{Catalog, SWARM_FILE, Series, host, series},
 };
 use skep_store::{Tables, Tx};
 
@@ -72,12 +72,15 @@ impl Runner {
             return refuse("removed nothing, because the last check has found damage");
         }
         self.set(|run| enter(run, Phase::Running)).await?;
-        let catalog = self.backups.catalog().await?;
+        let all = self.backups.repositories.snapshots(self.backups.access()?).await?;
+        let catalog = Catalog::new(&all);
         let (expired, incomplete) = obsolete(&self.store().view(), &catalog, self.backups.now())?;
         // Without its receipt, a snapshot that an interruption leaves is removed the next time.
         let receipts = expired.iter().filter_map(|backup| catalog.receipt(backup));
         let snapshots = expired.iter().chain(&incomplete).map(|backup| backup.id.as_str());
-        let ids = Vec::from_iter(receipts.chain(snapshots).map(str::to_owned));
+        let mut ids = Vec::from_iter(receipts.chain(snapshots).map(str::to_owned));
+        let host = host(&swarm_name(&self.store().view())?);
+        ids.extend(skep_images::backup::obsolete(&self.store().view(), &all, &host, &ids));
         self.backups.repositories.forget(self.backups.access()?, &ids).await?;
         let (expired, incomplete) = (expired.len(), incomplete.len());
         let message = format!("removed backups: {expired} expired, {incomplete} incomplete");

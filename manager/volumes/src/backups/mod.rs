@@ -47,6 +47,8 @@ pub struct Backups {
     pub repositories: Arc<dyn Repositories>,
     /// Takes the swarm's state.
     pub state: Arc<dyn SwarmState>,
+    /// The images that the managers keep. They are saved with the state.
+    pub images: Option<skep_images::Images>,
 }
 
 impl Backups {

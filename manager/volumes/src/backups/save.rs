@@ -161,11 +161,21 @@ impl Runner {
         self.set(|run| enter(run, Phase::Uploading)).await?;
         let (attempt, access) = (self.new_id(), self.backups.access()?);
         let mut backup = draft(&self.store().view(), &self.run, self.backups.now())?;
+        // First, so that the state names their snapshot. It is saved even if they cannot be.
+        let host = catalog::host(&backup.swarm);
+        let images = match &self.backups.images {
+            Some(images) => images.back_up(access.clone(), &host).await,
+            None => Ok(None),
+        };
         let file = self.backups.state.seal(&access.password).await?;
         (backup.size_bytes, backup.files) = (file.len() as u64, 1);
-        let (host, tags) = (catalog::host(&backup.swarm), catalog::tags(&backup, attempt));
+        let mut tags = catalog::tags(&backup, attempt);
+        tags.extend(images.as_ref().ok().cloned().flatten());
         backup.id = self.backups.repositories.save(access, &host, &tags, SWARM_FILE, file).await?;
         let backup = self.confirm(backup, attempt).await?;
+        if let Err(error) = images {
+            return refuse(format!("the state was saved, but not the images: {error}"));
+        }
         self.write(|tx, run| {
             run.swarm_backup = Some(backup.clone());
             record(tx, backup)

@@ -134,7 +134,12 @@ impl Runner {
             {
                 images.insert([
                     container.image.clone(),
-                    container.pull_options.clone().unwrap_or_default().registry_auth,
+                    skep_resources::swarm_images::pull_options(
+                        &self.volumes.store.view(),
+                        container,
+                    )
+                    .unwrap_or_default()
+                    .registry_auth,
                 ]);
             }
         }

@@ -64,8 +64,13 @@ impl Swarm {
             Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
         let (starts, loops) = (Starts::default(), JoinSet::new());
         let (repositories, state) = (nodes.repository.clone(), nodes.repository.clone());
-        let backups =
-            Backups { volumes: volumes.clone(), clock: clock.clone(), repositories, state };
+        let backups = Backups {
+            volumes: volumes.clone(),
+            clock: clock.clone(),
+            repositories,
+            state,
+            images: None,
+        };
         let mut swarm =
             Swarm { store, volumes, backups, nodes, starts, clock, loops, leaders: 0, _solo };
         swarm.change_leader();

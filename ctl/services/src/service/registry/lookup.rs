@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use skep_ctl_base::{
     connect::Connection, console::is_captured, errors::Failure, remote::restricted_user,
 };
+use skep_objects::swarm_images::has_registry;
 use skep_proto::{
     roles::Permission,
     swarmkit::{ContainerSpec, Platform},
@@ -121,7 +122,7 @@ async fn ask_all<T: Answer>(
     current: Option<&ContainerSpec>,
 ) -> BTreeMap<String, Result<T, LookupError>> {
     let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
-    for name in images {
+    for name in images.into_iter().filter(|name| has_registry(name)) {
         let Some(image) = ImageReference::parse(name) else { continue };
         by_registry.entry(image.registry()).or_default().push((name, image));
     }

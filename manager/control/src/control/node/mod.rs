@@ -122,6 +122,17 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
             "attempting to demote the last manager of the swarm".into(),
         ));
     }
+    let stays = |node: &str| {
+        tx.get_text::<Node>(node).is_some_and(|node| desired_role(node) == NodeRole::Manager)
+    };
+    if let Some(image) =
+        skep_resources::swarm_images::only_on(tx, id, stays).filter(|_| member.reachable)
+    {
+        return Err(ControlError::Precondition(format!(
+            "only this manager has the image {}; try again when 'skep image ls' shows another copy",
+            skep_objects::swarm_images::shown(&image)
+        )));
+    }
     group.check_removal(member.raft_id).map_err(|error| match error {
         RaftGroupError::QuorumLoss { reachable, remaining, needed } => {
             ControlError::Precondition(format!(

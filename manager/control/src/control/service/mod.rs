@@ -123,6 +123,7 @@ pub fn new_service(
 ) -> Result<Service, ControlError> {
     nameservers::check_new(None, spec)?;
     let mut spec = spec.clone();
+    pin_image(tables, None, &mut spec)?;
     skep_objects::autoscale::keep_replicas(&mut spec, None);
     skep_objects::https_route::hide_from_older_leaders(&mut spec);
     let mut service = Service {
@@ -133,6 +134,17 @@ pub fn new_service(
     };
     jobs::set_status(tables, None, &mut service, now)?;
     Ok(service)
+}
+
+/// Gives an image that the managers keep its digest, and checks that they have it.
+fn pin_image(
+    tables: &Tables,
+    current: Option<&ServiceSpec>,
+    spec: &mut ServiceSpec,
+) -> Result<(), ControlError> {
+    skep_resources::swarm_images::pin(tables, spec);
+    let checked = skep_resources::swarm_images::check(tables, current, spec);
+    checked.map_err(|why| ControlError::Precondition(why.to_string()))
 }
 
 /// Removes a service.

@@ -89,6 +89,11 @@ pub fn next_service(
 ) -> Result<NextService, ControlError> {
     let current = old.spec.clone().unwrap_or_default();
     allowed(&current, spec)?;
+    let mut spec = spec.clone();
+    if change != SpecChange::Rollback {
+        super::pin_image(tables, Some(&current), &mut spec)?;
+    }
+    let spec = &spec;
     let mut service = match change {
         SpecChange::Rollback => rolled_back(old, now)?,
         SpecChange::Update | SpecChange::Revert => advanced(old, spec),

@@ -9,6 +9,7 @@ use skep_objects::{
     image_cleanup::{self, ImageCleanup},
     labels::boolean,
     quote::shown,
+    swarm_images::{QUOTA_LABEL, parse_quota},
 };
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
@@ -48,6 +49,10 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     let cleanup = labels.and_then(|labels| labels.get(image_cleanup::LABEL));
     if let Some(Err(why)) = cleanup.map(|text| text.parse::<ImageCleanup>()) {
         return refuse(format!("label {}: {why}", image_cleanup::LABEL));
+    }
+    let quota = labels.and_then(|labels| labels.get(QUOTA_LABEL));
+    if let Some(Err(why)) = quota.map(|text| parse_quota(text)) {
+        return refuse(format!("label {QUOTA_LABEL}: {why}"));
     }
     for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL] {
         if let Some(Err(why)) =

@@ -7,6 +7,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use skep_api::{ChannelPool, Gateway, GatewayContext, Health, routes::Listener};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_control::random::RandomSource;
+use skep_images::{Images, ImagesConfig};
 use skep_proto::swarmkit::node_spec::Availability;
 use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
@@ -198,14 +199,25 @@ impl Frontend {
         let access =
             Arc::new(Access::new(store.clone(), group.clone(), clock.clone(), pool.clone(), audit));
         self.user_port.complete(access.clone());
-        let cache_folder = NodeFiles::new(&self.reporter.state_dir).restic_cache();
+        let files = NodeFiles::new(&self.reporter.state_dir);
+        let images = Images::new(ImagesConfig {
+            store: store.clone(),
+            group: group.clone(),
+            clock: clock.clone(),
+            peers: Arc::new(pool.clone()),
+            folder: files.images(),
+            restic_cache: files.restic_cache(),
+        });
+        tokio::spawn(stop.clone().run_until_cancelled_owned(images.clone().keep_up()));
         let context = ManagerContext {
             backups: Backups {
                 volumes: services.volumes(store.clone()),
                 clock: clock.clone(),
-                repositories: Arc::new(StockRestic { cache_folder }),
+                repositories: Arc::new(StockRestic { cache_folder: files.restic_cache() }),
                 state: Arc::new(backups.clone()),
+                images: Some(images.clone()),
             },
+            images,
             store: store.clone(),
             group,
             clock,

@@ -38,7 +38,10 @@ impl Lab {
 
     /// The CA looks names up at this server.
     pub async fn start_with_resolver(count: u8, resolver: &str) -> Option<Lab> {
-        let machines = Machine::start(count).await?;
+        Lab::on(Machine::start(count).await?, resolver)
+    }
+
+    pub fn on(machines: Vec<Machine>, resolver: &str) -> Option<Lab> {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
         let (traefik, pebble) =
             block_in_place(|| packages::traefik(&folder).zip(packages::pebble(&folder)))?;

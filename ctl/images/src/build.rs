@@ -1,0 +1,222 @@
+//! Builds the images of a Compose project with `docker compose build`, and sends them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+    io::Write as _,
+    process::Stdio,
+};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
+use skep_objects::{
+    constraint::Constraints,
+    swarm_images::{HOST, UNSENT_HOST, is_component, namespace, pinned, repository},
+};
+use skep_oci::digest;
+use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};
+
+use crate::{
+    docker::{self, LocalImage},
+    no_temporary_file,
+    platforms::{self, Platforms},
+    send::{Sending, Source},
+};
+
+const TAG: &str = "latest";
+
+/// The builds of one deployment.
+pub struct Builds<'a> {
+    pub connection: &'a Connection,
+    pub stack: &'a str,
+    /// The options with which Compose reads the same project, such as `--file`.
+    pub project_options: Vec<OsString>,
+    pub services: Vec<Service>,
+    /// Build, but send nothing.
+    pub is_dry_run: bool,
+    pub is_quiet: bool,
+}
+
+/// A service with `build`.
+pub struct Service {
+    /// Its name in the file.
+    pub key: String,
+    pub constraints: Vec<String>,
+    /// Its `platform`, if it has one.
+    pub platform: Option<String>,
+    /// Whether `build` has `platforms`.
+    pub lists_platforms: bool,
+}
+
+/// The name that the managers pin to the last build of a service.
+pub fn last_image(stack: &str, key: &str) -> String {
+    format!("{HOST}/{}:{TAG}", repository(stack, &image_name(key)))
+}
+
+impl Builds<'_> {
+    /// Builds all images before it sends the first. Returns their names for specs, by the keys of
+    /// their services.
+    pub async fn run(&self) -> Result<BTreeMap<String, String>, Failure> {
+        // A user who may not send images learns that before a long build.
+        if !self.is_dry_run {
+            crate::list::images(self.connection).await?;
+            crate::upload::Uploader::new(self.connection, self.stack).missing(&[]).await?;
+        }
+        let nodes = platforms::nodes(self.connection).await?;
+        let needs = Vec::from_iter(self.services.iter().map(|it| (it, it.platforms(&nodes))));
+        let mut tags = Vec::new();
+        let built = self.build_and_send(&needs, &mut tags).await;
+        futures::future::join_all(tags.iter().map(|tag| docker::untag(tag))).await;
+        built
+    }
+
+    async fn build_and_send(
+        &self,
+        needs: &[(&Service, BTreeSet<String>)],
+        tags: &mut Vec<String>,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        let mut images: BTreeMap<&str, Vec<LocalImage>> = BTreeMap::new();
+        for platform in BTreeSet::from_iter(needs.iter().flat_map(|(_, platforms)| platforms)) {
+            let services = needs.iter().filter(|(_, platforms)| platforms.contains(platform));
+            // Another build on the same engine may move the usual tag.
+            let tagged = services.map(|(it, _)| (*it, format!("skep-build:{}", docker::unique())));
+            let tagged = Vec::from_iter(tagged);
+            tags.extend(tagged.iter().map(|(_, tag)| tag.clone()));
+            self.build(platform, &tagged).await?;
+            for (service, tag) in tagged {
+                images.entry(&service.key).or_default().push(docker::inspect(&tag).await?);
+            }
+        }
+        let mut built = BTreeMap::new();
+        for (service, platforms) in needs {
+            let source = Source::Engine(images.remove(service.key.as_str()).unwrap_or_default());
+            built.insert(service.key.clone(), self.send(service, source, platforms).await?);
+        }
+        Ok(built)
+    }
+
+    async fn build(&self, platform: &str, services: &[(&Service, String)]) -> Result<(), Failure> {
+        let mut file =
+            tempfile::Builder::new().suffix(".yaml").tempfile().map_err(no_temporary_file)?;
+        file.write_all(self.override_file(platform, services).as_bytes())
+            .map_err(no_temporary_file)?;
+        let mut command = compose().await?;
+        command.args(&self.project_options).arg("--file").arg(file.path());
+        if self.is_quiet {
+            command.args(["--progress", "quiet"]);
+        }
+        command.args(["build", "--"]).args(services.iter().map(|(service, _)| &service.key));
+        // Attestations have the time of the build, so the ID would change each time.
+        command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1").env_remove("DOCKER_DEFAULT_PLATFORM");
+        let status =
+            command.stdout(std::io::stderr()).status().await.map_err(docker::cannot_run)?;
+        if !status.success() {
+            let why =
+                format!("the build for {} has failed; nothing was deployed", one_line(platform));
+            return Err(Failure::Invalid(why));
+        }
+        Ok(())
+    }
+
+    fn override_file(&self, platform: &str, services: &[(&Service, String)]) -> String {
+        let quoted = |text: &str| serde_json::Value::from(text.replace('$', "$$")).to_string();
+        let mut text = "services:\n".to_owned();
+        for (service, tag) in services {
+            let (key, platform_text) = (quoted(&service.key), quoted(platform));
+            text += &format!("  {key}:\n    platform: {platform_text}\n");
+            if without_variant(platform) != format!("linux/{}", own_architecture()) {
+                // The image that `docker compose up` runs here must stay.
+                let name =
+                    format!("skep-build/{}/{}", namespace(self.stack), image_name(&service.key));
+                text += &format!(
+                    "    image: {}\n",
+                    quoted(&format!("{name}:{}", platform.replace('/', "-")))
+                );
+            }
+            text += &format!("    build:\n      tags: [{}]\n", quoted(tag));
+            if service.lists_platforms {
+                text += &format!("      platforms: !override [{platform_text}]\n");
+            }
+        }
+        text
+    }
+
+    async fn send(
+        &self,
+        service: &Service,
+        source: Source,
+        platforms: &BTreeSet<String>,
+    ) -> Result<String, Failure> {
+        let request = PutSwarmImageRequest {
+            stack: self.stack.to_owned(),
+            name: image_name(&service.key),
+            tag: TAG.to_owned(),
+            is_for_deployment: true,
+            ..Default::default()
+        };
+        let platforms = Platforms(platforms.iter().map(|name| without_variant(name)).collect());
+        let (connection, is_quiet) = (self.connection, self.is_quiet);
+        let sending = Sending { connection, request, source, platforms, is_quiet };
+        let image =
+            if self.is_dry_run { sending.known().await? } else { Some(sending.run().await?) };
+        let unsent = || {
+            format!("{UNSENT_HOST}/{}:new-build", repository(self.stack, &image_name(&service.key)))
+        };
+        Ok(image.map_or_else(unsent, |image| pinned(&image, TAG)))
+    }
+}
+
+impl Service {
+    /// That of the file, or else those of the Linux nodes that the constraints allow.
+    fn platforms(&self, nodes: &[Node]) -> BTreeSet<String> {
+        if let Some(platform) = &self.platform {
+            return [if platform.contains('/') {
+                platform.clone()
+            } else {
+                format!("linux/{platform}")
+            }]
+            .into();
+        }
+        let constraints = Constraints::parse(&self.constraints).unwrap_or_default();
+        let allowed = Platforms::of(nodes.iter().filter(|node| constraints.matches(node)));
+        let mut platforms = if allowed.0.is_empty() { Platforms::of(nodes).0 } else { allowed.0 };
+        platforms.retain(|platform| platform.starts_with("linux/"));
+        if platforms.is_empty() {
+            platforms.insert(format!("linux/{}", own_architecture()));
+        }
+        platforms
+    }
+}
+
+fn image_name(key: &str) -> String {
+    let hashed = || format!("service-{}", digest::short(&digest::of(key.as_bytes())));
+    if is_component(key) { key.to_owned() } else { hashed() }
+}
+
+/// The plugin, or else the program of its own.
+async fn compose() -> Result<tokio::process::Command, Failure> {
+    for (program, words) in [("docker", &["compose"][..]), ("docker-compose", &[])] {
+        let mut version = docker::command(program);
+        let printed = version.args(words).arg("version").stderr(Stdio::null()).output().await;
+        // Version 1 prints "docker-compose version".
+        if printed.is_ok_and(|printed| printed.stdout.starts_with(b"Docker Compose")) {
+            let mut command = docker::command(program);
+            command.args(words);
+            return Ok(command);
+        }
+    }
+    Err(Failure::Invalid(
+        "the file has 'build', which needs Docker with Compose 2 or newer on this machine; install it, or use images of a registry with --no-build".into(),
+    ))
+}
+
+fn without_variant(platform: &str) -> String {
+    let parts = Vec::from_iter(platform.split('/').take(2).map(skep_objects::node::architecture));
+    parts.join("/")
+}
+
+fn own_architecture() -> &'static str {
+    skep_objects::node::architecture(std::env::consts::ARCH)
+}

@@ -1,0 +1,79 @@
+//! Runs the user's `docker`, with its context and its logins.
+
+use std::process::Stdio;
+
+use serde::Deserialize;
+use skep_ctl_base::errors::{Failure, one_line};
+use tokio::process::Command;
+
+/// What `docker image inspect` says.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct LocalImage {
+    pub id: String,
+    #[serde(rename = "RootFS")]
+    root: RootFs,
+    /// Only the containerd image store has it.
+    descriptor: Option<serde::de::IgnoredAny>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RootFs {
+    #[serde(default)]
+    layers: Vec<String>,
+}
+
+impl LocalImage {
+    /// The digests of its uncompressed layers.
+    pub fn layers(&self) -> &[String] {
+        &self.root.layers
+    }
+
+    pub fn has_classic_store(&self) -> bool {
+        self.descriptor.is_none()
+    }
+}
+
+pub fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
+
+/// What the command prints, which must succeed.
+pub async fn output(arguments: &[&str]) -> Result<String, Failure> {
+    finish(command("docker").args(arguments).stdout(Stdio::piped()), arguments).await
+}
+
+pub async fn finish(command: &mut Command, arguments: &[&str]) -> Result<String, Failure> {
+    let child = command.stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
+    let output = child.wait_with_output().await.map_err(cannot_run)?;
+    if !output.status.success() {
+        let (words, error) = (&arguments[..2.min(arguments.len())], &output.stderr);
+        let why = one_line(String::from_utf8_lossy(error).trim());
+        return Err(Failure::Invalid(format!("'docker {}' has failed: {why}", words.join(" "))));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+pub fn cannot_run(error: std::io::Error) -> Failure {
+    Failure::Invalid(format!("cannot run docker: {error}; install Docker on this machine"))
+}
+
+pub async fn inspect(name: &str) -> Result<LocalImage, Failure> {
+    let printed = output(&["image", "inspect", "--format", "{{json .}}", "--", name]).await?;
+    serde_json::from_str(&printed).map_err(|error| {
+        Failure::Invalid(format!("cannot read what docker says of the image: {error}"))
+    })
+}
+
+/// Takes a name off an image. The layers stay for the next build.
+pub async fn untag(name: &str) {
+    let _ = output(&["image", "rm", "--no-prune", name]).await;
+}
+
+/// A part of a temporary name.
+pub fn unique() -> String {
+    format!("{:016x}", rand::random::<u64>())
+}

@@ -1,0 +1,170 @@
+//! Gets an image out of the user's engine: by a push if the engine can reach this process, and
+//! otherwise by `docker save`.
+
+use std::{collections::BTreeMap, convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
+
+use skep_ctl_base::errors::Failure;
+use skep_oci::{Config, manifest};
+use tokio::{net::TcpListener, time::sleep};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use crate::{
+    archive::Archive,
+    blocking,
+    docker::{self, LocalImage},
+    invalid, no_temporary_file,
+    platforms::Platforms,
+    receiver::{Receiver, State},
+    send::send_archive,
+    temporary_file,
+    upload::Uploader,
+};
+
+/// The classic store remembers the layers that it has pushed by the registry's address, so the
+/// port stays the same if it is free.
+const PREFERRED_PORT: u16 = 23770;
+/// An engine that has not connected by then is in another network namespace.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first push brings the manifests, the second the configurations, and the third the layers.
+/// The classic store may need another if it knows several digests of a layer.
+const PUSHES_MAX: usize = 5;
+
+/// Sends what the swarm lacks, and returns the texts of the configurations.
+pub async fn send_image(
+    uploader: &Uploader,
+    image: &LocalImage,
+    platforms: &Platforms,
+) -> Result<Vec<Vec<u8>>, Failure> {
+    if is_local().await
+        && let Some(configs) = push(uploader, image, platforms).await?
+    {
+        return Ok(configs);
+    }
+    let file = temporary_file()?;
+    let arguments = ["image", "save", &image.id];
+    let output = file.try_clone().map_err(no_temporary_file)?;
+    docker::finish(docker::command("docker").args(arguments).stdout(output), &arguments).await?;
+    send_archive(uploader, &blocking(|| Archive::open(file)).await?, platforms).await
+}
+
+/// A remote engine would push to whatever listens on its own loopback address.
+async fn is_local() -> bool {
+    let host = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
+    let (host, name) = tokio::join!(docker::output(&host), engine_hostname());
+    host.is_ok_and(|host| host.starts_with("unix://"))
+        && name.is_some_and(|name| hostname::get().is_ok_and(|ours| ours == *name))
+}
+
+async fn engine_hostname() -> Option<String> {
+    docker::output(&["info", "--format", "{{.Name}}"]).await.ok()
+}
+
+/// `None` if the engine cannot push here.
+async fn push(
+    uploader: &Uploader,
+    image: &LocalImage,
+    platforms: &Platforms,
+) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+    let Some((listener, port)) = listen().await else { return Ok(None) };
+    let missing = uploader.missing(image.layers()).await?;
+    let receiver = Arc::new(Receiver {
+        uploader: uploader.clone(),
+        wants_all: image.has_classic_store()
+            && image.layers().iter().all(|it| missing.contains(it)),
+        missing,
+        state: Default::default(),
+        failed: Default::default(),
+    });
+    let served = receiver.clone();
+    let answer = move |request| {
+        let receiver = served.clone();
+        async move { Ok::<_, Infallible>(receiver.answer(request).await) }
+    };
+    let serving = skep_listener::serve_with(answer, listener, CancellationToken::new());
+    let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
+    let name = format!("{}:{port}/skep:{}", Ipv4Addr::LOCALHOST, docker::unique());
+    docker::output(&["image", "tag", &image.id, &name]).await?;
+    let pushed = push_until_complete(&receiver, &name, image, platforms).await;
+    docker::untag(&name).await;
+    pushed
+}
+
+async fn listen() -> Option<(TcpListener, u16)> {
+    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, PREFERRED_PORT)).await {
+        Ok(listener) => listener,
+        Err(_) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?,
+    };
+    let port = listener.local_addr().ok()?.port();
+    Some((listener, port))
+}
+
+async fn push_until_complete(
+    receiver: &Receiver,
+    name: &str,
+    image: &LocalImage,
+    platforms: &Platforms,
+) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+    for _ in 0..PUSHES_MAX {
+        if !push_once(receiver, name).await? {
+            break;
+        }
+        let documents = receiver.state.lock().documents.clone();
+        let manifests = manifests_of(image, &documents);
+        if manifests.is_empty() {
+            break;
+        }
+        let mut wanted = BTreeMap::new();
+        let mut variants = Vec::new();
+        for manifest in &manifests {
+            match documents.get(&manifest.config) {
+                Some(text) => {
+                    variants.push((Config::parse(text).map_err(invalid)?, (text, manifest)))
+                }
+                None => wanted.extend([(manifest.config.clone(), String::new())]),
+            }
+        }
+        if wanted.is_empty() {
+            variants = platforms.select(variants)?;
+            for (config, (_, manifest)) in &variants {
+                let missing = receiver.uploader.missing(&config.layers).await?;
+                let layers = manifest.layers.iter().cloned().zip(config.layers.iter().cloned());
+                wanted.extend(layers.filter(|(_, layer)| missing.contains(layer)));
+            }
+        }
+        if wanted.is_empty() {
+            return Ok(Some(variants.into_iter().map(|(_, (text, _))| text.clone()).collect()));
+        }
+        receiver.state.lock().wanted.extend(wanted);
+    }
+    Ok(None)
+}
+
+/// Returns whether the engine has done its part.
+async fn push_once(receiver: &Receiver, name: &str) -> Result<bool, Failure> {
+    let unreached = async {
+        sleep(CONNECT_TIMEOUT).await;
+        if receiver.state.lock().is_reached {
+            receiver.failed.notified().await;
+        }
+    };
+    let arguments = ["image", "push", "--quiet", name];
+    let has_pushed = tokio::select! {
+        pushed = docker::output(&arguments) => pushed.is_ok(),
+        () = unreached => false,
+    };
+    let State { failure, .. } = &mut *receiver.state.lock();
+    failure.take().map_or(Ok(has_pushed), Err)
+}
+
+/// Any user of this machine can reach the receiver, so only what the image's ID leads to counts.
+/// It is the digest of the top manifest, or in the classic store that of the configuration.
+fn manifests_of(
+    image: &LocalImage,
+    documents: &BTreeMap<String, Vec<u8>>,
+) -> Vec<manifest::Manifest> {
+    let read = |text: &Vec<u8>| manifest::read(text, &|digest| documents.get(digest).cloned()).ok();
+    documents.get(&image.id).and_then(read).unwrap_or_else(|| {
+        let all = documents.values().filter_map(read).flatten();
+        all.filter(|manifest| manifest.config == image.id).take(1).collect()
+    })
+}

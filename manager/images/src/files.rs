@@ -1,0 +1,264 @@
+//! The blobs of one manager, as files `blobs/NAMESPACE/DIGITS`. A file there is complete, verified
+//! and synced. All calls block.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, DirBuilder, File},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use skep_objects::swarm_images::namespace;
+use skep_oci::{
+    digest::{self, Hasher},
+    piece::PIECE_BYTES,
+};
+use skep_proto::skep::Blob;
+use tempfile::NamedTempFile;
+use tokio::time::Instant;
+
+use crate::error::{ImageError, Result};
+
+/// How long a file stays that no image names: an upload may be slow, or be repeated.
+pub const LEASE: Duration = Duration::from_secs(6 * 3600);
+/// The longest name of a stack.
+const STACK_BYTES_MAX: usize = 63;
+
+/// The place of a blob.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    pub digest: String,
+    /// Below the folder of blobs.
+    pub path: PathBuf,
+}
+
+impl Key {
+    pub fn new(stack: &str, digest: &str) -> Result<Key> {
+        check_stack(stack)?;
+        let digits = digest::digits(digest)
+            .ok_or_else(|| ImageError::Invalid("a digest is sha256: and 64 digits".into()))?;
+        Ok(Key { digest: digest.to_owned(), path: Path::new(&namespace(stack)).join(digits) })
+    }
+}
+
+pub fn check_stack(stack: &str) -> Result<()> {
+    if stack.len() > STACK_BYTES_MAX {
+        let why = format!("the name of a stack has at most {STACK_BYTES_MAX} characters");
+        return Err(ImageError::Invalid(why));
+    }
+    Ok(())
+}
+
+pub struct Files {
+    pub folder: PathBuf,
+    /// Until when each file stays, although no image names it. `None` until the folder was first
+    /// listed. Held while files are added or removed.
+    leases: Mutex<Option<BTreeMap<PathBuf, Instant>>>,
+}
+
+impl Files {
+    pub fn open(folder: PathBuf) -> Files {
+        let files = Files { folder, leases: Mutex::default() };
+        let _ = fs::remove_dir_all(files.temporary());
+        files
+    }
+
+    pub fn temporary(&self) -> PathBuf {
+        self.folder.join("temporary")
+    }
+
+    pub fn path(&self, key: &Key) -> PathBuf {
+        self.folder.join("blobs").join(&key.path)
+    }
+
+    /// `None` if the blob is not there.
+    pub fn size(&self, key: &Key) -> Option<u64> {
+        fs::metadata(self.path(key)).ok().map(|found| found.len())
+    }
+
+    /// Like [`size`](Self::size), and keeps the file for the time of a lease.
+    pub fn lease(&self, key: &Key, now: Instant) -> Result<Option<u64>> {
+        self.with_leases(now, |leases| {
+            Ok(self.size(key).inspect(|_| {
+                leases.insert(key.path.clone(), now + LEASE);
+            }))
+        })
+    }
+
+    /// Each blob, and its size.
+    pub fn list(&self) -> Result<Vec<(Key, u64)>> {
+        let mut all = Vec::new();
+        for folder in entries(&self.folder.join("blobs"))? {
+            for file in entries(&folder.path())? {
+                let digest = format!("sha256:{}", file.file_name().to_string_lossy());
+                let path = Path::new(&folder.file_name()).join(file.file_name());
+                all.extend(file.metadata().map(|found| (Key { digest, path }, found.len())));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The sizes of the files that are being written.
+    pub fn unfinished(&self) -> Result<Vec<u64>> {
+        let found = entries(&self.temporary())?.into_iter().flat_map(|file| file.metadata());
+        Ok(found.filter(fs::Metadata::is_file).map(|found| found.len()).collect())
+    }
+
+    /// Removes the files that have no lease, and that are not `named`. Without `is_current` it only
+    /// ends the leases of named files. Returns whether others are left that could be removed.
+    pub fn sweep(
+        &self,
+        named: impl FnOnce() -> Result<BTreeSet<Key>>,
+        is_current: bool,
+        now: Instant,
+    ) -> Result<bool> {
+        self.with_leases(now, |leases| {
+            let (named, mut has_more) = (named()?, false);
+            for (key, _) in self.list()? {
+                if named.contains(&key) {
+                    leases.remove(&key.path);
+                } else if leases.get(&key.path).is_none_or(|until| *until <= now) {
+                    has_more = !is_current;
+                    if is_current {
+                        leases.remove(&key.path);
+                        self.remove(&key)?;
+                    }
+                }
+            }
+            Ok(has_more)
+        })
+    }
+
+    pub fn remove(&self, key: &Key) -> Result<()> {
+        match fs::remove_file(self.path(key)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn create(&self) -> Result<Writer> {
+        create_folder(&self.temporary())?;
+        let file = NamedTempFile::new_in(self.temporary())?;
+        Ok(Writer { file, hasher: Hasher::default(), size_bytes: 0 })
+    }
+
+    /// Gives the content its name. `expected` may be empty.
+    pub fn finish(
+        &self,
+        writer: Writer,
+        stack: &str,
+        expected: &str,
+        now: Instant,
+    ) -> Result<Blob> {
+        let Writer { file, hasher, size_bytes } = writer;
+        let key = Key::new(stack, &hasher.finish())?;
+        if !expected.is_empty() && key.digest != expected {
+            return Err(ImageError::Damaged(expected.to_owned()));
+        }
+        file.as_file().sync_all()?;
+        let path = self.path(&key);
+        self.with_leases(now, |leases| {
+            create_folder(path.parent().unwrap_or(&path))?;
+            file.persist(&path).map_err(|error| error.error)?;
+            leases.insert(key.path.clone(), now + LEASE);
+            Ok(())
+        })?;
+        // Each of these folders may be new: of the stack, of blobs, of images, and of the state.
+        for folder in path.ancestors().skip(1).take(4).filter(|folder| folder.is_dir()) {
+            File::open(folder)?.sync_all()?;
+        }
+        Ok(Blob { digest: key.digest, size_bytes })
+    }
+
+    pub fn read(&self, key: &Key) -> Result<Reader> {
+        let file = File::open(self.path(key)).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => ImageError::Missing(key.digest.clone()),
+            _ => error.into(),
+        })?;
+        let size_bytes = file.metadata()?.len();
+        let hasher = Some(Hasher::default());
+        Ok(Reader { key: key.clone(), file, hasher, size_bytes, position: 0 })
+    }
+
+    /// The files of an earlier process get a lease, because its uploads may be continued.
+    fn with_leases<T>(
+        &self,
+        now: Instant,
+        work: impl FnOnce(&mut BTreeMap<PathBuf, Instant>) -> Result<T>,
+    ) -> Result<T> {
+        let mut leases = self.leases.lock();
+        if leases.is_none() {
+            let found = self.list()?.into_iter().map(|(key, _)| (key.path, now + LEASE));
+            *leases = Some(found.collect());
+        }
+        work(leases.get_or_insert_default())
+    }
+}
+
+/// A blob that is being written. Dropping it deletes the file.
+pub struct Writer {
+    file: NamedTempFile,
+    hasher: Hasher,
+    pub size_bytes: u64,
+}
+
+impl Writer {
+    pub fn write(&mut self, content: &[u8]) -> Result<()> {
+        self.file.as_file_mut().write_all(content)?;
+        self.hasher.update(content);
+        self.size_bytes += content.len() as u64;
+        Ok(())
+    }
+
+    pub fn sync(&self) -> Result<()> {
+        Ok(self.file.as_file().sync_data()?)
+    }
+}
+
+/// Reads a blob, and verifies it before it returns the last piece.
+pub struct Reader {
+    pub key: Key,
+    file: File,
+    /// `None` after the last piece.
+    hasher: Option<Hasher>,
+    pub size_bytes: u64,
+    pub position: u64,
+}
+
+impl Reader {
+    pub fn next(&mut self) -> Result<Option<Bytes>> {
+        let Some(mut hasher) = self.hasher.take() else { return Ok(None) };
+        let damaged = || ImageError::Damaged(self.key.digest.clone());
+        let mut content =
+            vec![0; (self.size_bytes - self.position).min(PIECE_BYTES as u64) as usize];
+        // A bad sector is damage too.
+        self.file.read_exact(&mut content).map_err(|_| damaged())?;
+        hasher.update(&content);
+        self.position += content.len() as u64;
+        if self.position < self.size_bytes {
+            self.hasher = Some(hasher);
+        } else if hasher.finish() != self.key.digest {
+            return Err(damaged());
+        }
+        Ok(Some(content.into()))
+    }
+}
+
+pub fn create_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    match fs::read_dir(folder) {
+        Err(error)
+            if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind()) =>
+        {
+            Ok(Vec::new())
+        }
+        entries => entries?.collect(),
+    }
+}

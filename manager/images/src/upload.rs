@@ -1,0 +1,104 @@
+//! Receives blobs, from a client or from another manager.
+
+use std::{pin::pin, time::Duration};
+
+use futures::{Stream, StreamExt as _, stream};
+use skep_objects::swarm_images::quota_bytes;
+use skep_oci::piece;
+use skep_proto::skep::{Blob, BlobPiece, ListMissingBlobsRequest, UploadBlobRequest};
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use crate::{
+    Images,
+    error::{ImageError, Result},
+    files::{Key, check_stack},
+    room,
+};
+
+/// The longest wait for the next piece.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(120);
+/// A file is synced in such steps, and the room checked. One large sync would delay those of the
+/// raft log.
+const STEP_BYTES: u64 = 16 << 20;
+/// More than the layers of all platforms of an image.
+const ASKED_MAX: usize = 2048;
+
+impl Images {
+    /// The blobs that this manager lacks. The others get a lease.
+    pub async fn missing(&self, request: ListMissingBlobsRequest) -> Result<Vec<String>> {
+        if request.digests.len() > ASKED_MAX {
+            return Err(ImageError::Invalid(format!("ask for at most {ASKED_MAX} blobs")));
+        }
+        let now = Instant::now();
+        self.on_disk(move |files| {
+            let mut missing = Vec::new();
+            for digest in request.digests {
+                if files.lease(&Key::new(&request.stack, &digest)?, now)?.is_none() {
+                    missing.push(digest);
+                }
+            }
+            Ok(missing)
+        })
+        .await
+    }
+
+    /// Stores the blob of a client. Unless it `sees_all` stacks, a refusal names only images of the
+    /// blob's stack. Safe to drop.
+    pub async fn upload(
+        &self,
+        messages: impl Stream<Item = std::result::Result<UploadBlobRequest, Status>> + Send,
+        sees_all: bool,
+    ) -> Result<Blob> {
+        let incomplete = || ImageError::Interrupted("the upload has broken off".into());
+        // A stream also ends when its client is killed.
+        let messages = messages.map(|message| message.map_err(|_| incomplete()));
+        let mut messages = pin!(messages.chain(stream::once(async { Err(incomplete()) })));
+        let first = timeout(PIECE_TIMEOUT, messages.next()).await.ok().flatten();
+        let UploadBlobRequest { stack, digest, .. } = first.ok_or_else(incomplete)??;
+        check_stack(&stack)?;
+        let _permit = self.0.uploads.acquire().await.map_err(|_| incomplete())?;
+        let pieces = messages
+            .take_while(|message| std::future::ready(!message.as_ref().is_ok_and(|m| m.is_end)))
+            .map(|message| message.map(|message| message.piece.unwrap_or_default()));
+        let quota = quota_bytes(&self.store().view());
+        let received = self.receive(&stack, &digest, pieces, Some(quota)).await;
+        let visible = (!sees_all).then_some(stack.as_str());
+        received.map_err(|error| room::with_largest(error, &self.store().view(), visible))
+    }
+
+    /// Writes a blob. `digest` is empty if it is not known before.
+    pub(crate) async fn receive(
+        &self,
+        stack: &str,
+        digest: &str,
+        pieces: impl Stream<Item = Result<BlobPiece>> + Send,
+        quota_bytes: Option<u64>,
+    ) -> Result<Blob> {
+        let create = self.on_disk(move |files| {
+            let writer = files.create()?;
+            room::check(files, quota_bytes).map(|()| writer)
+        });
+        let (mut writer, mut pieces) = (create.await?, pin!(pieces));
+        let stalled = |_| ImageError::Interrupted("the sender of a blob has stalled".into());
+        while let Some(piece) = timeout(PIECE_TIMEOUT, pieces.next()).await.map_err(stalled)? {
+            let piece = piece?;
+            let write = self.on_disk(move |files| {
+                let steps = writer.size_bytes / STEP_BYTES;
+                writer.write(&piece::content(piece)?)?;
+                if writer.size_bytes / STEP_BYTES > steps {
+                    writer.sync()?;
+                    room::check(files, quota_bytes)?;
+                }
+                Ok(writer)
+            });
+            writer = write.await?;
+        }
+        let (stack, digest, now) = (stack.to_owned(), digest.to_owned(), Instant::now());
+        let finish = self.on_disk(move |files| {
+            room::check(files, quota_bytes)?;
+            files.finish(writer, &stack, &digest, now)
+        });
+        finish.await.inspect(|_| self.0.files_changed.notify_one())
+    }
+}

@@ -87,6 +87,8 @@ pub struct Translation {
     pub changes: Vec<Note>,
     /// What needs the user's attention.
     pub warnings: Vec<Note>,
+    /// The paths whose data under `docker compose` no new volume gets, as `SERVICE:PATH`.
+    pub empty_paths: Vec<String>,
 }
 
 impl ComposeProject {
@@ -176,6 +178,7 @@ impl ComposeProject {
         }
         volumes::inherit(&mut drafts, report)?;
         binds::translate(self, stack, &mut drafts, objects, context, report);
+        drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
         aliases::add(&mut drafts, &objects.external_networks, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         groups::assign(&mut drafts, report);

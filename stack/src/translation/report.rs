@@ -12,6 +12,7 @@ pub struct Report<'r> {
     changes: IndexSet<Note>,
     warnings: IndexSet<Note>,
     refusals: Vec<Error>,
+    empty_paths: Vec<String>,
 }
 
 impl<'r> Report<'r> {
@@ -21,6 +22,7 @@ impl<'r> Report<'r> {
             changes: IndexSet::new(),
             warnings: IndexSet::new(),
             refusals: Vec::new(),
+            empty_paths: Vec::new(),
         }
     }
 
@@ -32,6 +34,11 @@ impl<'r> Report<'r> {
     /// Records a translation that the user may not expect.
     pub fn warn(&mut self, entry: &Entry, what: impl Into<String>, instead: impl Into<String>) {
         self.warnings.insert(Note::new(entry.location(), &entry.path, what, instead));
+    }
+
+    /// Records a mount that gets a new, empty volume, although it may have data under Compose.
+    pub fn starts_empty(&mut self, key: &str, target: impl Display) {
+        self.empty_paths.push(format!("{key}:{target}"));
     }
 
     /// Refuses a value that a swarm cannot follow, unless the user accepts the loss of `field`.
@@ -61,7 +68,8 @@ impl<'r> Report<'r> {
         match objects {
             Ok(objects) if self.refusals.is_empty() => {
                 let (changes, warnings) = (sorted(self.changes), sorted(self.warnings));
-                return Ok(Translation { objects, changes, warnings });
+                let empty_paths = self.empty_paths;
+                return Ok(Translation { objects, changes, warnings, empty_paths });
             }
             Ok(_) => {}
             Err(error) => self.refusals.push(error),

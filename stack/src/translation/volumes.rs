@@ -69,7 +69,36 @@ pub fn name_anonymous(stack: &Stack, draft: &mut Draft, context: &Context, repor
             mount.volume_options.get_or_insert_default().labels = stack.labels(Default::default());
             let (target, volume) = (&mount.target, mount.source.replace(SLOT, "SLOT"));
             report.change(entry, format!("the anonymous volume at {target} becomes {volume}"));
+            if !context.volumes.contains(&mount.source.replace(SLOT, FIRST_SLOT)) {
+                report.starts_empty(key, target);
+            }
         }
+    }
+}
+
+/// Warns of each path that the running service has in another volume.
+pub fn check_replaced(draft: &Draft, context: &Context, report: &mut Report) {
+    let Some(running) = context.running.get(draft.name()) else { return };
+    let has_replicas = matches!(running.mode, Some(Mode::Replicated(mode)) if mode.replicas > 1);
+    let shown = |mount: &Mount| {
+        if has_replicas { mount.source.clone() } else { mount.source.replace(SLOT, FIRST_SLOT) }
+    };
+    let named = |mount: &&Mount| mount.r#type() == Type::Volume && !mount.source.is_empty();
+    for old in mounts(running.task.as_deref()).iter().filter(named) {
+        let is_here = |new: &&Mounted| Path::new(&new.mount.target) == Path::new(&old.target);
+        let Some(Mounted { mount, entry }) = draft.mounts.iter().find(is_here) else { continue };
+        let (before, now) = (shown(old), shown(mount));
+        if before == now || now.is_empty() {
+            continue;
+        }
+        let subpath = match old.volume_options.as_ref().map_or("", |options| &options.subpath) {
+            "" => String::new(),
+            subpath => format!(", with the subpath {subpath}"),
+        };
+        let target = &mount.target;
+        let what = format!("{target} gets {now}, and its data so far stays in the volume {before}");
+        let instead = format!("to keep using that, mount a volume with 'name: {before}'{subpath}");
+        report.warn(entry, what, instead);
     }
 }
 

@@ -6,6 +6,7 @@ mod demux;
 mod exec;
 mod forward;
 mod pack;
+mod project;
 mod run;
 mod state;
 mod stdio;
@@ -22,14 +23,25 @@ pub use self::{copy::Copy, exec::Exec, forward::PortForward, run::Run};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    objects::Stored as _,
 };
 
 /// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and
-/// running ones first.
+/// running ones first. A name that matches nothing else may be that in the file of a project.
 pub(crate) async fn find_all(
     connection: &Connection,
     given: &str,
 ) -> Result<Vec<TaskContainer>, Failure> {
+    let found = list(connection, given).await;
+    if let Err(Failure::NotFound { name, .. }) = &found
+        && let Ok(Some(service)) = project::service(connection, name).await
+    {
+        return list(connection, &given.replacen(name.as_str(), service.name(), 1)).await;
+    }
+    found
+}
+
+async fn list(connection: &Connection, given: &str) -> Result<Vec<TaskContainer>, Failure> {
     let request = connection
         .request(ListContainersRequest { subject: Some(Subject::Task(given.to_owned())) });
     let found = connection.backend().containers().list_containers(request).await;

@@ -43,6 +43,9 @@ impl Down {
                 "stack {stack} was not made by 'skep up'; remove it with 'skep stack rm {stack}'"
             )));
         }
+        if self.volumes {
+            volumes::check_removable(&session.connection, &stack).await?;
+        }
         let removal = Removal {
             is_dry_run: self.dry_run.is_asked(),
             is_detached: false,

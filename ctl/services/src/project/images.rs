@@ -2,19 +2,30 @@
 //!
 //! As on a single engine, a name means one image for the whole project.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use clap::ValueEnum;
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };
-use skep_deployer::{content::name, references::container};
+use skep_deployer::{
+    content::{listed, name},
+    references::container,
+};
 use skep_objects::{
     labels::{self, DATA_GROUP},
+    service::is_job_spec,
     swarm_images::{Name, has_registry},
+    volumes::mounts,
 };
-use skep_proto::swarmkit::{Platform, ServiceSpec};
+use skep_proto::{
+    local_data::is_disposable,
+    swarmkit::{Platform, ServiceSpec},
+};
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Objects, Pull, common_platforms};
 
@@ -40,6 +51,9 @@ pub struct Images {
     pull: Option<Pull>,
     of_services: Vec<Image>,
     lookups: BTreeMap<String, Lookup>,
+    /// The volumes of images that run without a digest, by the name of the service. Naming them
+    /// would restart it.
+    unnamed: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Images {
@@ -51,7 +65,7 @@ impl Images {
             None if !is_resolving_by_default() => Some(Pull::Never),
             Some(PullPolicy::Policy) | None => None,
         };
-        Images { pull, of_services, lookups: BTreeMap::new() }
+        Images { pull, of_services, lookups: BTreeMap::new(), unnamed: BTreeMap::new() }
     }
 
     /// Looks up the images of the services. Returns the volumes that the images declare, for the
@@ -62,9 +76,22 @@ impl Images {
         self.lookups =
             look_up(due.map(|image| &*image.name).collect(), &Requester::Owner, None).await;
 
-        let mut changed = BTreeMap::new();
+        let (mut changed, mut unpinned) = (BTreeMap::new(), BTreeMap::new());
+        let mut unknown = BTreeSet::new();
         for Image { service, name, pull } in &self.of_services {
-            let Some(pinned) = self.pinned(service, name, context) else { continue };
+            let Some(pinned) = self.pinned(service, name, context) else {
+                if !has_registry(name) || self.pull.unwrap_or(*pull) == Pull::Never {
+                    continue;
+                }
+                if self.lookups.contains_key(name) {
+                    unknown.insert(name.clone());
+                } else if context.running.get(service).is_some_and(|spec| runs(spec, name)) {
+                    unpinned.insert(service, name.clone());
+                } else {
+                    changed.insert(service, name.clone());
+                }
+                continue;
+            };
             let is_new = context.translated(service).and_then(image) != Some(&pinned.image);
             if self.pull == Some(Pull::Always)
                 || is_new && self.pull.unwrap_or(*pull) != Pull::Never
@@ -72,17 +99,28 @@ impl Images {
                 changed.insert(service, pinned.image);
             }
         }
-        let found = look_up_volumes(changed.values().map(String::as_str).collect()).await;
-        if let Some((image, Err(cause))) = found.iter().find(|(_, volumes)| volumes.is_err()) {
+        let asked = changed.values().chain(unpinned.values());
+        let found = look_up_volumes(asked.map(String::as_str).collect()).await;
+        let mut cause = String::new();
+        for (image, volumes) in &found {
+            if let Err(error) = volumes {
+                unknown.insert(image.clone());
+                cause = format!(": {error}");
+            }
+        }
+        if !unknown.is_empty() {
             let text = format!(
-                "cannot read which volumes {image} declares: {cause}; their data is lost at each \
-                 restart until you run 'skep up --pull always'"
+                "cannot read the VOLUMEs of {}{cause}; one that has no mount yet loses its files \
+                 at each restart. Mount a volume there, or run 'skep up --pull always' as soon as \
+                 the registry answers",
+                listed(Vec::from_iter(unknown), ", ")
             );
             eprintln!("Warning: {}", one_line(&text));
         }
         let volumes = |(service, image): (&String, String)| {
             Some((service.clone(), found.get(&image)?.as_ref().ok()?.clone()))
         };
+        self.unnamed = unpinned.into_iter().filter_map(volumes).collect();
         changed.into_iter().filter_map(volumes).collect()
     }
 
@@ -113,6 +151,10 @@ impl Images {
             eprintln!("Warning: {warning}");
         }
 
+        for warning in objects.services.iter().filter_map(|one| self.unnamed_warning(&one.spec)) {
+            eprintln!("Warning: {}", one_line(&warning));
+        }
+
         let mut renewed = Vec::new();
         for (index, service) in objects.services.iter_mut().enumerate() {
             let spec = &mut service.spec;
@@ -134,6 +176,20 @@ impl Images {
             }
         }
         narrow_platforms(objects, &renewed);
+    }
+
+    fn unnamed_warning(&self, spec: &ServiceSpec) -> Option<String> {
+        let (service, mounts) = (name(Some(spec)), mounts(spec.task.as_deref()));
+        let mut paths = self.unnamed.get(service)?.clone();
+        paths.retain(|path| mounts.iter().all(|one| Path::new(&one.target) != Path::new(path)));
+        if paths.is_empty() || is_job_spec(spec) || is_disposable(spec.annotations.as_ref()) {
+            return None;
+        }
+        Some(format!(
+            "the image of {service} has a VOLUME at {}, which loses its files at each restart; \
+             'skep up --pull always' restarts the service with a named volume",
+            listed(Vec::from_iter(paths), ", ")
+        ))
     }
 
     fn is_due(&self, name: &str, pull: Pull, context: &Context) -> bool {
@@ -242,6 +298,15 @@ mod tests {
             let images = Images::new(Some(policy), Vec::new());
             assert_eq!(images.is_due(name, pull, &context), is_due, "{policy:?} {pull:?} {name}");
         }
+    }
+
+    #[test]
+    fn a_volume_of_an_image_without_a_mount_is_warned_of() {
+        let mut images = Images::new(None, Vec::new());
+        images.unnamed.insert("db".into(), ["/data".to_owned()].into());
+        let warning = |service| images.unnamed_warning(&spec(service, "db:1", &[]));
+        assert!(warning("db").unwrap().contains("VOLUME at /data"));
+        assert_eq!(warning("web"), None);
     }
 
     #[tokio::test]

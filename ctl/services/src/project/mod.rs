@@ -3,6 +3,7 @@
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
 //! result like any other stack.
 
+mod anonymous;
 mod down;
 mod files;
 mod images;

@@ -114,6 +114,10 @@ impl Parts {
         let source = source.map(|path| Ok::<_, io::Error>((path, path.canonicalize()?)));
         match source.transpose()? {
             Some((_, folder)) if folder.is_dir() => {
+                // Without it, each file would seem to have vanished during the copy.
+                if cfg!(target_os = "linux") && !Path::new("/proc/self/fd").exists() {
+                    return Err(io::Error::other("copying a folder needs /proc; mount it"));
+                }
                 self.total = measure(&folder)?.bytes;
                 archive::pack(&folder, &mut BufWriter::with_capacity(PART_BYTES, &mut *self))?;
             }

@@ -17,6 +17,7 @@ use skep_proto::{
 use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable, load_project};
 
 use super::{
+    anonymous,
     files::ProjectOptions,
     images::{Images, PullPolicy},
     seed::seed,
@@ -96,7 +97,8 @@ impl Up {
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         context.image_volumes = images.look_up(&context).await;
         context.image_volumes.extend(images.volumes_in_swarm(&session.connection).await?);
-        let Translation { mut objects, changes, warnings } = translate(&project, &context)?;
+        let Translation { mut objects, changes, warnings, empty_paths } =
+            translate(&project, &context)?;
         warnings.iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
         images.pin(&mut objects, &context).await;
         // Public images need no login, so a broken credential helper must not stop them.
@@ -119,7 +121,8 @@ impl Up {
                 session.output.line("")?;
             }
         }
-        volumes::check_unused(&mut session, stack, &file).await?;
+        volumes::check_unused(&mut session, stack, &file, empty_paths).await?;
+        anonymous::check(&session.connection, &request).await?;
         if !self.rollout.is_dry_run() && !seeds.is_empty() {
             // A project that is refused must leave no volume behind.
             deployments::plan(&session.connection, &request).await?;

@@ -26,7 +26,10 @@ use skep_proto::{
 };
 use tonic::{Code, Request, Status};
 
-use crate::{service::warnings::leader_predates, stack::list};
+use crate::{
+    service::warnings::leader_predates,
+    stack::{deployments::Follower, list, steps::knows_projects},
+};
 
 /// The leader asks nodes, and a node that hangs takes this long to be given up.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2 * 60);
@@ -47,14 +50,16 @@ pub async fn existing(session: &mut Session, stack: &str) -> Result<BTreeSet<Str
 }
 
 /// Refuses a project that still runs under `docker compose`, and one whose data the leader would
-/// not keep with its services.
+/// not keep with its services. `empty_paths` are those that get no data from `docker compose`.
 pub async fn check_unused(
     session: &mut Session,
     stack: &str,
     file: &StackFile,
+    empty_paths: Vec<String>,
 ) -> Result<(), Failure> {
     let connection = &session.connection;
     let specs = Vec::from_iter(file.services.iter().filter_map(|service| service.spec.as_ref()));
+    check_leader(connection, stack, &specs).await?;
     let networks = file.networks.iter().filter_map(|network| network.annotations.as_ref());
     let request = ListStackObstaclesRequest {
         stack: stack.to_owned(),
@@ -64,17 +69,33 @@ pub async fn check_unused(
     let reply = connection.volumes().list_stack_obstacles(slow_request(connection, request)).await;
     let obstacles = match reply {
         Ok(reply) => reply.into_inner().obstacles,
-        Err(status) if status.code() == Code::Unimplemented => {
-            return check_old_leader(connection, stack, &specs).await;
-        }
+        Err(status) if status.code() == Code::Unimplemented => Vec::new(),
         Err(status) => return Err(Failure::call(format!("check the volumes of {stack}"))(status)),
     };
     if obstacles.is_empty() {
         return Ok(());
     }
+    let first = if empty_paths.is_empty() {
+        String::new()
+    } else {
+        format!(
+            ". But these paths would start empty: {}. To keep one, first run 'docker compose stop' and 'docker compose cp -a SERVICE:PATH FOLDER' there; then mount that folder from the project, and add --seed FOLDER",
+            empty_paths.join(", ")
+        )
+    };
     Err(Failure::Invalid(one_line(&format!(
-        "{}. If the project is from Docker Compose, run 'docker compose down' there, without --volumes; the stack then gets its volumes",
+        "{}. If the project is from Docker Compose, run 'docker compose down' there, without --volumes; the stack then gets its named volumes{first}",
         obstacles.join("; ")
+    ))))
+}
+
+/// Refuses if [`remove`] would fail after the services are gone.
+pub async fn check_removable(connection: &Connection, stack: &str) -> Result<(), Failure> {
+    if knows_projects(connection).await? {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "cannot remove the volumes of {stack}: {OLD_LEADER}; upgrade all managers, or leave out --volumes"
     ))))
 }
 
@@ -121,13 +142,18 @@ pub(super) fn failed(doing: String) -> impl FnOnce(Status) -> Failure {
     }
 }
 
-/// Such a leader ignores the labels, and does not know the kinds of stacks.
-async fn check_old_leader(
+/// A stock or older leader ignores the labels, and does not know the kinds of stacks.
+async fn check_leader(
     connection: &Connection,
     stack: &str,
     specs: &[&ServiceSpec],
 ) -> Result<(), Failure> {
-    let ignores_sticky = leader_predates(connection, Since::Workloads).await;
+    if knows_projects(connection).await? {
+        return Ok(());
+    }
+    // Under a stock leader, a follower answers the first of these calls itself.
+    let ignores_sticky = leader_predates(connection, Since::Workloads).await
+        || matches!(Follower::new(connection, stack, 0).has_controller().await, Ok(false));
     let has_data = |spec: &&&ServiceSpec| {
         DataGroup::of(spec).is_some()
             || !host_paths::of_spec(spec).is_empty()

@@ -164,7 +164,8 @@ pub(crate) async fn leader_predates(connection: &Connection, since: Since) -> bo
         }
         Since::Projects => {
             let probe = connection.request(Default::default());
-            connection.volumes().list_stack_obstacles(probe).await.err()
+            // A follower would answer `ListStackObstacles` itself.
+            connection.deployments().wait_one_off(probe).await.err()
         }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());

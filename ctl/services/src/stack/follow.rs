@@ -34,7 +34,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     deployments::{self, Follower},
-    fallback, show, steps,
+    fallback, show, silent_nodes, steps,
 };
 
 /// The most services whose logs a failed deployment shows, and the time for all of them.
@@ -83,6 +83,9 @@ impl RolloutOptions {
             }
         }
         follow(session, &request.stack, number, &plan.services, &self.wait).await?;
+        if !self.wait.is_detached() {
+            silent_nodes::warn(&session.connection, &request.stack).await;
+        }
         crate::certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
         let specs = plan.services.iter().filter_map(|one| one.old.as_ref().zip(one.new.as_ref()));
         crate::certificate::report::confirm_restriction(&session.connection, specs, &self.wait)

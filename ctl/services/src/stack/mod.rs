@@ -21,8 +21,9 @@ mod policy;
 pub(crate) mod remove;
 mod rollback;
 mod show;
+mod silent_nodes;
 mod status;
-mod steps;
+pub(crate) mod steps;
 
 use clap::Subcommand;
 

@@ -19,12 +19,12 @@ pub async fn check_leader(
         |services: &[StackService]| services.iter().flat_map(|service| &service.spec).any(is_step);
     let why = match &request.source {
         Some(Source::File(file)) if has_steps(&file.services) => {
-            if knows_steps(connection).await? {
+            if knows_projects(connection).await? {
                 return Ok(());
             }
             "pre_start needs a leader of this version; upgrade all managers, or run the step as a job that the service depends on"
         }
-        Some(Source::RollbackTo(number)) if !knows_steps(connection).await? => {
+        Some(Source::RollbackTo(number)) if !knows_projects(connection).await? => {
             let tables = fallback::read::history(connection, &request.stack).await?;
             let records = History::read(&tables, &request.stack)?.records;
             let target = records.iter().find(|record| record.deployment.number == *number);
@@ -44,7 +44,9 @@ pub async fn check_leader(
     Err(Failure::Invalid(why.into()))
 }
 
-async fn knows_steps(connection: &Connection) -> Result<bool, Failure> {
+/// Whether the leader knows steps, data groups and the kinds of stacks. A follower answers most
+/// calls itself if the leader lacks them, but not this one.
+pub async fn knows_projects(connection: &Connection) -> Result<bool, Failure> {
     deployments::check_reachable(connection).await?;
     let ask = async || {
         let request = connection.request(WaitOneOffRequest::default());

@@ -80,6 +80,11 @@ impl Operator {
         command
     }
 
+    /// Writes a file into the folder.
+    pub fn write(&self, name: &str, content: &str) {
+        std::fs::write(self.folder.path().join(name), content).unwrap();
+    }
+
     /// The command that deploys a version.
     pub fn deploy(&self, stack: &str, version: usize) -> Command {
         let mut command = self.command(&format!("stack deploy --quiet -c compose.yaml {stack}"));

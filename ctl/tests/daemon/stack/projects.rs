@@ -66,3 +66,14 @@ fn nothing_of_another_profile_or_another_kind_of_stack_is_removed() {
     assert!(fails(&daemon, "skep down -p blog").contains("'skep stack rm blog'"));
     assert!(fails(&daemon, "skep up -q -p blog").contains("--convert"));
 }
+
+#[test]
+fn exec_and_run_know_the_names_in_the_file() {
+    let daemon = daemon();
+    succeeds(&daemon, "skep up -q");
+    // Simulated workers have no containers, so the command gets as far as the node.
+    let said = text(&daemon.run("skep exec web.1 true"));
+    assert!(said.contains("cannot be reached"), "{said}");
+    let said = text(&daemon.run("skep run debug true"));
+    assert!(said.contains("'skep up --profile NAME'"), "{said}");
+}

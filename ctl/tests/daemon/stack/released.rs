@@ -122,6 +122,25 @@ async fn released_and_new_command_lines_share_one_history() {
     }
 }
 
+/// A released leader would split the data of a project, and cannot remove its volumes.
+fn check_projects_are_refused(operator: &Operator) {
+    let check = |words: &str| {
+        let output = block_in_place(|| operator.command(words).output()).unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && said.contains("upgrade all managers"), "{said}");
+    };
+    for mount in ["data:/data", "/srv/data:/data"] {
+        let service = format!("{{image: 'app:1', volumes: ['{mount}']}}");
+        let file = format!("services: {{a: {service}, b: {service}}}\nvolumes: {{data: }}\n");
+        operator.write("data.yaml", &file);
+        check("up --detach -f data.yaml -p data");
+    }
+    assert_eq!(operator.run("service ls --quiet --filter name=data_"), "");
+    operator.write("plain.yaml", "services: {a: {image: 'app:1'}}");
+    operator.run("up --detach -f plain.yaml -p plain");
+    check("down --volumes -p plain");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn under_a_released_leader_commands_run_deployments_and_a_new_leader_continues() {
     for release in with_stacks() {
@@ -136,6 +155,9 @@ async fn under_a_released_leader_commands_run_deployments_and_a_new_leader_conti
         let name = upgraded.name().to_owned();
         let operator = Operator::new(upgraded);
         deploy_pairs(&Operator::new(&cluster.managers[leader]), 5);
+
+        check_projects_are_refused(&operator);
+        check_projects_are_refused(&Operator::new(&cluster.managers[leader]));
 
         let mut client = operator.deploy("shop", 1).env("START", "500ms").spawn().unwrap();
         let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();

@@ -1,17 +1,18 @@
 //! The data groups of a deployment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use skep_objects::{
     data_group::{DataGroup, outline},
-    volumes::spec_name,
+    task::{is_alive, is_on_worker},
+    volumes::{service_name, spec_name},
 };
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, ServiceChange},
     swarmkit::{Service, ServiceSpec},
 };
-use skep_resources::data_groups::Members;
+use skep_resources::{data_groups::Members, volumes};
 use skep_store::{By, Tables};
 
 use crate::{Refused, content::listed};
@@ -46,9 +47,34 @@ pub fn check_data_groups(tables: &Tables, plan: &DeploymentPlan) -> Result<(), R
         }
     }
     groups.into_values().try_for_each(|specs| {
-        Members::new(specs.iter().copied().cloned()).check(tables).map_err(|split| {
+        let members = Members::new(specs.iter().copied().cloned());
+        members.check(tables).map_err(|split| {
+            let why = strays(tables, &members).unwrap_or_else(|| split.to_string());
             let names = listed(specs.iter().map(|spec| spec_name(spec).to_owned()).collect(), ", ");
-            Refused(format!("all tasks of {names} must run on the node with their data: {split}"))
+            Refused(format!("all tasks of {names} must run on the node with their data: {why}"))
         })
     })
+}
+
+/// What to do if the pins agree, but members run on another node, as an older leader leaves them.
+/// Neither a move nor a pin helps then.
+fn strays(tables: &Tables, members: &Members) -> Option<String> {
+    let node_id = members.node(tables).ok()??.to_string();
+    members.volumes().iter().find(|name| volumes::is_pinned(tables, name))?;
+    let running = members.tasks(tables).filter(|task| is_alive(task) && is_on_worker(task));
+    let elsewhere = running.filter(|task| task.node_id != node_id);
+    let names = BTreeSet::from_iter(elsewhere.map(service_name));
+    // Only the next task of a service that is a member already goes to the group's node.
+    let is_member = |name: &&str| {
+        let service = tables.find_one::<Service>(By::Name((*name).to_owned()));
+        service.is_some_and(|service| DataGroup::of_service(service).is_some())
+    };
+    let first = names.first().filter(|_| names.iter().all(is_member))?;
+    Some(format!(
+        "that is {}, but tasks of {} run elsewhere, with copies of their own; save what you need \
+         of those with 'skep cp', and restart each such service, as with \
+         'skep service update --force {first}'",
+        volumes::hostname(tables, &node_id),
+        listed(names.iter().map(|name| (*name).to_owned()).collect(), ", ")
+    ))
 }

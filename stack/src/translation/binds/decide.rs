@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -67,11 +68,14 @@ pub fn decide(
         request.read().map(|content| by_content(source, content, context))
     };
     outcome.unwrap_or_else(|cause| {
-        let advice = match cause {
+        let advice = match &cause {
             Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
                 "remove or replace that, or mount an absolute path of the nodes".to_owned()
             }
             Unreadable::Name(_) => "rename it".to_owned(),
+            Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {
+                "run the command as a user who can read it".to_owned()
+            }
             _ if source.is_read_only() => {
                 format!("put it into the image, or copy it into a volume once with --seed {shown}")
             }

@@ -87,7 +87,10 @@ pub fn translate(
     let mut payloads = files::Payloads::default();
     for (source, decision) in sources.values().zip(decisions.values()) {
         match (places.get(source.absolute.as_path()), decision) {
-            (Some(place), _) => volumes::mount(stack, source, place, drafts, context, report),
+            (Some(place), _) => {
+                let is_seeded = seeded.contains(&source.absolute);
+                volumes::mount(stack, source, place, is_seeded, drafts, context, report)
+            }
             (None, Decision::Files(content)) => {
                 payloads.mount(stack, source, content, drafts, report)
             }

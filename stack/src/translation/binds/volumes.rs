@@ -124,6 +124,7 @@ pub fn mount<'t>(
     stack: &Stack,
     source: &Source<'t>,
     place: &Place,
+    is_seeded: bool,
     drafts: &mut [Draft<'t>],
     context: &Context,
     report: &mut Report,
@@ -138,10 +139,17 @@ pub fn mount<'t>(
         let (entry, becomes) = (&bind.entry, format!("{shown} becomes {name}"));
         let task = context.running.get(&bind.service_name).and_then(|spec| spec.task.as_deref());
         let before = mounts(task).iter().find(|mount| Path::new(&mount.target) == bind.target);
+        if place.start == Start::Empty {
+            report.starts_empty(drafts[bind.service].key, bind.target.display());
+        }
         match (&place.start, before.filter(|mount| mount.r#type() == Type::Bind)) {
             (Start::Existing { .. }, _) if is_new_part(place, context) => {
                 let what = format!("{shown} is {name}, and no task starts unless that exists");
                 report.warn(entry, what, "create it there, for example with 'skep cp'");
+            }
+            (Start::Existing { .. }, _) if is_seeded => {
+                let what = format!("--seed {shown} copies nothing, because it is {name} already");
+                report.warn(entry, what, how_to_replace(&shown, place));
             }
             (Start::Existing { has_content: true }, _) => {
                 let what = format!("{shown} is {name} already, and is not copied again");
@@ -171,6 +179,16 @@ pub fn mount<'t>(
             (Start::Empty, None) => report.change(entry, becomes),
         }
     }
+}
+
+fn how_to_replace(shown: &str, place: &Place) -> String {
+    let own_way = if place.subpath.as_os_str().is_empty() {
+        let import = format!("skep volume import --replace --stop {}", place.volume);
+        format!("an administrator runs 'tar -C {shown} -cf - . | {import}'")
+    } else {
+        "copy it into a task with 'skep cp'".to_owned()
+    };
+    format!("to replace the data, {own_way}; or remove all volumes with 'skep down --volumes'")
 }
 
 /// Whether services run with the volume, but none with this subpath. An engine does not create it.

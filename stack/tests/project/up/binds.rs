@@ -118,6 +118,9 @@ fn data_is_refused_until_it_is_seeded_and_then_stays_a_volume() {
         assert!(second.objects.services == first.objects.services);
         assert_eq!(second.objects.seeds, []);
         assert_lines(&second.warnings, &["is not copied again"]);
+        let again = Context { seeded: vec!["d".into()], ..first.deployed() };
+        let import = "'tar -C ./d -cf - . | skep volume import --replace --stop shop_d-";
+        assert_lines(&project.up_with(&again).warnings, &[import]);
 
         fs::remove_dir_all(project.path("d")).unwrap();
         assert_lines(&project.up_with(&first.deployed()).warnings, &[]);
@@ -136,6 +139,16 @@ fn a_missing_path_is_a_volume_unless_the_service_runs_with_its_files() {
     let before = project("./a:/a:ro, ./b:/b:ro", &[("a", "a"), ("b/c", "c")]).up();
     let refusals = project("./a:/a:ro, ./b:/b:ro", &[]).refusals(&before.deployed());
     assert_lines(&refusals, &["./a is missing, and shop_web runs", "./b is missing"]);
+}
+
+#[test]
+fn paths_that_start_empty_are_known_and_so_is_the_volume_that_a_path_leaves() {
+    let first = project("/cache, ./data:/data", &[]).up();
+    assert_eq!(first.empty_paths, ["web:/cache", "web:/data"]);
+    let same = project("/cache, ./data:/data", &[]).up_with(&first.deployed());
+    assert_lines(&same.warnings, &[]);
+    let other = project("./cache:/cache, ./new:/data", &[]).up_with(&first.deployed());
+    assert_lines(&other.warnings, &["'name: shop_web-cache-", "'name: shop_data-"]);
 }
 
 #[test]

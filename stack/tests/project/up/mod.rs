@@ -24,9 +24,12 @@ impl Files {
         let shown =
             |notes: &[Note]| notes.iter().map(|note| self.short(&note.to_string())).collect();
         match load_project(&self.search()).unwrap().translate(context) {
-            Ok(Translation { objects, changes, warnings }) => {
-                Ok(Up { objects, changes: shown(&changes), warnings: shown(&warnings) })
-            }
+            Ok(Translation { objects, changes, warnings, empty_paths }) => Ok(Up {
+                objects,
+                changes: shown(&changes),
+                warnings: shown(&warnings),
+                empty_paths,
+            }),
             Err(errors) => Err(errors.iter().map(|error| self.short(&error.to_string())).collect()),
         }
     }
@@ -48,6 +51,7 @@ struct Up {
     objects: skep_stack::Objects,
     changes: Vec<String>,
     warnings: Vec<String>,
+    empty_paths: Vec<String>,
 }
 
 impl Up {

@@ -16,7 +16,7 @@ use skep_proto::{
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 
-/// A preparation that takes longer is mentioned: it pulls the image.
+/// A check of the volumes or a pull of the image is mentioned if it takes longer.
 const SLOW_START: Duration = Duration::from_secs(5);
 /// The lease covers a removal that fails, so the command does not wait long for it.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -121,13 +121,14 @@ impl<'c> Job<'c> {
             let Some(task) = task else { return Ok(Progress::Streaming) };
             version = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
             let error = task.status.as_ref().map_or("", |status| &status.err);
+            let is_slow = began.elapsed() >= SLOW_START;
             Ok(if is_done(&task) {
                 Progress::Done(task)
             } else if state(&task) >= TaskState::Ready as i32 {
                 Progress::Streaming
-            } else if !error.is_empty() {
+            } else if error.starts_with("no suitable node") || !error.is_empty() && is_slow {
                 Progress::Running(format!("Waiting for a node: {}", one_line(error)))
-            } else if began.elapsed() >= SLOW_START {
+            } else if is_slow {
                 Progress::Running("Waiting for the node to prepare the task".into())
             } else {
                 Progress::Streaming

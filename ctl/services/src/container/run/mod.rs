@@ -13,19 +13,18 @@ use skep_ctl_base::{
     console::interrupted,
     errors::{Failure, one_line},
     name_arg::NameArg,
-    resolve::{named, resolve},
+    resolve::resolve,
     session::Session,
 };
-use skep_objects::{labels, task::has_ended};
+use skep_objects::task::has_ended;
 use skep_proto::{
     skep::{OneOffOptions, one_off_options::Entrypoint},
     swarmkit::{Service, Task, TaskState, task_status::RuntimeStatus},
 };
-use skep_stack::{Search, Source, project_name};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::{job::Job, output::Output};
-use super::{stdio::Printer, terminal::RawMode, variables};
+use super::{project, stdio::Printer, terminal::RawMode, variables};
 
 /// Run a command in a new task with the image, secrets, networks and volumes of a service
 ///
@@ -151,14 +150,17 @@ const NO_PIPED_INPUT: &str =
 
 /// In the folder of a project its own service comes first, since `db` may also begin an ID.
 async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
-    let source = Source { env: crate::stack::files::variables(), ..Source::default() };
-    if let Ok(project) = project_name(&Search { source, ..Search::default() })
-        && let Some(service) = named::<Service>(connection, &format!("{project}_{given}")).await?
-        && labels::stack(&service) == Some(project.as_str())
-    {
+    if let Some(service) = project::service(connection, given).await? {
         return Ok(service);
     }
-    resolve(connection, given).await
+    match resolve(connection, given).await {
+        Err(Failure::NotFound { .. }) if project::is_inactive(given) => {
+            Err(Failure::Invalid(one_line(&format!(
+                "{given} has a profile, and is not deployed; run 'skep up --profile NAME' first. With 'scale: 0' in the file, that starts no task"
+            ))))
+        }
+        found => found,
+    }
 }
 
 /// Resolves with the exit code for the first signal that asks this process to end.

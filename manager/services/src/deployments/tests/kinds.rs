@@ -9,7 +9,7 @@ use skep_proto::{
     skep::{DependencyCondition, DeploymentRequest, VolumeCopy},
     swarmkit::{Mount, Node, Task, mount},
 };
-use skep_resources::volumes::record_copy;
+use skep_resources::volumes::{add_pin, new_pin, record_copy};
 
 use super::{deployers::deployer, world::*};
 
@@ -77,4 +77,31 @@ async fn data_on_two_nodes_is_refused_and_foreign_data_is_not_located() {
     assert!(refusal(&world, joining("shop_v2")).await.contains("skep volume move shop_v2 --to"));
     assert!(!refusal(&world, joining("blog_data")).await.contains("skep volume move"));
     assert!(world.specs().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_runs_apart_from_the_pins_is_told_to_restart() {
+    let world = World::new().await;
+    let reader = || {
+        member("shop_b", "shop_v1").with(|spec| {
+            spec.annotations.get_or_insert_default().labels.insert(STICKY.into(), "false".into());
+        })
+    };
+    world.succeed(&shop([reader()])).await;
+    let pin = {
+        let view = world.store.view();
+        let used = &view.all::<Task>().next().unwrap().node_id;
+        new_pin(&view, "shop_v1", &view.all::<Node>().find(|node| node.id != *used).unwrap().id)
+    };
+    world.store.update(|tx| add_pin(tx, &pin)).await.unwrap();
+    let both = || shop([member("shop_a", "shop_v1"), reader()]);
+    let said = refusal(&world, both()).await;
+    assert!(said.contains("'skep service update --force shop_b'"), "{said}");
+
+    let restart = |spec: &mut skep_proto::swarmkit::ServiceSpec| {
+        spec.task.get_or_insert_default().force_update += 1;
+    };
+    world.change("shop_b", restart).await;
+    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    world.succeed(&both()).await;
 }

@@ -25,7 +25,7 @@ use crate::{
 const PREFERRED_PORT: u16 = 23770;
 /// An engine that has not connected by then is in another network namespace.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The first push brings the manifests, the second the configurations, and the third the layers.
+/// The first push brings the manifests, and the next ones the configurations and the layers.
 /// The classic store may need another if it knows several digests of a layer.
 const PUSHES_MAX: usize = 5;
 
@@ -75,6 +75,10 @@ async fn push(
         state: Default::default(),
         failed: Default::default(),
     });
+    if image.has_classic_store() {
+        // There the ID is the digest of the configuration.
+        receiver.state.lock().wanted.insert(image.id.clone(), String::new());
+    }
     let served = receiver.clone();
     let answer = move |request| {
         let receiver = served.clone();
@@ -123,6 +127,12 @@ async fn push_until_complete(
                 None => wanted.extend([(manifest.config.clone(), String::new())]),
             }
         }
+        // Docker has told the layers of an image with one platform, which saves a push.
+        if let ([only], false) = (&manifests[..], wanted.is_empty()) {
+            let missing = receiver.uploader.missing(image.layers()).await?;
+            let layers = only.layers.iter().cloned().zip(image.layers().iter().cloned());
+            wanted.extend(layers.filter(|(_, layer)| missing.contains(layer)));
+        }
         if wanted.is_empty() {
             variants = platforms.select(variants)?;
             for (config, (_, manifest)) in &variants {
@@ -134,13 +144,16 @@ async fn push_until_complete(
         if wanted.is_empty() {
             return Ok(Some(variants.into_iter().map(|(_, (text, _))| text.clone()).collect()));
         }
-        receiver.state.lock().wanted.extend(wanted);
+        let State { wanted: earlier, .. } = &mut *receiver.state.lock();
+        earlier.retain(|_, layer| wanted.values().any(|still| still == layer));
+        earlier.extend(wanted);
     }
     Ok(None)
 }
 
 /// Returns whether the engine has done its part.
 async fn push_once(receiver: &Receiver, name: &str) -> Result<bool, Failure> {
+    receiver.state.lock().received.clear();
     let unreached = async {
         sleep(CONNECT_TIMEOUT).await;
         if receiver.state.lock().is_reached {

@@ -45,6 +45,8 @@ pub struct State {
     pub wanted: BTreeMap<String, String>,
     /// Manifests and configurations, by their digests.
     pub documents: BTreeMap<String, Vec<u8>>,
+    /// The blobs of this push. The classic store asks for each one after it has sent it.
+    pub received: BTreeSet<String>,
     pub is_reached: bool,
     pub failure: Option<Failure>,
 }
@@ -77,10 +79,12 @@ impl Receiver {
                             .into_response()
                     }
                     Ok((digest, _)) => {
-                        (StatusCode::CREATED, [(DIGEST_HEADER, named.unwrap_or(digest))])
-                            .into_response()
+                        let digest = named.unwrap_or(digest);
+                        self.state.lock().received.insert(digest.clone());
+                        (StatusCode::CREATED, [(DIGEST_HEADER, digest)]).into_response()
                     }
-                    Err(failure) => {
+                    Err(None) => StatusCode::BAD_REQUEST.into_response(),
+                    Err(Some(failure)) => {
                         self.state.lock().failure.get_or_insert(failure);
                         self.failed.notify_one();
                         StatusCode::BAD_REQUEST.into_response()
@@ -92,30 +96,33 @@ impl Receiver {
     }
 
     fn wants(&self, digest: &str) -> bool {
-        self.wants_all || self.state.lock().wanted.contains_key(digest)
+        let state = self.state.lock();
+        !state.received.contains(digest) && (self.wants_all || state.wanted.contains_key(digest))
     }
 
-    /// Returns the digest of a document, and the size of the body.
+    /// Returns the digest of a document, and the size of the body. An upload that the engine has
+    /// given up is no failure here: the push as a whole tells whether it mattered.
     async fn receive(
         self: Arc<Self>,
         body: Body,
         named: Option<String>,
-    ) -> Result<(String, u64), Failure> {
+    ) -> Result<(String, u64), Option<Failure>> {
         let (sender, pieces) = mpsc::channel(4);
         let reader = BodyReader { pieces, rest: Bytes::new() };
         let stored = blocking(move || self.store(reader, named.as_deref()));
         let pass_on = async move {
-            let (mut body, mut size) = (body.into_data_stream(), 0);
+            let (mut body, mut size, mut is_cut) = (body.into_data_stream(), 0, false);
             while let Some(piece) = body.next().await {
+                is_cut |= piece.is_err();
                 size += piece.as_ref().map_or(0, |piece| piece.len() as u64);
                 if sender.send(piece.map_err(io::Error::other)).await.is_err() {
                     break;
                 }
             }
-            size
+            (size, is_cut)
         };
-        let (digest, size) = tokio::join!(stored, pass_on);
-        Ok((digest?, size))
+        let (digest, (size, is_cut)) = tokio::join!(stored, pass_on);
+        Ok((digest.map_err(|failure| (!is_cut).then_some(failure))?, size))
     }
 
     fn store(&self, body: BodyReader, named: Option<&str>) -> Result<String, Failure> {
@@ -136,7 +143,7 @@ impl Receiver {
                 return Ok(digest);
             }
             _ if self.wants_all => self.uploader.layer(body, "")?,
-            // The classic store sends each layer that it has not pushed before, and its digest last.
+            // The classic store sends each layer that it has not pushed before, digest last.
             _ => {
                 let asked = Vec::from_iter(self.state.lock().wanted.values().cloned());
                 self.uploader

@@ -1,4 +1,4 @@
-//! Passes blobs to a manager. The calls that take a reader block, and so need a thread of their own.
+//! Passes blobs to a manager. The calls that take a reader block, so they need their own thread.
 
 use std::{
     collections::BTreeSet,

@@ -30,7 +30,7 @@ pub enum ImageError {
     NoRoom(String),
     /// The files cannot be read or written.
     #[error("cannot use the manager's folder of images: {0}")]
-    Disk(#[from] io::Error),
+    Disk(io::Error),
     /// A repetition may succeed.
     #[error("{0}")]
     Interrupted(String),
@@ -48,6 +48,15 @@ impl From<ImageError> for Status {
             }
             ImageError::Interrupted(_) => Status::unavailable(text),
         }
+    }
+}
+
+impl From<io::Error> for ImageError {
+    fn from(error: io::Error) -> ImageError {
+        if [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&error.kind()) {
+            return ImageError::NoRoom("a manager's disk is full; free some space there".into());
+        }
+        ImageError::Disk(error)
     }
 }
 

@@ -36,7 +36,7 @@ pub struct Update {
     /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: off]
     #[arg(long, value_name = "on|off|PERCENT")]
     image_cleanup: Option<ImageCleanup>,
-    /// Space that the images of 'skep up' and 'skep image push' may take on each manager [default: 20G]
+    /// Space for the images that the managers keep, on each of them [default: 20G]
     #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
     image_quota: Option<u64>,
     /// Make replicated services with local data sticky, unless their label says otherwise

@@ -67,6 +67,7 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
                 engine_silent_seconds,
                 site_failures: std::mem::take(&mut old.site_failures),
                 proxy_shared_address: old.proxy_shared_address.take(),
+                serves_images: old.serves_images,
                 ..next
             }
         });

@@ -98,7 +98,7 @@ async fn an_upload_that_is_cut_wrong_or_over_the_quota_leaves_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_damaged_file_is_noticed_and_fetched_again() {
     let world = World::new().await;
-    world.push(0, "shop", &["layer"]).await.unwrap();
+    world.create_service(&world.push(0, "shop", &["layer"]).await.unwrap()).await;
     let _loops = world.run();
     world.until(|| world.file_counts() == [3, 3, 3]).await;
     let key = Key::new("shop", &digest::of(b"layer")).unwrap();

@@ -4,7 +4,7 @@
 //! which are still `wanted`, and has the others removed one by one (`cleaner`): on request
 //! (`service`), or as the leader when a disk fills up (`automatic`).
 //!
-//! `stored` and `pullers` connect the images that the managers keep to clients and to the scheduler.
+//! `stored` and `pullers` connect the images that the managers keep to clients and the scheduler.
 
 mod automatic;
 mod cleaner;

@@ -104,9 +104,9 @@ impl Scene<'_> {
     fn fill_disk(&self) {
         self.change("full");
         let images = self.client.sh("skep image ls --quiet");
-        self.client.sh("mount -t tmpfs -o size=17m small skep/images/temporary");
-        self.client.refuses(UP, 1, "No space left");
-        self.client.sh("umount skep/images/temporary; skep swarm update --image-quota 10M");
+        self.client.sh("mount -t tmpfs -o size=17m small skep/images");
+        self.client.refuses(UP, 1, "free some space there");
+        self.client.sh("umount --lazy skep/images; skep swarm update --image-quota 10M");
         self.client.refuses(UP, 1, "the largest images are shop/web");
         self.client.sh("skep swarm update --image-quota 1G");
         assert_eq!(self.client.sh("skep image ls --quiet"), images);

@@ -73,7 +73,8 @@ fn examples_are_valid_command_lines() {
         for line in examples.lines().skip(1) {
             assert!(line.chars().count() <= EXAMPLE_CHARS_MAX, "{line}");
             // Without what belongs to the shell.
-            let line = line.rsplit(" | ").next().unwrap().split(" > ").next().unwrap().trim();
+            let ours = line.split(" | ").map(str::trim).find(|part| part.starts_with("skep "));
+            let line = ours.unwrap_or(line).split(" > ").next().unwrap();
             assert!(line.starts_with(&path), "{path}: {line}");
             let parsed = Arguments::command().try_get_matches_from(shlex::split(line).unwrap());
             assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());

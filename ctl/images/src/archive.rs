@@ -61,6 +61,9 @@ pub struct Archive {
 impl Archive {
     /// Lists the files. A pipe or a compressed file is first copied to a temporary one. Blocks.
     pub fn open(mut file: File) -> Result<Archive, Failure> {
+        if file.metadata().is_ok_and(|found| found.is_dir()) {
+            return Err(Failure::Invalid("the archive is a folder; pack it with tar".into()));
+        }
         let mut mark = [0; 5];
         if file.read_exact_at(&mut mark, MAGIC.0).is_err() || mark != *MAGIC.1 {
             let mut copy = temporary_file()?;
@@ -189,7 +192,9 @@ fn damaged(why: &str) -> Failure {
 
 fn no_image() -> Failure {
     Failure::Invalid(
-        "the file is no complete archive of an image; make one with 'docker save', not 'docker export'".into(),
+        "the file is no complete archive of an image; make one with 'docker save', not 'docker \
+         export', and leave it plain or compress it with gzip"
+            .into(),
     )
 }
 

@@ -61,7 +61,8 @@ impl Push {
         };
         let name = self.name.or(own_name).unwrap_or_default();
         let Some(reference) = ImageReference::parse(&name) else {
-            return Err(Failure::Usage("give the image a name, such as --name web:1".into()));
+            let advice = "give the image a name in lower case, such as --name web:1";
+            return Err(Failure::Usage(advice.into()));
         };
         let tag = reference.tag.unwrap_or("latest");
         let request = PutSwarmImageRequest {

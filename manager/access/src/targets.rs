@@ -124,7 +124,7 @@ targets! {
     skep::CancelDeploymentsRequest: |request, _| stack(&request.stack);
     skep::ListStackVolumesRequest: |request, _| stack(&request.stack);
     skep::ListStackObstaclesRequest: |request, _| stack(&request.stack);
-    skep::SeedVolumeRequest: |request, _| Target { object: named(&request.name).object, ..stack(&request.stack) };
+    skep::SeedVolumeRequest: |request, _| stack(&request.stack).with(&request.name);
     skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack);
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
     skep::CreateOneOffRequest: |request, tables| one_off(tables, request);

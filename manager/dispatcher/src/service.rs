@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_api::{Caller, CallerKind, OnDisconnect};
-use skep_objects::task::state;
+use skep_objects::{containers, task::state};
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{
@@ -20,7 +20,7 @@ use super::{
     DispatcherService, assignment_stream, key_steps,
     node_state::NodeChange,
     session_stream::{self, Messages},
-    status_reports::bounded,
+    status_reports::{bounded, with_pull_advice},
 };
 
 #[async_trait]
@@ -96,6 +96,7 @@ impl Dispatcher for DispatcherService {
                 tracing::warn!(%node, task = %id, state = status.state, "a node reports a state that is not known here");
                 continue;
             }
+            let status = with_pull_advice(status, || containers::hostname(&view, task));
             accepted.push((id, bounded(status)));
         }
         drop(view);

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use skep_objects::task::is_new_status;
+use skep_objects::{swarm_images::Name, task::is_new_status};
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
     prost_types::Timestamp,
@@ -121,6 +121,16 @@ pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     status
 }
 
+/// An engine does not report why a pull has failed. For an image of the swarm, the likely cause is
+/// known.
+pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h str) -> TaskStatus {
+    if status.err.strip_prefix("No such image: ").and_then(Name::of).is_some() {
+        let host = host();
+        status.err += &format!("; check that skepd runs on {host}, and see 'skep image ls'");
+    }
+    status
+}
+
 /// The task with the reported status, signed and dated; `None` if nothing changes.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
     let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
@@ -147,6 +157,15 @@ mod tests {
 
     fn status(state: TaskState, message: &str) -> TaskStatus {
         TaskStatus { state: state.into(), message: message.into(), ..Default::default() }
+    }
+
+    #[test]
+    fn only_a_missing_image_of_the_swarm_gets_advice() {
+        let advised = |err: &str| {
+            with_pull_advice(TaskStatus { err: err.into(), ..Default::default() }, || "one").err
+        };
+        assert!(advised("No such image: 127.0.0.1:377/shop/web").contains("skepd runs on one"));
+        assert_eq!(advised("No such image: nginx"), "No such image: nginx");
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl ProjectBuilds {
         }
         if is_captured() || source.files.iter().any(|file| file == Path::new("-")) {
             return Err(Failure::Usage(
-                "a build needs the project's folder; name its files with -f".into(),
+                "a build needs the project's folder; give the path of its Compose file".into(),
             ));
         }
         let service = |build: &Build| build::Service {

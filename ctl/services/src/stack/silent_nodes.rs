@@ -7,17 +7,13 @@ use std::{
 };
 
 use futures::future::join_all;
-use skep_client::containers;
-use skep_ctl_base::{
-    connect::Connection,
-    errors::one_line,
-    objects::{Selection, Stored as _},
-};
+use skep_client::{containers, machines::StoredNodes as _};
+use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_deployer::content::listed;
 use skep_proto::{
     pairing::partner_id,
     skep::{ContainerCall, ContainerOperation, GetUsageRequest, UsageGroup, UsageRow},
-    swarmkit::Node,
+    swarmkit::list_nodes_request::Filters,
 };
 use tokio::time::{sleep, timeout};
 
@@ -64,9 +60,10 @@ async fn is_silent(connection: &Connection, task_id: &str) -> bool {
     }
 }
 
-async fn has_skepd(connection: &Connection, host: &str) -> bool {
-    let selection = Selection { names: vec![host.to_owned()], ..Selection::default() };
-    let nodes = Node::list(connection, selection).await.unwrap_or_default();
+/// Only the stored nodes have the labels of a pair.
+async fn has_skepd(mut connection: &Connection, host: &str) -> bool {
+    let filters = Filters { names: vec![host.to_owned()], ..Filters::default() };
+    let nodes = connection.list_stored(filters).await.unwrap_or_default();
     nodes.iter().any(|node| partner_id(node).is_some())
 }
 

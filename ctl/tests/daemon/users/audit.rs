@@ -21,7 +21,8 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
     ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
     ListLocalVolumes ListVolumeOperations ListCertificates ListDnsZones ListReceivers \
-    ListServiceHealth";
+    ListServiceHealth ListStackVolumes ListStackObstacles WaitOneOff ListMissingBlobs \
+    ListSwarmImages";
 
 const CLUSTER_VOLUME: &str =
     r#"{"Name":"data","Driver":"csi","ClusterVolumeSpec":{"AccessMode":{"BlockVolume":{}}}}"#;

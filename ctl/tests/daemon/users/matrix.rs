@@ -28,7 +28,7 @@ use super::world::{
 };
 
 /// The weakest role for each method, written apart from the product's table. All others are for
-/// administrators.
+/// administrators. So is `RemoveSwarmImage` here, because its image does not exist.
 const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Discovery,
@@ -40,7 +40,7 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
-         ListVolumeOperations ListNodeData ListCertificates",
+         ListVolumeOperations ListNodeData ListCertificates ListSwarmImages",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),
@@ -53,11 +53,12 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Deployer,
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
         CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
-        ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes",
+        ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
+        PutSwarmImage",
     ),
 ];
 
-pub(super) const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions";
+pub(super) const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions ImageFiles";
 const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl GetDeviceCode SignIn";
 const FOR_EVERY_USER: &str = "RecordSignIn SignOut GetIdentity";
 

@@ -2,13 +2,14 @@
 
 use super::machine::{IMAGE, Machine};
 
-/// Waits until the machine listens on exactly these TCP ports, and only at its own address.
+/// Waits until the machine listens on exactly these TCP ports, and only at its own address. The
+/// port of images is on the loopback address.
 #[track_caller]
 fn wait_for_ports(machine: &Machine, ports: &[u16]) {
     let addrs =
         Vec::from_iter(ports.iter().map(|port| format!("{}:{port}", machine.host().addr())));
     machine.sh_until(
-        "echo [ $(ss -Hltn | awk '{print $4}' | sort) ]",
+        "echo [ $(ss -Hltn '! src 127.0.0.1:377' | awk '{print $4}' | sort) ]",
         &format!("[ {} ]", addrs.join(" ")),
     );
 }

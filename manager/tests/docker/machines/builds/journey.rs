@@ -67,6 +67,12 @@ async fn a_folder_and_one_command_serve_a_site_through_a_rollback_and_a_lost_lea
     client.refuses(&format!("{shop} image rm shop/web"), 1, "rollback");
     assert!(third.sh("skep audit --user shop").contains("PutSwarmImage"));
 
+    first.stop_skepd();
+    let warning = format!("skepd on node {} does not answer", first.host().name());
+    let printed = client.sh(&format!("{shop} up"));
+    assert!(printed.contains(&warning), "{printed}");
+    first.start_skepd(&[]);
+
     leader.kill_skepd();
     leader.host().kill().unwrap();
     scale_onto(worker, first);

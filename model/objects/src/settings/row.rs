@@ -68,7 +68,7 @@ pub enum Since {
     Certificates,
     /// `skep.v1.Repository`.
     Repository,
-    /// The method `ListStackObstacles` of `skep.v1.LocalVolumes`.
+    /// The method `WaitOneOff` of `skep.v1.Deployments`.
     Projects,
 }
 

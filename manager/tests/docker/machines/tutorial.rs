@@ -1,34 +1,68 @@
-//! Runs the commands of the tutorial on three machines. Traefik is the real program, and Pebble
-//! the CA. Busybox stands in for the web server and the database, because tests pull no images.
+//! Runs the commands of the tutorial on three machines, with Traefik, PostgreSQL and restic. Pebble
+//! is the CA, and MinIO the storage. Tests pull no images, so an override file runs the machine's
+//! own PostgreSQL, and busybox as the web server.
 
-use skep_testkit::examples::{examples_marked, files, lines_match};
+use serde_json::json;
+use skep_testkit::{
+    examples::{examples_marked, files, lines_match},
+    minio::Minio,
+};
 
 use super::{
     https::lab::{Lab, TRAEFIK},
     machine::{IMAGE, Machine, eventually},
+    volumes::repository::{
+        BUCKET, LOGIN, database_service, is_skipped, postgres_programs, start_storage, write,
+    },
 };
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 const WEB_IMAGE: &str = "127.0.0.1:1/whoami";
-/// A reader repeats the commands with these words until the swarm has settled.
-const READS: [&str; 3] = ["curl ", " ls", " ps"];
+/// A reader repeats the commands with these words until the swarm has settled, or the database
+/// accepts connections.
+const REPEATED: [&str; 4] = ["curl ", " ls", "psql ", "doctor"];
 
-fn adapted(lab: &Lab) -> String {
-    let run =
-        |script: &str| format!("\n    stop_signal: SIGKILL\n    command: [sh, -c, '{script}']");
-    let serve = run("echo Hostname: $$HOSTNAME > index.html; httpd -f");
+/// The page with the names and addresses of the lab.
+fn adapted(lab: &Lab, storage: &Minio, receiver_url: &str) -> String {
+    let psql = format!("{}/psql {LOGIN} -d postgres", postgres_programs(&lab.machines[0]));
     let mut page = PAGE
         .replace("--email you@example.org", &format!("--image {TRAEFIK} {}", lab.account()))
         .replace("curl -s", "curl --cacert root.pem -s")
-        .replace("postgres:17", &format!("{IMAGE}{}", run("sleep 9999")))
-        .replace("${VERSION:?}", &format!("${{VERSION:?}}{serve}"))
-        .replace("traefik/whoami", WEB_IMAGE);
+        .replace("psql -U postgres", &psql)
+        .replace("s3:s3.example.org/backups", &storage.restic_url(BUCKET))
+        .replace("https://ntfy.example.org/swarm", receiver_url);
     for (number, machine) in (1..).zip(&lab.machines) {
         page = page
             .replace(&format!("192.0.2.{number}"), &machine.host().addr().to_string())
             .replace(&format!("node-{number}"), machine.host().name());
     }
     page
+}
+
+/// Writes the files that the reader saves, and the override file.
+fn write_project(machine: &Machine, storage: &Minio) {
+    for (name, content) in files(PAGE) {
+        write(machine, &name, &content);
+    }
+    let web = json!({
+        "image": format!("{WEB_IMAGE}:${{VERSION:-v1.10}}"),
+        "command": ["sh", "-c", "echo Hostname: $$HOSTNAME > index.html; httpd -f"],
+        "stop_signal": "SIGKILL",
+    });
+    let overrides = json!({ "services": { "web": web, "db": database_service() } });
+    write(machine, "compose.override.yaml", &overrides.to_string());
+    write(machine, "s3.env", &storage.env_file());
+}
+
+/// Starts a server that appends each notification to the file `messages`, and returns its URL.
+fn start_receiver(machine: &Machine) -> String {
+    machine.sh("mkdir -p receiver/cgi-bin");
+    let script = "#!/bin/sh\nhead -c $CONTENT_LENGTH >> /var/lib/messages\n\
+                  printf 'Content-Length: 0\\r\\n\\r\\n'\n";
+    write(machine, "receiver/cgi-bin/swarm", script);
+    machine.sh("chmod +x receiver/cgi-bin/swarm");
+    machine.sh("busybox httpd -p 8099 -h receiver > receiver.log 2>&1");
+    format!("http://{}:8099/cgi-bin/swarm", machine.host().addr())
 }
 
 /// The commands of the page in order, with the variables that they have exported.
@@ -60,7 +94,7 @@ impl Reader {
                 Err(printed)
             }
         };
-        let printed = if READS.iter().any(|word| command.contains(word)) {
+        let printed = if REPEATED.iter().any(|word| command.contains(word)) {
             eventually(&command, attempt)
         } else {
             attempt().unwrap_or_else(|printed| panic!("$ {command}\n{printed}"))
@@ -73,14 +107,17 @@ impl Reader {
 }
 
 pub async fn the_tutorial_works() {
+    if is_skipped() {
+        return;
+    }
     let Some(lab) = Lab::start(3).await else { return };
-    let (page, machines) = (adapted(&lab), &lab.machines);
+    let machines = &lab.machines;
+    let storage = start_storage(&machines[0]);
+    let page = adapted(&lab, &storage, &start_receiver(&machines[0]));
+    write_project(&machines[0], &storage);
     for machine in machines {
         machine
             .sh(&format!("for tag in v1.10 v1.11; do docker tag {IMAGE} {WEB_IMAGE}:$tag; done"));
-        for (name, content) in files(&page) {
-            std::fs::write(machine.host().lib_dir().join(name), content).unwrap();
-        }
     }
     let mut reader = Reader::default();
     for block in page.split("```").filter(|block| block.starts_with("console run on")) {
@@ -91,5 +128,6 @@ pub async fn the_tutorial_works() {
             }
         }
     }
-    assert!(!machines[2].host().answers(), "the last step has run");
+    assert!(!machines[1].host().answers(), "the database's machine was switched off");
+    println!("{}", machines[0].sh_until("cat messages", "This is a test"));
 }

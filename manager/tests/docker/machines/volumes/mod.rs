@@ -4,7 +4,7 @@ pub mod archives;
 mod identity;
 mod postgres;
 mod projects;
-mod repository;
+pub mod repository;
 mod restic;
 
 use super::machine::Machine;

@@ -14,25 +14,25 @@ use super::host_paths;
 use crate::docker::machines::machine::{IMAGE, Machine};
 
 const ACCESS: &str = "--password-file password --env-file s3.env";
-const BUCKET: &str = "backups";
+pub const BUCKET: &str = "backups";
 const DATA: &str = "/var/lib/postgresql/data";
 /// PostgreSQL starts only if a restore has kept the owner and the mode of the volume's folder.
 const SERVER: &str = r#"PATH=/bin:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
     run="/usr/bin/setpriv --reuid=65534 --regid=65534 --clear-groups"
     test -f $PGDATA/PG_VERSION || { chown 65534 $PGDATA && $run initdb --no-sync -A trust; }
     exec $run postgres -h "" -k /dev/shm"#;
-const LOGIN: &str = "-h /dev/shm -U nobody";
+pub const LOGIN: &str = "-h /dev/shm -U nobody";
 
-fn is_skipped() -> bool {
+pub fn is_skipped() -> bool {
     skipped(missing_programs("backups of a database", &["minio", "restic", "pg_lsclusters"]))
 }
 
 /// Starts the S3 server in the network of a machine.
-fn start_storage(machine: &Machine) -> Minio {
+pub fn start_storage(machine: &Machine) -> Minio {
     block_in_place(|| Minio::start(machine.host().network())).unwrap()
 }
 
-fn write(machine: &Machine, name: &str, content: &str) {
+pub fn write(machine: &Machine, name: &str, content: &str) {
     std::fs::write(machine.host().lib_dir().join(name), content).unwrap();
 }
 
@@ -53,7 +53,7 @@ fn add_repository(manager: &Machine, storage: &Minio) {
 }
 
 /// The service `db` of a Compose file.
-fn database_service() -> Value {
+pub fn database_service() -> Value {
     let mounts = host_paths().map(|path| format!("{path}:{path}:ro"));
     json!({
         "image": IMAGE,
@@ -63,6 +63,11 @@ fn database_service() -> Value {
         "volumes": Vec::from_iter(mounts.chain([format!("data:{DATA}")])),
         "deploy": { "labels": { "skep.volume-backup": "stop" } },
     })
+}
+
+/// The folder with `psql`, which is the same on the machine and in the database's container.
+pub fn postgres_programs(machine: &Machine) -> String {
+    machine.sh("ls -d /usr/lib/postgresql/*/bin | tail -n 1")
 }
 
 /// A running PostgreSQL with the table `rows`.
@@ -79,8 +84,7 @@ impl<'m> Database<'m> {
     }
 
     fn new(machine: &'m Machine, exec: &'static str) -> Database<'m> {
-        let programs = machine.sh("ls -d /usr/lib/postgresql/*/bin | tail -n 1");
-        Database { machine, exec, programs }
+        Database { machine, exec, programs: postgres_programs(machine) }
     }
 
     fn line(&self, query: &str) -> String {

@@ -85,10 +85,10 @@ fn deploy(lab: &Lab, machines: &[Machine]) {
     }
     let web = json!({ "image": IMAGE, "command": "httpd -f -h /etc", "stop_signal": "SIGKILL" });
     let overrides = json!({ "services": { "web": web, "db": database_service() } });
-    write(manager, "test.yaml", &overrides.to_string());
+    write(manager, "compose.override.yaml", &overrides.to_string());
     manager.sh(&format!(
-        "echo '{SECRET}' | skep secret create db-password - && skep volume pin --force --node {} shop_data && \
-         VERSION=1 skep stack deploy --quiet --resolve-image never -c shop.yaml -c test.yaml shop",
+        "skep volume pin --force --node {} shop_data && \
+         DB_PASSWORD='{SECRET}' skep up --quiet --pull never",
         machines[1].host().name()
     ));
 }

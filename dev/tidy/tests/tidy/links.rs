@@ -9,10 +9,6 @@ use regex_lite::Regex;
 
 use crate::workspace::{crates, read, root};
 
-/// Released programs print these names.
-const OLD_PAGES: &str =
-    "backup daemon dashboard kv maintenance metrics networks operations recovery";
-
 fn pages(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -64,7 +60,6 @@ fn the_index_has_every_page() {
 #[test]
 fn every_page_that_a_program_names_exists() {
     let mut text = read("deploy/monitoring/alerts.yaml");
-    text.extend(OLD_PAGES.split(' ').map(|name| format!(" docs/{name}.md ")));
     text.extend(crates().iter().flat_map(|one| one.product_sources()).map(|source| source.text));
     let page = Regex::new(r"docs/[\w/-]+\.md").unwrap();
     for found in

@@ -70,6 +70,11 @@ fn the_examples_in_networks_work() {
 }
 
 #[test]
+fn the_examples_in_vpn_work() {
+    examples_hold("docs/guides/vpn.md", &Daemon::with_workers(3));
+}
+
+#[test]
 fn the_examples_in_autoscaling_work() {
     examples_hold("docs/guides/autoscaling.md", &Daemon::with_workers(3));
 }

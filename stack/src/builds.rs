@@ -61,6 +61,7 @@ impl Project {
                 steps.iter_mut().for_each(|step| set_image(step, of_name(step)));
             }
         }
+        self.trace.lock().built_images.extend(images.clone());
         let is_built =
             |field: &str| images.keys().any(|key| field == format!("services.{key}.build"));
         self.notes.retain(|note| !is_built(&note.field));

@@ -7,8 +7,8 @@
 //!
 //! `tree` parses YAML and keeps source locations, `source` reads, interpolates and merges files,
 //! `fields` lists every field of the Compose specification and its support, `forms` parses single
-//! values, `objects` builds the protobuf messages, and `budget` limits expansion. The crate makes
-//! no requests and prints nothing.
+//! values, `objects` builds the protobuf messages, `kept` has what a swarm keeps of the files, and
+//! `budget` limits expansion. The crate makes no requests and prints nothing.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod builds;
 mod error;
 pub mod fields;
 mod forms;
+mod kept;
 mod names;
 mod objects;
 mod project;
@@ -27,6 +28,7 @@ mod tree;
 pub use builds::Build;
 pub use error::{Error, Note};
 pub use forms::port;
+pub use kept::{Edit, Edited};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use source::{Search, Source, load, load_project, load_uploaded, project_name};

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use crate::{
-    Error, Note, Objects, objects,
+    Error, Note, Objects,
+    kept::{Layout, Trace},
+    objects,
     source::{FileSystem, Resolved, Variables},
     tree::{Node, to_yaml},
 };
@@ -24,6 +26,8 @@ pub struct Project {
     /// The keys of the services whose profiles are not active.
     pub(crate) inactive_services: Vec<String>,
     pub(crate) file_system: FileSystem,
+    pub(crate) layout: Layout,
+    pub(crate) trace: Trace,
 }
 
 impl Project {

@@ -77,13 +77,16 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Authentication", CLIENTS_ONLY)
     },
     service("skep.v1.Backups", CLIENTS_ONLY),
-    Service { repeatable: &["List*"], ..service("skep.v1.Certificates", LEADER_FOR_CLIENTS) },
+    Service {
+        repeatable: &["Check*", "List*"],
+        ..service("skep.v1.Certificates", LEADER_FOR_CLIENTS)
+    },
     service("skep.v1.Containers", CLIENTS_ONLY),
     service("skep.v1.Daemon", CLIENTS_ONLY),
     Service {
         // Any manager validates a stack, also while a stock or older one leads.
         exceptions: &[("PlanDeployment", ANY_MANAGER)],
-        repeatable: &["ClearDeployments", "Wait*"],
+        repeatable: &["ClearDeployments", "Get*", "Wait*"],
         ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)
     },
     Service {

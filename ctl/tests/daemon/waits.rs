@@ -269,6 +269,12 @@ const ROWS: &[Row] = &[
         ..STACK_ROW
     },
     Row {
+        name: "stack redeploy",
+        setup: &[STACK, "V=2 skep stack deploy -q -c compose.yaml shop", "echo V=1 > values"],
+        command: "skep stack redeploy --env-file values shop",
+        ..STACK_ROW
+    },
+    Row {
         name: "stack promote",
         setup: &[STACK, STACK_CANARY],
         command: "skep stack promote shop",

@@ -1,4 +1,4 @@
-//! TLS for servers whose certificates are files of the operator.
+//! TLS for servers whose certificates are not those of the swarm.
 
 use std::{
     fs, io,
@@ -19,7 +19,8 @@ use tokio::{
     task::JoinSet,
     time::timeout,
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+pub use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use zeroize::Zeroizing;
 
 /// Timeout for a client's TLS handshake.
@@ -92,6 +93,20 @@ pub fn acceptor(
     let config =
         config.map_err(|source| TlsError::Unusable { path: certificate.to_owned(), source })?;
     Ok(TlsAcceptor::from(Arc::new(config)))
+}
+
+/// Accepts TLS connections only of the client that has the self-signed certificate `client`.
+pub fn acceptor_for(
+    client: CertificateDer<'static>,
+    certificate: CertificateDer<'static>,
+    key: PrivateKeyDer<'static>,
+) -> Result<TlsAcceptor, rustls::Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add(client)?;
+    let clients = WebPkiClientVerifier::builder(Arc::new(roots)).build();
+    let clients = clients.map_err(|error| rustls::Error::General(error.to_string()))?;
+    let config = ServerConfig::builder().with_client_cert_verifier(clients);
+    Ok(TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key)?)))
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {

@@ -68,6 +68,7 @@ checks! {
     skep::WaitDeploymentRequest: |request, scope| scope.require(View, Some(&request.stack));
     skep::CancelDeploymentsRequest: |request, scope| scope.require(Operate, Some(&request.stack));
     skep::ClearDeploymentsRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::GetDeploymentFilesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::ListStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::ListStackObstaclesRequest: |request, scope| deployer_of(scope, &request.stack)?.obstacles(request);
     skep::SeedVolumeRequest: |request, scope| deployer_of(scope, &request.stack)?.seed(request);

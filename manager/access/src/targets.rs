@@ -105,6 +105,7 @@ targets! {
     skep::RenewCertificateRequest: |request, _| named(&request.name);
     skep::RemoveCertificateRequest: |request, _| named(&request.name).flag(request.dry_run, "dry run");
     skep::OrderWildcardRequest: |request, _| named(&request.name);
+    skep::DashboardRoute: |request, _| named(&request.name);
     skep::AddDnsZoneRequest: |request, _| named(request.zone.as_ref().map_or("", |zone| &zone.name));
     skep::RemoveDnsZoneRequest: |request, _| named(&request.name);
     skep::AddReceiverRequest: |request, _| named(&request.name);
@@ -127,6 +128,7 @@ targets! {
     skep::SeedVolumeRequest: |request, _| stack(&request.stack).with(&request.name);
     skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack);
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
+    skep::GetDeploymentFilesRequest: |request, _| stack(&request.stack);
     skep::CreateOneOffRequest: |request, tables| one_off(tables, request);
     skep::StartOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
     skep::WaitOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);

@@ -79,11 +79,11 @@ pub fn withdrawn_exceptions(facts: &Facts<'_>) -> Vec<Finding> {
         let stack = labels::text(service.spec.as_ref()?, labels::STACK)?;
         let withdrawn = Some(withdrawn_from(tables, service)).filter(|all| !all.is_empty())?;
         let what = format!(
-            "service {} cannot start new tasks, because it needs what was withdrawn: {}",
+            "service {} cannot start new tasks, because an administrator has withdrawn an exception that it needs: {}",
             names::service(service),
             withdrawn.join(", ")
         );
-        let advice = "Deploy it without that, remove it, or allow it again:";
+        let advice = "Change or remove the service, or allow the exception again:";
         let words = ["skep", "stack", "allow", stack]
             .into_iter()
             .chain(withdrawn.iter().map(String::as_str));

@@ -92,7 +92,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     let join = Action::run(["skep", "swarm", "join-token", "manager"]);
     match (margin, members) {
         (0, 1) => {
-            let what = "the only manager must not fail: nothing could be changed any more";
+            let what = "the swarm has one manager; while it is down, nothing can be changed";
             vec![
                 Finding::new(
                     Id::QuorumMargin,
@@ -105,7 +105,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
             ]
         }
         (0, 2) => {
-            let what = "neither of the 2 managers may fail: nothing could be changed any more";
+            let what = "the swarm has 2 managers; while either is down, nothing can be changed";
             vec![
                 Finding::new(
                     Id::QuorumMargin,
@@ -130,7 +130,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
         }
         (margin, _) if members.is_multiple_of(2) => {
             let what = format!(
-                "{of}, and {margin} more may fail: one manager less would be as safe, since their number is even"
+                "{of}, and {margin} more may fail: an even number of managers is no safer than one fewer"
             );
             vec![
                 Finding::new(

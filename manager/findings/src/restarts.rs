@@ -49,7 +49,7 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
         let (advice, action) = if last.is_some_and(|task| state(task) == TaskState::Rejected as i32)
         {
             (
-                "The last one never ran; see whether its successor does:",
+                "The last task failed before its container started. See why:",
                 actions::on_service(ActionKind::ShowService, &["explain"], service),
             )
         } else {

@@ -167,7 +167,7 @@ fn wrong_data(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
         DataState::Missing => (Id::VolumeMissing, title!("the data of a volume is gone")),
         DataState::Awaited => (Id::VolumeData, title!("a volume awaits its data")),
         DataState::Old => (Id::VolumeData, title!("a volume is an old copy")),
-        DataState::Other => (Id::VolumeData, title!("a volume has other data than before")),
+        DataState::Other => (Id::VolumeData, title!("a volume's data was replaced")),
         _ if is_busy => return None,
         _ => (Id::VolumeData, title!("the data of a volume is not confirmed")),
     };

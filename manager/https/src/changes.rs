@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{containers::reporter, node::is_lost};
-use skep_proto::skep::{AcmeAccount, DnsChallenge, SiteCertificate};
+use skep_proto::skep::{AcmeAccount, DashboardRoute, DnsChallenge, SiteCertificate};
 use skep_resources::Typed as _;
 use skep_store::{Event, Watcher};
 use tokio::time::{Instant, sleep};
@@ -23,7 +23,7 @@ pub async fn next(mut watcher: Watcher, service_ids: &BTreeSet<String>) {
             change.object().is_some_and(|task| service_ids.contains(&task.service_id))
         }
         Event::Resource(change) => change.object().is_some_and(|resource| {
-            [AcmeAccount::KIND, DnsChallenge::KIND, SiteCertificate::KIND]
+            [AcmeAccount::KIND, DashboardRoute::KIND, DnsChallenge::KIND, SiteCertificate::KIND]
                 .contains(&&*resource.kind)
         }),
         Event::Node(change) => {

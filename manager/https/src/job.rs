@@ -33,8 +33,7 @@ pub enum Job {
 /// The names that need a record, as far as there is room.
 pub fn new_names<'s>(sites: &'s Sites<'_>, now: i64) -> Vec<&'s String> {
     let names = sites
-        .owners
-        .keys()
+        .names()
         .filter(|name| !sites.records.contains_key(*name) && !sites.is_covered(name, now));
     names.take(RECORDS_MAX.saturating_sub(sites.records.len())).collect()
 }

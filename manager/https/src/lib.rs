@@ -16,6 +16,7 @@ mod adoption;
 mod authority;
 mod chain;
 mod changes;
+pub mod dashboards;
 mod delivery;
 mod dns;
 mod error;
@@ -62,6 +63,7 @@ pub struct Https {
     proxies: Arc<proxies::Proxies>,
     authority: Arc<dyn authority::Authority>,
     dns: Arc<dyn dns::Dns>,
+    dashboard_calls: Arc<dashboards::Calls>,
 }
 
 impl Https {
@@ -72,6 +74,7 @@ impl Https {
             proxies: Arc::new(proxies::Proxies::new(nodes)),
             authority: simulated::authority().unwrap_or_else(|| Arc::new(acme::Acme::default())),
             dns: Arc::new(dns::Network::default()),
+            dashboard_calls: Arc::default(),
         }
     }
 

@@ -23,6 +23,9 @@ use crate::{
     wildcards::is_ordered_wildcard,
 };
 
+/// What lists show in place of a service. No service can have this name.
+const DASHBOARD: &str = "(dashboard)";
+
 /// The names that the request selects, in order.
 pub fn list(
     tables: &Tables,
@@ -39,8 +42,7 @@ pub fn list(
                 || owner.is_some_and(|service| labels::stack(service) == Some(&request.stack)))
     };
     let obstacle = order_obstacle(&sites);
-    let names =
-        BTreeSet::from_iter(sites.owners.keys().chain(sites.records.keys()).filter(is_selected));
+    let names = BTreeSet::from_iter(sites.names().chain(sites.records.keys()).filter(is_selected));
     let specs = tables.all::<Service>().filter_map(|service| service.spec.as_ref());
     let routed = BTreeSet::from_iter(specs.flat_map(https::router_names));
     names
@@ -65,7 +67,7 @@ fn summary(
     let record = sites.wildcard(name, now).or(sites.records.get(name)).unwrap_or(&new);
     let (owner, is_ordered) = (sites.owners.get(name), sites.is_ordered(record, now));
     let stands_alone = record.issued.is_some() || is_ordered_wildcard(record);
-    if owner.is_none() && (!stands_alone || record.name != name) {
+    if !sites.has_name(name) && (!stands_alone || record.name != name) {
         return None;
     }
     let mut summary = CertificateSummary {
@@ -113,6 +115,8 @@ fn summary(
                 names::service(other)
             ));
         }
+    } else if sites.dashboards.contains_key(name) {
+        DASHBOARD.clone_into(&mut summary.service_name);
     }
     Some(summary)
 }

@@ -3,12 +3,16 @@
 use skep_objects::{names, quote::bare};
 use skep_proto::{
     skep::{
-        CertificateChange, CertificateSource as Source, ImportCertificateRequest,
+        CertificateChange, CertificateSource as Source, DashboardRoute, ImportCertificateRequest,
         RemoveCertificateRequest, SiteCertificate,
     },
     swarmkit::Resource,
 };
-use skep_resources::{ReadError, RecordError, Typed as _, https::certificate, save};
+use skep_resources::{
+    ReadError, RecordError, Typed as _,
+    https::{certificate, is_of_dashboard},
+    save,
+};
 use skep_store::{By, Store, Tx};
 
 use crate::{
@@ -124,7 +128,7 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
 /// Asks for one order now. That ends the backoff, but no limit of the CA.
 pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
     let (sites, now) = (Sites::of(tx), tx.now().seconds);
-    let new = sites.owners.contains_key(name).then(|| SiteCertificate {
+    let new = sites.has_name(name).then(|| SiteCertificate {
         name: name.to_owned(),
         created_at: now,
         ..Default::default()
@@ -157,14 +161,21 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
     Ok(CertificateChange { names: vec![record.name], warnings: Vec::from_iter(warning) })
 }
 
-/// Removes the certificate of a name, with its key.
+/// Removes the certificate of a name, with its key, and the route of a dashboard that has the name.
 pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<CertificateChange> {
     let (name, sites, now) = (&request.name, Sites::of(tx), tx.now().seconds);
+    let is_of_dashboard = is_of_dashboard(tx, name);
+    if is_of_dashboard && !request.force {
+        return Err(invalid(
+            "the dashboard has this name; stop the dashboard, and add --force to release the name",
+        ));
+    }
     let others = match certificate(tx, name) {
         Ok(Some(record)) => record.issued.map_or(0, |issued| {
             sites.records.values().filter(|other| other.issued.as_ref() == Some(&issued)).count()
                 - 1
         }),
+        Ok(None) if is_of_dashboard => 0,
         Ok(None) => return Err(HttpsError::NotFound(bare(name))),
         Err(ReadError::Damaged(_)) => 0,
         Err(error) => return Err(error.into()),
@@ -179,9 +190,11 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
             names::service(service)
         )));
     }
-    if let Some(write) =
-        skep_resources::remove::<SiteCertificate>(tx, &[name]).filter(|_| !request.dry_run)
-    {
+    let removals = [
+        skep_resources::remove::<SiteCertificate>(tx, &[name]),
+        skep_resources::remove::<DashboardRoute>(tx, &[name]),
+    ];
+    for write in removals.into_iter().flatten().filter(|_| !request.dry_run) {
         write.apply(tx).map_err(RecordError::from)?;
     }
     let warning = (others > 0)

@@ -11,7 +11,7 @@ use skep_objects::{
     traefik_tls,
 };
 use skep_proto::{
-    skep::{CertificateSource as Source, SiteCertificate},
+    skep::{CertificateSource as Source, DashboardRoute, SiteCertificate},
     swarmkit::{ContainerSpec, Service, Task, TaskSpec, task_spec::Runtime},
 };
 use skep_resources::ReadError;
@@ -32,6 +32,8 @@ pub struct Sites<'t> {
     pub claims: BTreeMap<Claim, &'t Service>,
     /// The service of each name, chosen in the same way. One with the whole name comes first.
     pub owners: BTreeMap<String, &'t Service>,
+    /// By their names.
+    pub dashboards: BTreeMap<String, DashboardRoute>,
     pub records: BTreeMap<String, SiteCertificate>,
     pub unreadable: Vec<ReadError>,
 }
@@ -65,6 +67,7 @@ impl<'t> Sites<'t> {
             standbys: BTreeMap::new(),
             claims: BTreeMap::new(),
             owners: BTreeMap::new(),
+            dashboards: BTreeMap::new(),
             records: BTreeMap::new(),
             unreadable: Vec::new(),
         };
@@ -85,7 +88,21 @@ impl<'t> Sites<'t> {
                 Err(error) => sites.unreadable.push(error),
             }
         }
+        // A dashboard replaces a damaged route, and that must not keep the sites from their files.
+        let routes = skep_resources::list::<DashboardRoute>(tables, &[]).flatten();
+        sites.dashboards.extend(routes.map(|route| (route.name.clone(), route)));
         sites
+    }
+
+    /// The names of services and dashboards.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        let of_dashboards = self.dashboards.keys().filter(|name| !self.owners.contains_key(*name));
+        self.owners.keys().chain(of_dashboards)
+    }
+
+    /// Whether a service or a dashboard has the name.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.owners.contains_key(name) || self.dashboards.contains_key(name)
     }
 
     /// Of the services that have a name or a path, the first one gets it.
@@ -124,7 +141,7 @@ impl<'t> Sites<'t> {
     /// Whether the leader orders certificates for the name.
     pub fn is_ordered(&self, record: &SiteCertificate, now: i64) -> bool {
         let is_wanted = match record.source() {
-            Source::Ordered => self.owners.contains_key(&record.name),
+            Source::Ordered => self.has_name(&record.name),
             Source::Adopted => true,
             Source::Uploaded => false,
         };

@@ -1,14 +1,15 @@
 //! The file for Traefik's file provider, which reads it as a template. Of users' text, it has only
-//! validated host names, paths, addresses and lines of `htpasswd`.
+//! validated host names, paths, addresses, PEM and lines of `htpasswd`.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skep_objects::{
-    https::{CHALLENGE_ADDRESS, CHALLENGE_PATH, Site},
+    https::{CHALLENGE_ADDRESS, CHALLENGE_PATH, DASHBOARD_SERVER_NAME, Site},
     https_route::{Backend, Redirect},
     proxy::without_gateways,
 };
+use skep_proto::skep::DashboardRoute;
 
 use crate::{
     routes::{Policy, Route, priority},
@@ -17,6 +18,8 @@ use crate::{
 
 /// Higher than the default of any router, which is the length of its rule.
 const CHALLENGE_PRIORITY: u32 = 1_000_000;
+/// No router of a service may get a request for a dashboard: it has the user's session.
+const DASHBOARD_PRIORITY: u32 = CHALLENGE_PRIORITY - 1;
 
 /// JSON, which is also YAML.
 pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
@@ -26,6 +29,7 @@ pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
         "serversTransports": { "skep": { "forwardingTimeouts": { "dialTimeout": "2s" } } },
     });
     add_challenges(&mut http);
+    sites.dashboards.values().for_each(|route| add_dashboard(&mut http, route));
     let services = BTreeMap::from_iter(sites.claims.values().map(|service| (&service.id, service)));
     for service in services.values() {
         let policy = sites.policy(service).ok();
@@ -135,6 +139,27 @@ fn add_redirect(http: &mut Value, Redirect { from, to }: &Redirect) {
         "middlewares": [middleware],
         "service": "noop@internal",
         "tls": {},
+    });
+}
+
+/// The connection leaves the machine, so it has TLS, with a certificate on both sides.
+fn add_dashboard(http: &mut Value, route: &DashboardRoute) {
+    let id = format!("skep_dashboard_{}", route.name.replace('.', "_"));
+    http["routers"][&id] = json!({
+        "rule": format!("Host(`{}`)", route.name),
+        "priority": DASHBOARD_PRIORITY,
+        "service": id,
+        "tls": {},
+    });
+    http["services"][&id]["loadBalancer"] = json!({
+        "servers": [{ "url": format!("https://{}", route.address) }],
+        "serversTransport": id,
+    });
+    http["serversTransports"][&id] = json!({
+        "serverName": DASHBOARD_SERVER_NAME,
+        "rootCAs": [route.server_certificate],
+        "certificates": [{ "certFile": route.client_certificate, "keyFile": route.client_key }],
+        "forwardingTimeouts": { "dialTimeout": "2s" },
     });
 }
 

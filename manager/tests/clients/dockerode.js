@@ -44,7 +44,8 @@ async function main() {
   const service = await docker.createService({
     Name: 'web',
     TaskTemplate: {
-      ContainerSpec: { Image: 'nothing:1' },
+      // dockerode repeats the spec in the URL, which gets longer than 64 KiB.
+      ContainerSpec: { Image: 'nothing:1', Env: [`LONG=${'x'.repeat(100000)}`] },
       Networks: [{ Target: 'back' }],
       // No node matches. An engine that had a task would keep the network for a while after its removal.
       Placement: { Constraints: ['node.labels.rack==none'] },

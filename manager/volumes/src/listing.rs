@@ -198,7 +198,7 @@ fn group_note(tables: &Tables, service: &Service) -> Option<String> {
     let members = Members::of_service(tables, service)?;
     let place = match members.node(tables) {
         Ok(Some(node)) => format!("runs on {}", volumes::hostname(tables, node.as_str())),
-        Ok(None) => "gets its node with its first task".to_owned(),
+        Ok(None) => "has no node yet; its first task chooses one".to_owned(),
         Err(split) => format!("has no node: {split}"),
     };
     let names = shortened(&Vec::from_iter(members.specs().iter().map(spec_name)));
@@ -210,7 +210,7 @@ fn path_note(service: &Service) -> Option<String> {
     let paths = Vec::from_iter(host_paths::of_spec(spec).into_iter().map(|one| one.path));
     (!paths.is_empty()).then(|| {
         format!(
-            "each new task needs a node that has {}; nodes are asked for that only then",
+            "each new task needs a node that has {}; Skep checks that when it places the task",
             shortened(&paths)
         )
     })

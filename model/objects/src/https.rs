@@ -13,6 +13,8 @@ pub const PROXY_FOLDER: &str = "/var/lib/skep/proxy";
 pub const CHALLENGE_ADDRESS: &str = "127.0.0.1:8402";
 /// The path of challenges, without the token (RFC 8555, 8.3).
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+/// The name in the certificate with which a dashboard answers the proxies.
+pub const DASHBOARD_SERVER_NAME: &str = "dashboard.skep.invalid";
 /// The most names of a service or a certificate; Let's Encrypt allows the same.
 pub const NAMES_MAX: usize = 100;
 const DEFAULT_PORT: u16 = 80;

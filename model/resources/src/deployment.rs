@@ -1,6 +1,6 @@
-//! Deployments of stacks, and the parts that hold their content.
+//! Deployments of stacks, the parts that hold their content, and their Compose files.
 
-use skep_proto::skep::{Deployment, DeploymentPart};
+use skep_proto::skep::{Deployment, DeploymentFiles, DeploymentPart};
 
 use crate::Typed;
 
@@ -24,7 +24,17 @@ impl Typed for DeploymentPart {
     }
 }
 
-/// The key of a deployment.
+impl Typed for DeploymentFiles {
+    const KIND: &'static str = "skep.deployment-files";
+    const MESSAGE: &'static str = "skep.v1.DeploymentFiles";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        key(&self.stack, self.number)
+    }
+}
+
+/// The key of a deployment, and of its files.
 pub fn key(stack: &str, number: u64) -> Vec<String> {
     vec![stack.to_owned(), number.to_string()]
 }

@@ -1,9 +1,9 @@
 //! The account at an ACME CA, the certificates of services' host names, and what DNS-01 needs.
 
-use skep_proto::skep::{AcmeAccount, DnsChallenge, DnsZone, SiteCertificate};
+use skep_proto::skep::{AcmeAccount, DashboardRoute, DnsChallenge, DnsZone, SiteCertificate};
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, get};
+use crate::{ReadError, Typed, get, stored};
 
 impl Typed for AcmeAccount {
     const KIND: &'static str = "skep.acme-account";
@@ -43,6 +43,21 @@ impl Typed for DnsChallenge {
     fn key(&self) -> Vec<String> {
         vec![self.zone.clone(), self.record_name.clone(), self.value.clone()]
     }
+}
+
+impl Typed for DashboardRoute {
+    const KIND: &'static str = "skep.dashboard-route";
+    const MESSAGE: &'static str = "skep.v1.DashboardRoute";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.name.clone()]
+    }
+}
+
+/// Whether a dashboard has this host name. A route that cannot be read counts too.
+pub fn is_of_dashboard(tables: &Tables, name: &str) -> bool {
+    stored::<DashboardRoute>(tables, &[name]).is_some()
 }
 
 /// The swarm's account.

@@ -62,11 +62,12 @@ pub fn is_reserved(name: &str) -> bool {
     name.get(..KIND_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(KIND_PREFIX))
 }
 
-/// Whether resources of this kind hold keys or digests, which no reply may contain.
+/// Whether resources of this kind hold keys, digests or users' files, which no list or watch may
+/// contain.
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
-        AcmeAccount, BackupRepository, DnsZone, IdentityProvider, NotificationReceiver,
-        SiteCertificate, SwarmImage, User, UserAuthority,
+        AcmeAccount, BackupRepository, DashboardRoute, DeploymentFiles, DnsZone, IdentityProvider,
+        NotificationReceiver, SiteCertificate, SwarmImage, User, UserAuthority,
     };
     [
         User::KIND,
@@ -78,6 +79,8 @@ pub fn is_confidential(kind: &str) -> bool {
         NotificationReceiver::KIND,
         BackupRepository::KIND,
         SwarmImage::KIND,
+        DashboardRoute::KIND,
+        DeploymentFiles::KIND,
     ]
     .contains(&kind)
 }

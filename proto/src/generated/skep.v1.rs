@@ -1121,6 +1121,31 @@ pub mod former_members_server {
         }
     }
 }
+/// How the proxies reach a dashboard that is served under a host name. Stored as a resource, one for each name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DashboardRoute {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// IP:PORT.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// In PEM. Each side of the connection trusts only the self-signed certificate of the other.
+    #[prost(string, tag = "3")]
+    pub server_certificate: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub client_certificate: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub client_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckDashboardRouteResponse {
+    /// Whether the name has no route, an outdated one, or one to a dashboard that has stopped calling.
+    #[prost(bool, tag = "1")]
+    pub must_set: bool,
+    /// The address of another dashboard that has the name; empty if there is none.
+    #[prost(string, tag = "2")]
+    pub other_address: ::prost::alloc::string::String,
+}
 /// Stored as a resource. There is one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -1699,6 +1724,8 @@ crate::grpc::impl_wire!(AddDnsZoneRequest);
 crate::grpc::impl_wire!(ListDnsZonesRequest);
 crate::grpc::impl_wire!(ListDnsZonesResponse);
 crate::grpc::impl_wire!(RemoveDnsZoneRequest);
+crate::grpc::impl_wire!(DashboardRoute);
+crate::grpc::impl_wire!(CheckDashboardRouteResponse);
 /// The client of `Certificates`.
 pub mod certificates_client {
     use tonic::codegen::*;
@@ -1789,6 +1816,27 @@ pub mod certificates_client {
                 .unary("/skep.v1.Certificates/RemoveDnsZone", request.into_request())
                 .await
         }
+        /// A dashboard calls this every few seconds, and learns whether it must set its route.
+        pub async fn check_dashboard_route(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DashboardRoute>,
+        ) -> Result<tonic::Response<super::CheckDashboardRouteResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.Certificates/CheckDashboardRoute",
+                    request.into_request(),
+                )
+                .await
+        }
+        /// Creates or replaces the route of a name, and removes other routes to the same address.
+        pub async fn set_dashboard_route(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DashboardRoute>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/SetDashboardRoute", request.into_request())
+                .await
+        }
     }
 }
 /// The server of `Certificates`.
@@ -1836,6 +1884,16 @@ pub mod certificates_server {
         async fn remove_dns_zone(
             &self,
             request: tonic::Request<super::RemoveDnsZoneRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        /// A dashboard calls this every few seconds, and learns whether it must set its route.
+        async fn check_dashboard_route(
+            &self,
+            request: tonic::Request<super::DashboardRoute>,
+        ) -> Result<tonic::Response<super::CheckDashboardRouteResponse>, tonic::Status>;
+        /// Creates or replaces the route of a name, and removes other routes to the same address.
+        async fn set_dashboard_route(
+            &self,
+            request: tonic::Request<super::DashboardRoute>,
         ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
     }
     /// The leader answers. No reply contains a key.
@@ -1908,6 +1966,20 @@ pub mod certificates_server {
                         .unary(
                             request,
                             |service, call| T::remove_dns_zone(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/CheckDashboardRoute" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::check_dashboard_route(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/SetDashboardRoute" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::set_dashboard_route(service, call),
                         )
                 }
                 _ => crate::grpc::server::unimplemented(),
@@ -4927,6 +4999,12 @@ pub struct DeploymentRequest {
     /// Allow a file of 'skep up' for a stack of 'stack deploy', or the other way round.
     #[prost(bool, tag = "6")]
     pub converts: bool,
+    /// What `file` was made from. It has no effect on the deployment, and older leaders ignore it.
+    #[prost(message, optional, tag = "7")]
+    pub files: ::core::option::Option<ProjectFiles>,
+    /// The secrets and configs of `file` that come without data.
+    #[prost(message, optional, tag = "8")]
+    pub reused: ::core::option::Option<ReusedPayloads>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -4940,6 +5018,182 @@ pub mod deployment_request {
         #[prost(uint64, tag = "3")]
         RollbackTo(u64),
     }
+}
+/// Secrets and configs that keep the data which they had in an earlier deployment.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReusedPayloads {
+    #[prost(uint64, tag = "1")]
+    pub deployment: u64,
+    /// Their names in the file.
+    #[prost(string, repeated, tag = "2")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The Compose files of a deployment as they were written, and what it takes to deploy them again. It has no values of
+/// variables and no data of secrets. Relative paths start at `folder`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectFiles {
+    #[prost(enumeration = "project_files::Omission", tag = "1")]
+    pub omission: i32,
+    /// Whether they have the meaning that 'skep up' gives them.
+    #[prost(bool, tag = "2")]
+    pub is_compose: bool,
+    /// These two are absolute paths on the client.
+    #[prost(string, tag = "3")]
+    pub folder: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub working_folder: ::prost::alloc::string::String,
+    /// The files that the command has named, in merge order.
+    #[prost(string, repeated, tag = "5")]
+    pub main_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The text of these, and of the included and extended ones, by path.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub texts: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, repeated, tag = "7")]
+    pub profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The fields of 'skep up --ignore'.
+    #[prost(string, repeated, tag = "8")]
+    pub ignored_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names of the variables that were used and had a value.
+    #[prost(string, repeated, tag = "9")]
+    pub variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The files that were read and that the swarm does not have, such as those of env_file.
+    #[prost(string, repeated, tag = "10")]
+    pub withheld_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "11")]
+    pub payloads: ::prost::alloc::vec::Vec<PayloadOrigin>,
+    #[prost(message, repeated, tag = "12")]
+    pub bound_paths: ::prost::alloc::vec::Vec<BoundPath>,
+    /// By the keys of the services that have 'build'.
+    #[prost(btree_map = "string, string", tag = "13")]
+    pub built_images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Nested message and enum types in `ProjectFiles`.
+pub mod project_files {
+    /// Why the files were not kept. No other field is set then.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Omission {
+        None = 0,
+        TooLarge = 1,
+        /// The content of a secret could not be taken out of a file.
+        SecretContent = 2,
+    }
+    impl Omission {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::None => "OMISSION_NONE",
+                Self::TooLarge => "OMISSION_TOO_LARGE",
+                Self::SecretContent => "OMISSION_SECRET_CONTENT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OMISSION_NONE" => Some(Self::None),
+                "OMISSION_TOO_LARGE" => Some(Self::TooLarge),
+                "OMISSION_SECRET_CONTENT" => Some(Self::SecretContent),
+                _ => None,
+            }
+        }
+    }
+}
+/// Where the data of a declared secret or config came from: a file, a variable, or else the Compose file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PayloadOrigin {
+    #[prost(bool, tag = "1")]
+    pub is_secret: bool,
+    /// Its name in the file.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// An absolute path on the client.
+    #[prost(string, tag = "3")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub variable: ::prost::alloc::string::String,
+}
+/// A path of the project that 'skep up' has sent as secrets and configs, or has made an empty volume.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BoundPath {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_volume: bool,
+    #[prost(bool, tag = "3")]
+    pub is_file: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub files: ::prost::alloc::vec::Vec<bound_path::File>,
+    #[prost(string, repeated, tag = "5")]
+    pub empty_folders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `BoundPath`.
+pub mod bound_path {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct File {
+        /// Below the bound path; empty if that is a file.
+        #[prost(string, tag = "1")]
+        pub path: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub uid: u32,
+        #[prost(uint32, tag = "3")]
+        pub gid: u32,
+        #[prost(uint32, tag = "4")]
+        pub mode: u32,
+        #[prost(bool, tag = "5")]
+        pub is_secret: bool,
+    }
+}
+/// Stored as a resource, beside its deployment.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeploymentFiles {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// That of the deployment. It differs if a leader that keeps no files has used the number again.
+    #[prost(message, optional, tag = "3")]
+    pub submitted_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "4")]
+    pub files: ::core::option::Option<ProjectFiles>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDeploymentFilesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// 0 for the newest deployment.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetDeploymentFilesResponse {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub files: ::core::option::Option<ProjectFiles>,
+    /// Whether the deployment has completed, and the services no longer have its specs.
+    #[prost(bool, tag = "3")]
+    pub has_changed_since: bool,
 }
 /// What a Compose file describes. Services refer to networks, secrets and configs by name.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5440,6 +5694,8 @@ crate::grpc::impl_wire!(CancelDeploymentsRequest);
 crate::grpc::impl_wire!(CancelDeploymentsResponse);
 crate::grpc::impl_wire!(ClearDeploymentsRequest);
 crate::grpc::impl_wire!(ClearDeploymentsResponse);
+crate::grpc::impl_wire!(GetDeploymentFilesRequest);
+crate::grpc::impl_wire!(GetDeploymentFilesResponse);
 crate::grpc::impl_wire!(CreateOneOffRequest);
 crate::grpc::impl_wire!(CreateOneOffResponse);
 crate::grpc::impl_wire!(StartOneOffRequest);
@@ -5520,6 +5776,15 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/ClearDeployments", request.into_request())
                 .await
         }
+        /// Returns the files from which a deployment was made. Fails with NOT_FOUND, and says why, if they were not kept.
+        pub async fn get_deployment_files(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetDeploymentFilesRequest>,
+        ) -> Result<tonic::Response<super::GetDeploymentFilesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/GetDeploymentFiles", request.into_request())
+                .await
+        }
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         pub async fn create_one_off(
@@ -5583,6 +5848,11 @@ pub mod deployments_server {
             &self,
             request: tonic::Request<super::ClearDeploymentsRequest>,
         ) -> Result<tonic::Response<super::ClearDeploymentsResponse>, tonic::Status>;
+        /// Returns the files from which a deployment was made. Fails with NOT_FOUND, and says why, if they were not kept.
+        async fn get_deployment_files(
+            &self,
+            request: tonic::Request<super::GetDeploymentFilesRequest>,
+        ) -> Result<tonic::Response<super::GetDeploymentFilesResponse>, tonic::Status>;
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         async fn create_one_off(
@@ -5651,6 +5921,13 @@ pub mod deployments_server {
                         .unary(
                             request,
                             |service, call| T::clear_deployments(service, call),
+                        )
+                }
+                "/skep.v1.Deployments/GetDeploymentFiles" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_deployment_files(service, call),
                         )
                 }
                 "/skep.v1.Deployments/CreateOneOff" => {
@@ -6236,7 +6513,7 @@ pub struct ListServiceHealthResponse {
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<ServiceHealth>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceHealth {
     #[prost(string, tag = "1")]
     pub service_id: ::prost::alloc::string::String,
@@ -6252,6 +6529,9 @@ pub struct ServiceHealth {
     pub desired_tasks: u64,
     #[prost(uint64, tag = "6")]
     pub completed_tasks: u64,
+    /// Its host names. One with a problem is a problem of the service. Older managers list none.
+    #[prost(message, repeated, tag = "7")]
+    pub sites: ::prost::alloc::vec::Vec<SiteHealth>,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {
@@ -6302,6 +6582,22 @@ pub mod service_health {
             }
         }
     }
+}
+/// What a visitor gets for a host name of a service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteHealth {
+    /// A valid host name in lower case.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Such as "/api"; empty for the whole name.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// IDLE also if no daemon requests the name.
+    #[prost(enumeration = "service_health::Level", tag = "3")]
+    pub level: i32,
+    /// A few words, such as "answers 502".
+    #[prost(string, tag = "4")]
+    pub summary: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -15,6 +15,7 @@ mod compare;
 pub mod content;
 mod controller;
 pub mod convergence;
+pub mod files;
 mod fingerprint;
 pub mod history;
 mod maintain;

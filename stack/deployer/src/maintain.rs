@@ -13,6 +13,7 @@ use crate::{
     Refused, Write,
     cleanup::Unused,
     content::payload_names,
+    files,
     history::{History, Packed, Record, configs, deployments, is_unfinished},
     plan::queue::live_content,
     rollout::finished,
@@ -90,8 +91,8 @@ pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     Ok(writes)
 }
 
-/// Removes content that belongs to no deployment: a leader can fail between two writes of a large
-/// one.
+/// Removes content and files that belong to no deployment: a leader can fail between two writes of
+/// a large one, and an older leader does not know the files.
 pub fn remove_unused_parts(tables: &Tables) -> Vec<Write> {
     let all: Result<Vec<Deployment>, _> = skep_resources::list(tables, &[]).collect();
     // A deployment that cannot be read may need any part.
@@ -104,5 +105,6 @@ pub fn remove_unused_parts(tables: &Tables) -> Vec<Write> {
     unused
         .filter_map(|part| skep_resources::remove::<DeploymentPart>(tables, &part.key()))
         .map(Write::Resource)
+        .chain(files::remove_unused(tables, &all))
         .collect()
 }

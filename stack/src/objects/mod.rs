@@ -96,6 +96,7 @@ pub fn make_with(
         root: &root,
         variables: &project.variables,
         file_system: &project.file_system,
+        trace: &project.trace,
         resolved,
     };
     let mut objects = Objects::default();
@@ -120,5 +121,8 @@ pub fn make_with(
         payloads::configs(&stack)?;
     finish(&stack, &services, &mut objects)?;
     steps::add(&stack, &services, &mut objects)?;
+    if let Some(edit) = project.file_system.edit() {
+        edit.check_variables(&project.trace)?;
+    }
     Ok(objects)
 }

@@ -3,14 +3,14 @@
 use std::{borrow::Cow, io::Read as _};
 
 use prost::bytes::Bytes;
-use skep_proto::swarmkit;
+use skep_proto::{skep::PayloadOrigin, swarmkit};
 use skep_shapes::{self as shapes, Driver};
 
 use super::{
     Declared,
     stack::{Name, Stack},
 };
-use crate::{Error, budget::Budget, forms::Entry};
+use crate::{Error, budget::Budget, forms::Entry, kept::is_redacted};
 
 /// Maximum size of a file, which is more than a swarm accepts.
 const BYTES_MAX: u64 = 4 << 20;
@@ -20,7 +20,7 @@ pub fn secrets(stack: &Stack) -> Result<Declared<swarmkit::SecretSpec>, Error> {
     each(stack, "secrets", |name, secret| {
         let driver = secret.read("driver", Entry::owned)?.filter(|driver| !driver.is_empty());
         let data = match (&driver, secret.get("file")) {
-            (None, _) => data(stack, secret, &mut budget)?,
+            (None, _) => secret_data(stack, &name, secret, &mut budget)?.unwrap_or_default(),
             (Some(_), None) => Bytes::new(),
             (Some(_), Some(file)) => {
                 return Err(file.refuse("the driver provides the value: remove it"));
@@ -41,10 +41,11 @@ pub fn secrets(stack: &Stack) -> Result<Declared<swarmkit::SecretSpec>, Error> {
 pub fn configs(stack: &Stack) -> Result<Declared<swarmkit::ConfigSpec>, Error> {
     let mut budget = Budget::default();
     each(stack, "configs", |name, config| {
+        let origin = PayloadOrigin { name: name.clone(), ..PayloadOrigin::default() };
         let spec = shapes::ConfigSpec {
             name: name.into(),
             labels: Cow::Owned(stack.labels_of(Some(config))?),
-            data: data(stack, config, &mut budget)?,
+            data: data(stack, origin, config, &mut budget)?.unwrap_or_default(),
             templating: templating(config)?,
         };
         Ok(spec.into())
@@ -75,22 +76,60 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
     Ok(driver.map(|name| Driver { name: name.into(), ..Driver::default() }))
 }
 
-/// Reads the payload from `file`, `environment` or `content`.
-pub fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
+/// The data of the secret with this name in the swarm. `None` if an edit leaves it as it is.
+pub fn secret_data(
+    stack: &Stack,
+    name: &str,
+    secret: &Entry,
+    budget: &mut Budget,
+) -> Result<Option<Bytes>, Error> {
+    let origin = PayloadOrigin { is_secret: true, name: name.into(), ..PayloadOrigin::default() };
+    data(stack, origin, secret, budget)
+}
+
+/// Reads the payload from `file`, `environment` or `content`. An edit that lacks it reuses what the
+/// swarm has, if that came from the same place.
+fn data(
+    stack: &Stack,
+    mut origin: PayloadOrigin,
+    object: &Entry,
+    budget: &mut Budget,
+) -> Result<Option<Bytes>, Error> {
     let sources = [object.get("file"), object.get("environment"), object.get("content")];
-    let data = match sources {
-        [Some(file), None, None] => read_file(stack, file.text()?, &file),
+    let (data, is_lacking) = match sources {
+        [Some(file), None, None] => {
+            let path = file.text()?;
+            path.clone_into(&mut origin.file);
+            (read_file(stack, path, &file), !stack.file_system.has(path.as_ref()))
+        }
         [None, Some(variable), None] => {
             let name = variable.text()?;
-            let value = stack.variables.get(name);
+            name.clone_into(&mut origin.variable);
+            let value = stack.variables.peek(name).map(|it| Bytes::copy_from_slice(it.as_bytes()));
+            let is_lacking = value.is_none();
             let missing = || variable.refuse(format_args!("the variable {name} has no value"));
-            Ok(Bytes::copy_from_slice(value.ok_or_else(missing)?.as_bytes()))
+            (value.ok_or_else(missing), is_lacking)
         }
-        [None, None, Some(content)] => Ok(Bytes::copy_from_slice(content.text()?.as_bytes())),
-        _ => Err(object.refuse("write one of 'file', 'environment', 'content' and 'external'")),
-    }?;
+        [None, None, Some(content)] if is_redacted(content.text()?) => {
+            (Err(content.refuse("it was not kept: write it here")), true)
+        }
+        [None, None, Some(content)] => {
+            (Ok(Bytes::copy_from_slice(content.text()?.as_bytes())), false)
+        }
+        _ => {
+            let advice = "write one of 'file', 'environment', 'content' and 'external'";
+            return Err(object.refuse(advice));
+        }
+    };
+    stack.trace.lock().payloads.insert((origin.is_secret, origin.name.clone()), origin.clone());
+    let edit = stack.file_system.edit();
+    if is_lacking && edit.is_some_and(|edit| edit.kept.payloads.contains(&origin)) {
+        stack.trace.reuse(origin.is_secret, &origin.name);
+        return Ok(None);
+    }
+    let data = data?;
     budget.spend(data.len()).map_err(|cause| object.refuse(cause))?;
-    Ok(data)
+    Ok(Some(data))
 }
 
 /// Reads the file that `entry` names.

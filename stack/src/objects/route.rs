@@ -53,8 +53,11 @@ fn secret_name(stack: &Stack, written: &str, label: &Entry) -> Result<String, Er
                 label.refuse(format_args!("'{key}' has a driver: use a secret with a file"))
             );
         }
-        let data = payloads::data(stack, &secret, &mut Budget::default())?;
-        htpasswd::users(&data).map_err(|why| secret.refuse(why))?;
+        if let Some(data) =
+            payloads::secret_data(stack, &name.name, &secret, &mut Budget::default())?
+        {
+            htpasswd::users(&data).map_err(|why| secret.refuse(why))?;
+        }
     }
     Ok(name.name)
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use crate::{
     Error,
     forms::Entry,
+    kept::Trace,
     names,
     source::{FileSystem, Resolved, Variables},
 };
@@ -21,6 +22,7 @@ pub struct Stack<'s> {
     pub root: &'s Entry<'s>,
     pub variables: &'s Variables,
     pub file_system: &'s FileSystem,
+    pub trace: &'s Trace,
     /// The environment and file labels of each service, by its name in the file.
     pub resolved: &'s HashMap<String, Resolved>,
 }

@@ -1,5 +1,5 @@
-//! Where the files of a project come from. Only the content of the relative bind mounts of a
-//! Compose project, which is never uploaded, is read elsewhere.
+//! Where the files of a project come from. Only the content of the relative bind mounts of a local
+//! Compose project is read elsewhere.
 
 use std::{
     collections::BTreeMap,
@@ -11,6 +11,8 @@ use std::{
 
 use prost::bytes::Bytes;
 
+use crate::kept::{Edit, Trace};
+
 /// The folder that uploaded files appear to be in.
 pub const UPLOAD_FOLDER: &str = "/(uploaded)";
 
@@ -21,6 +23,8 @@ pub enum FileSystem {
     Local,
     /// Only these files, by name. Browsers do not tell their folders.
     Uploaded(Arc<BTreeMap<String, Upload>>),
+    /// Only the files of an edit. The trace notes which are opened.
+    Edited(Arc<Edit>, Trace),
 }
 
 pub struct Upload {
@@ -36,7 +40,16 @@ impl FileSystem {
     }
 
     pub fn open(&self, path: &Path) -> io::Result<Box<dyn Read>> {
-        let FileSystem::Uploaded(files) = self else { return Ok(Box::new(File::open(path)?)) };
+        let files = match self {
+            FileSystem::Local => return Ok(Box::new(File::open(path)?)),
+            FileSystem::Uploaded(files) => files,
+            FileSystem::Edited(edit, trace) => {
+                let missing = || io::Error::new(io::ErrorKind::NotFound, "supply this file too");
+                let content = edit.content(path).ok_or_else(missing)?;
+                trace.lock().opened.insert(edit.absolute(path));
+                return Ok(Box::new(Cursor::new(content)));
+            }
+        };
         let missing = || io::Error::new(io::ErrorKind::NotFound, "upload this file too");
         let upload = files.get(name(path)).ok_or_else(missing)?;
         let path = Path::new(UPLOAD_FOLDER).join(path);
@@ -50,11 +63,27 @@ impl FileSystem {
         matches!(self, FileSystem::Local)
     }
 
+    pub fn edit(&self) -> Option<&Edit> {
+        match self {
+            FileSystem::Edited(edit, _) => Some(edit),
+            FileSystem::Local | FileSystem::Uploaded(_) => None,
+        }
+    }
+
+    /// The trace for a project of these files.
+    pub fn trace(&self) -> Trace {
+        match self {
+            FileSystem::Edited(_, trace) => trace.clone(),
+            FileSystem::Local | FileSystem::Uploaded(_) => Trace::default(),
+        }
+    }
+
     /// Whether there is something to read at this path.
     pub fn has(&self, path: &Path) -> bool {
         match self {
             FileSystem::Local => path.exists() && !path.is_dir(),
             FileSystem::Uploaded(files) => files.contains_key(name(path)),
+            FileSystem::Edited(edit, _) => edit.content(path).is_some(),
         }
     }
 

@@ -26,18 +26,21 @@ use prost::bytes::Bytes;
 
 use crate::{
     Error, Project, fields,
+    kept::Layout,
     tree::{Node, Value},
 };
 pub use environment::Resolved;
 pub use file_system::FileSystem;
-pub use paths::{cleaned, device_of};
+pub use paths::{cleaned, device_of, relative, unkept_files};
 use read::Reader;
-pub use search::{Search, load_project, project_name};
+pub use search::{
+    NAME_VARIABLE, Search, WORKING_FOLDER_VARIABLE, load_project, load_project_from, project_name,
+};
 use state::LoadState;
 pub use variables::Variables;
 
 /// The default file for variables.
-const ENV_FILE: &str = ".env";
+pub const ENV_FILE: &str = ".env";
 
 /// The inputs of a project. It does not implement `Debug`, because variables may be secrets.
 #[derive(Clone, Default)]
@@ -66,31 +69,33 @@ pub fn load_uploaded(source: &Source, files: BTreeMap<String, Bytes>) -> Result<
     load_from(&source, FileSystem::uploaded(files))
 }
 
-fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error> {
+pub fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error> {
     let Some(first) = source.files.first() else {
         return Err(Error::in_file("", "no Compose file: name one with -c FILE"));
     };
     let folder = source.folder.clone().unwrap_or_else(|| parent(first));
-    let mut state = LoadState { file_system: file_system.clone(), ..LoadState::default() };
-    let variables = Variables::default().with_defaults(source.env.clone());
+    let mut state = LoadState::new(file_system.clone());
+    let variables = Variables::new(&state.trace).with_defaults(source.env.clone());
     let variables =
         variables.with_files(&env_files(&source.env_files, &folder, &file_system), &mut state)?;
     let application = Application { files: source.files.clone(), folder, variables };
     let tree = application.load(&mut state, &[])?;
-    project(tree, application.variables, &source.profiles, state)
+    let working_folder = std::env::current_dir().unwrap_or_default();
+    project(tree, application, working_folder, &source.profiles, state)
 }
 
 /// Checks the merged files, and resolves their profiles, paths and environments.
 fn project(
     mut tree: Node,
-    variables: Variables,
+    Application { files, folder, variables }: Application,
+    working_folder: PathBuf,
     profiles: &[String],
     mut state: LoadState,
 ) -> Result<Project, Error> {
     fields::check(&tree)?;
-    let active = match profiles {
+    let active: Vec<String> = match profiles {
         [] => variables
-            .get("COMPOSE_PROFILES")
+            .peek("COMPOSE_PROFILES")
             .unwrap_or_default()
             .split(',')
             .map(String::from)
@@ -98,11 +103,19 @@ fn project(
         profiles => profiles.to_vec(),
     };
     let applied = profiles::apply(&mut tree, &active)?;
-    if !state.file_system.is_local() {
+    let layout = Layout {
+        main_files: files,
+        folder: cleaned(&working_folder.join(&folder)),
+        working_folder: if state.file_system.is_local() { working_folder } else { folder },
+        profiles: active.into_iter().filter(|profile| !profile.is_empty()).collect(),
+    };
+    if layout.folder == Path::new(file_system::UPLOAD_FOLDER) {
         paths::refuse_relative_mounts(&tree)?;
     }
     let relative_binds = paths::relative_binds(&tree);
-    paths::make_absolute(&mut tree, variables.get("HOME"));
+    let mounts_home = paths::bind_sources(&tree).iter().any(|(_, path)| path.starts_with('~'));
+    let home = if mounts_home { variables.get("HOME") } else { variables.peek("HOME") };
+    paths::make_absolute(&mut tree, home);
     let resolved = environment::resolve(&tree, &variables, &mut state);
     // A file that several services use has the same notes each time.
     let mut notes = Vec::from_iter(IndexSet::<_>::from_iter(state.notes));
@@ -119,6 +132,8 @@ fn project(
         unused_profiles: applied.unused,
         inactive_services: applied.inactive,
         file_system: state.file_system,
+        layout,
+        trace: state.trace,
     })
 }
 

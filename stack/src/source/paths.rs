@@ -86,6 +86,25 @@ pub fn bind_sources(tree: &Node) -> Vec<(Entry<'_>, &str)> {
     sources
 }
 
+/// The files whose content goes into the specs of services. Their paths must be absolute already.
+pub fn unkept_files(tree: &Node) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for service in section(tree, "services") {
+        let items = |field| match service.node.get(field) {
+            Some(Node { value: Value::List(items), .. }) => items.as_slice(),
+            other => other.map(std::slice::from_ref).unwrap_or_default(),
+        };
+        let files = items("env_file").iter().chain(items("label_file"));
+        paths.extend(files.filter_map(|file| file.get("path").unwrap_or(file).as_text()));
+        for text in items("security_opt").iter().filter_map(Node::as_text) {
+            if let Some(SecurityOption::SeccompProfile(path)) = option(text) {
+                paths.push(path);
+            }
+        }
+    }
+    paths.into_iter().map(PathBuf::from).collect()
+}
+
 /// The local volumes that are bind mounts, with their paths.
 pub fn devices(tree: &Node) -> Vec<(Entry<'_>, &str)> {
     section(tree, "volumes").filter_map(|volume| device_of(&volume)).collect()
@@ -173,6 +192,19 @@ fn absolute(folder: &Path, path: &str) -> String {
         return path.to_owned();
     }
     cleaned(&folder.join(path)).display().to_string()
+}
+
+/// The way from a folder to a path. Both are absolute.
+pub fn relative(folder: &Path, path: &Path) -> PathBuf {
+    let mut up = PathBuf::new();
+    for base in folder.ancestors() {
+        if let Ok(below) = path.strip_prefix(base) {
+            up.extend(below);
+            return up;
+        }
+        up.push("..");
+    }
+    path.to_owned()
 }
 
 /// Removes `.` and `..` from an absolute path, without following links.

@@ -82,6 +82,7 @@ impl<'r> Reader<'r> {
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });
         let mut documents = parse(&text, &file, &mut self.state.budget)?;
+        self.state.trace.lock().texts.insert(path.to_owned(), text);
         documents.retain(|document| !document.is_null());
         for document in &documents {
             if document.as_map().is_none() {

@@ -25,9 +25,9 @@ const OVERRIDE_FILES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
-const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+pub const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 const HOME_VARIABLE: &str = "HOME";
-const WORKING_FOLDER_VARIABLE: &str = "PWD";
+pub const WORKING_FOLDER_VARIABLE: &str = "PWD";
 
 /// What the command line says about a project.
 #[derive(Clone, Default)]
@@ -50,9 +50,14 @@ pub fn project_name(search: &Search) -> Result<String, Error> {
 
 /// Reads a project with the meaning that it has for `docker compose`.
 pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
-    let mut state = LoadState { is_compose: true, ..LoadState::default() };
+    load_project_from(search, FileSystem::Local)
+}
+
+/// Unless the files are local, `search` must name them, their folder and the project.
+pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposeProject, Error> {
+    let mut state = LoadState { is_compose: true, ..LoadState::new(files) };
     let found = search.find(&state)?;
-    let mut scratch = LoadState { stdin: state.stdin.clone(), ..LoadState::default() };
+    let mut scratch = state.scratch();
     let application = search.application(&found, Values::new(), &mut state)?;
     let tree = application.load(&mut state, &[])?;
     // `${PWD}/data` is a relative path too, and may get to a mount through other variables. A
@@ -68,8 +73,9 @@ pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
     let home = env.get(HOME_VARIABLE).map(|home| format!("{home}{}", mark(HOME_VARIABLE)));
     paths::make_absolute(&mut second, home.as_deref());
     let home_paths = host_paths(&second, |path| path.contains(mark(HOME_VARIABLE)));
+    let opened_from = search.absolute_of_opened(Path::new(""));
     Ok(ComposeProject {
-        project: project(tree, application.variables, &search.source.profiles, state)?,
+        project: project(tree, application, opened_from, &search.source.profiles, state)?,
         name: found.name,
         paths: found.files,
         folder: found.folder,
@@ -102,7 +108,7 @@ struct Found {
 impl Search {
     fn find(&self, state: &LoadState) -> Result<Found, Error> {
         // The notes of this reading would repeat those of the real one.
-        let state = &mut LoadState { stdin: state.stdin.clone(), ..LoadState::default() };
+        let state = &mut state.scratch();
         let files = self.files(&self.variables(None, None, state)?)?;
         let folder = match (&self.source.folder, files.first()) {
             (Some(folder), _) => self.absolute(folder),
@@ -190,7 +196,7 @@ impl Search {
         state: &mut LoadState,
     ) -> Result<Variables, Error> {
         let Source { files, env, .. } = &self.source;
-        let variables = Variables::default()
+        let variables = Variables::new(&state.trace)
             .with_defaults(fixed.unwrap_or_default())
             .with_defaults(env.clone());
         let listed = env.get("COMPOSE_ENV_FILES").filter(|_| self.source.env_files.is_empty());
@@ -200,11 +206,12 @@ impl Search {
         let named = Vec::from_iter(named.map(|file| self.opened(file)));
         let start = self.source.folder.clone().or(files.first().map(|file| parent(file)));
         let start = start.unwrap_or_default();
-        let first = env_files(&named, &self.opened(&start), &FileSystem::Local);
+        let first = env_files(&named, &self.opened(&start), &state.file_system);
         let variables = variables.with_files(&first, state)?;
         match folder.filter(|folder| named.is_empty() && *folder != self.absolute(&start)) {
             Some(folder) => {
-                variables.with_files(&env_files(&[], folder, &FileSystem::Local), state)
+                let second = env_files(&[], folder, &state.file_system);
+                variables.with_files(&second, state)
             }
             None => Ok(variables),
         }

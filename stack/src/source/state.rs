@@ -5,7 +5,7 @@ use std::{cell::OnceCell, rc::Rc};
 use zeroize::Zeroizing;
 
 use super::interpolate::{InterpolationError, Lookup, interpolate};
-use crate::{Error, Note, budget::Budget};
+use crate::{Error, Note, budget::Budget, kept::Trace};
 
 /// Collects notes and enforces the limits of a project.
 #[derive(Default)]
@@ -19,6 +19,7 @@ pub struct LoadState {
     pub is_compose: bool,
     /// The standard input, for projects whose files are read more than once.
     pub stdin: Rc<OnceCell<Zeroizing<String>>>,
+    pub trace: Trace,
 }
 
 /// Where a value is written, for errors and notes.
@@ -29,6 +30,16 @@ pub struct Origin<'o> {
 }
 
 impl LoadState {
+    pub fn new(file_system: super::FileSystem) -> LoadState {
+        LoadState { trace: file_system.trace(), file_system, ..LoadState::default() }
+    }
+
+    /// The state for another reading of the same files, whose notes are dropped.
+    pub fn scratch(&self) -> LoadState {
+        let (stdin, file_system) = (self.stdin.clone(), self.file_system.clone());
+        LoadState { stdin, file_system, ..LoadState::default() }
+    }
+
     /// Substitutes the variables in a value, and adds a note for each one that is not set.
     pub fn interpolate(
         &mut self,

@@ -182,7 +182,7 @@ impl ComposeProject {
         aliases::add(&mut drafts, &objects.external_networks, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         groups::assign(&mut drafts, report);
-        binds::allow_empty_payloads(objects);
+        binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();
         Ok(())
     }

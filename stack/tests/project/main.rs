@@ -2,6 +2,7 @@
 
 mod differential;
 mod documented;
+mod edits;
 mod encodings;
 mod environment;
 mod files;

@@ -156,7 +156,7 @@ impl WaitOptions {
                     display.show(&progress, None, now);
                     display.end();
                     eprintln!(
-                        "The update holds: 'skep service promote {name}' continues it, and 'skep service abort {name}' goes back."
+                        "The update waits for your decision: 'skep service promote {name}' continues it, and 'skep service abort {name}' undoes it."
                     );
                     return Ok(Progress::Done(()));
                 }

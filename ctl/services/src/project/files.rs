@@ -8,7 +8,7 @@ use crate::stack::files::variables;
 
 const HEADING: &str = "Project";
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct ProjectOptions {
     /// Compose file; later files change earlier ones [default: compose.yaml and its override file]
     #[arg(short, long = "file", help_heading = HEADING, value_name = "FILE")]

@@ -49,6 +49,7 @@ pub enum PullPolicy {
 pub struct Images {
     /// It overrules the policies in the file.
     pull: Option<Pull>,
+    pub requester: Requester,
     of_services: Vec<Image>,
     lookups: BTreeMap<String, Lookup>,
     /// The volumes of images that run without a digest, by the name of the service. Naming them
@@ -65,7 +66,13 @@ impl Images {
             None if !is_resolving_by_default() => Some(Pull::Never),
             Some(PullPolicy::Policy) | None => None,
         };
-        Images { pull, of_services, lookups: BTreeMap::new(), unnamed: BTreeMap::new() }
+        Images {
+            pull,
+            requester: Requester::Owner,
+            of_services,
+            lookups: BTreeMap::new(),
+            unnamed: BTreeMap::new(),
+        }
     }
 
     /// Looks up the images of the services. Returns the volumes that the images declare, for the
@@ -74,7 +81,7 @@ impl Images {
         let images = self.of_services.iter();
         let due = images.filter(|image| self.is_due(&image.name, image.pull, context));
         self.lookups =
-            look_up(due.map(|image| &*image.name).collect(), &Requester::Owner, None).await;
+            look_up(due.map(|image| &*image.name).collect(), &self.requester, None).await;
 
         let (mut changed, mut unpinned) = (BTreeMap::new(), BTreeMap::new());
         let mut unknown = BTreeSet::new();
@@ -100,7 +107,7 @@ impl Images {
             }
         }
         let asked = changed.values().chain(unpinned.values());
-        let found = look_up_volumes(asked.map(String::as_str).collect()).await;
+        let found = look_up_volumes(asked.map(String::as_str).collect(), &self.requester).await;
         let mut cause = String::new();
         for (image, volumes) in &found {
             if let Err(error) = volumes {
@@ -145,7 +152,7 @@ impl Images {
         let all = objects.services.iter().filter_map(|service| image(&service.spec));
         let due =
             all.filter(|name| !known.contains(name) && self.is_due(name, Pull::Missing, context));
-        let lookups = look_up(due.collect(), &Requester::Owner, None).await;
+        let lookups = look_up(due.collect(), &self.requester, None).await;
         self.lookups.extend(lookups);
         if let Some(warning) = warning(&self.lookups) {
             eprintln!("Warning: {warning}");

@@ -12,4 +12,5 @@ mod up;
 mod volumes;
 
 pub use down::Down;
+pub(crate) use up::Login;
 pub use up::Up;

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use skep_ctl_base::{
     connect::Connection,
+    console::is_captured,
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
     session::Session,
@@ -23,13 +24,16 @@ use super::{
     seed::seed,
     volumes,
 };
-use crate::stack::{
-    RolloutOptions,
-    builds::ProjectBuilds,
-    deploy, deployments,
-    files::{check_prune, invalid, warn_of_files},
-    images::add_credentials,
-    list::services,
+use crate::{
+    service::registry::Requester,
+    stack::{
+        RolloutOptions,
+        builds::ProjectBuilds,
+        deploy, deployments,
+        files::{check_prune, invalid, kept_files, warn_of_files},
+        images::{add_credentials, check_login},
+        list::services,
+    },
 };
 
 const HEADING: &str = "Translation";
@@ -73,11 +77,50 @@ pub struct Up {
     rollout: RolloutOptions,
 }
 
+/// Whether the logins of registries are sent to the engines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Login {
+    None,
+    /// Public images need no login, so a broken credential helper must not stop them.
+    IfReadable,
+    Required,
+}
+
 impl Up {
+    /// The options for a project that is loaded already, and has its built images.
+    pub(crate) fn of_edit(
+        ignore: Vec<String>,
+        remove_orphans: bool,
+        rollout: RolloutOptions,
+    ) -> Up {
+        Up {
+            project: ProjectOptions::default(),
+            ignore,
+            seed: Vec::new(),
+            convert: false,
+            no_build: true,
+            build: false,
+            pull: None,
+            remove_orphans,
+            rollout,
+        }
+    }
+
     /// Deploys the project, or shows what would change.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        // A usage error comes before those of the files.
+        self.ignored()?;
+        let project = load_project(&self.project.search()).map_err(invalid)?;
+        self.deploy(session, project, Login::IfReadable).await
+    }
+
+    pub(crate) async fn deploy(
+        self,
+        mut session: Session,
+        mut project: ComposeProject,
+        login: Login,
+    ) -> Result<(), Failure> {
         let ignored = self.ignored()?;
-        let mut project = load_project(&self.project.search()).map_err(invalid)?;
         warn_of_files(project.files());
         let stack = &project.name().to_owned();
         let running = running(&session.connection, stack).await?;
@@ -95,14 +138,22 @@ impl Up {
         self.build(&session.connection, &mut project, &context).await?;
 
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
+        let nobody = Requester::User { local_registries: Vec::new() };
+        images.requester = Requester::of(&session.connection).await?.unwrap_or(nobody);
         context.image_volumes = images.look_up(&context).await;
         context.image_volumes.extend(images.volumes_in_swarm(&session.connection).await?);
         let Translation { mut objects, changes, warnings, empty_paths } =
             translate(&project, &context)?;
         warnings.iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
         images.pin(&mut objects, &context).await;
-        // Public images need no login, so a broken credential helper must not stop them.
-        if let Err(failure) = add_credentials(&mut objects) {
+        if login == Login::Required {
+            add_credentials(&mut objects)?;
+            if is_captured() {
+                check_login(&mut objects)?;
+            }
+        } else if login == Login::IfReadable
+            && let Err(failure) = add_credentials(&mut objects)
+        {
             eprintln!("Warning: no registry login is sent: {failure}");
         }
 
@@ -113,7 +164,9 @@ impl Up {
             source: Some(Source::File(file.clone())),
             prune: self.remove_orphans,
             converts: self.convert,
-            ..DeploymentRequest::default()
+            files: Some(kept_files(project.files(), context.ignored.clone())),
+            reused: project.files().reused_payloads(),
+            progress_deadline: None,
         };
         if self.rollout.is_dry_run() {
             changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;

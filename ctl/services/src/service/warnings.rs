@@ -34,7 +34,7 @@ pub async fn print(connection: &Connection, service: &Service) {
     {
         let name = service.name();
         eprintln!(
-            "Warning: {name} had no task that shows the node of its data; name it with 'skep service release --to NODE {name}.1'"
+            "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service release --to NODE {name}.1'"
         );
     }
     print_cluster_volumes(connection, service).await;

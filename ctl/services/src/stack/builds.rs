@@ -38,6 +38,12 @@ impl ProjectBuilds {
         project.set_built_images(&self.builds, &BTreeMap::from_iter(self.builds.iter().map(name)));
     }
 
+    /// Gives the services the images of an earlier deployment, by their keys.
+    pub fn use_images(&self, project: &mut Project, mut images: BTreeMap<String, String>) {
+        images.retain(|key, _| self.builds.iter().any(|build| build.key == *key));
+        project.set_built_images(&self.builds, &images);
+    }
+
     /// Builds and sends the images, and gives them to the services. `source` has the files of the
     /// project as they were found.
     pub async fn run(

@@ -10,11 +10,11 @@ use skep_proto::skep::{
     DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
     deployment_request::Source,
 };
-use skep_stack::{Condition, Dependency, Objects};
+use skep_stack::{Condition, Dependency, Objects, Project};
 
 use super::{
     builds::ProjectBuilds,
-    files::{Files, check_prune, invalid},
+    files::{Files, check_prune, invalid, kept_files},
     follow::RolloutOptions,
     images::{self, ResolveImage},
 };
@@ -60,23 +60,41 @@ impl Deploy {
         stack: &str,
         rollout: RolloutOptions,
     ) -> Deploy {
+        Deploy { files: Files::only(file), ..Deploy::of_edit(stack, false, false, rollout) }
+    }
+
+    /// The options for a project that is loaded already.
+    pub(super) fn of_edit(
+        stack: &str,
+        prune: bool,
+        with_registry_auth: bool,
+        rollout: RolloutOptions,
+    ) -> Deploy {
         Deploy {
-            files: Files::only(file),
-            prune: false,
+            files: Files::default(),
+            prune,
             convert: false,
             build: false,
-            // A new digest would restart the proxy unasked.
+            // A new digest would restart services unasked.
             resolve_image: is_resolving_by_default().then_some(ResolveImage::Changed),
-            with_registry_auth: false,
+            with_registry_auth,
             rollout,
             stack: Some(stack.to_owned()),
         }
     }
 
     /// Deploys the stack, or shows what would change.
-    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let is_strict = self.files.strict;
-        let (source, mut project) = (self.files.source(), self.files.load()?);
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
+        let project = self.files.load()?;
+        self.deploy(session, project).await
+    }
+
+    pub(super) async fn deploy(
+        self,
+        mut session: Session,
+        mut project: Project,
+    ) -> Result<(), Failure> {
+        let (is_strict, source) = (self.files.strict, self.files.source());
         if !self.build {
             self.files.check_notes(&project)?;
         }
@@ -125,6 +143,8 @@ impl Deploy {
             prune: self.prune,
             progress_deadline: None,
             converts: self.convert,
+            files: Some(kept_files(&project, Vec::new())),
+            reused: project.reused_payloads(),
         };
         self.rollout.run(&mut session, request).await
     }

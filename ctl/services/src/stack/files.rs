@@ -6,12 +6,13 @@ use skep_ctl_base::{
     console::uploads,
     errors::{Failure, one_line},
 };
+use skep_proto::skep::ProjectFiles;
 use skep_stack::{Project, Source, load, load_uploaded};
 
 const HEADING: &str = "Compose file";
 
 /// Options that name files.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct Files {
     /// Compose file; '-' reads standard input. Later files change earlier ones
     #[arg(
@@ -38,7 +39,7 @@ pub struct Files {
 
 impl Files {
     pub(super) fn only(file: PathBuf) -> Files {
-        Files { files: vec![file], env_file: Vec::new(), profile: Vec::new(), strict: false }
+        Files { files: vec![file], ..Files::default() }
     }
 
     /// Reads the files. Says which fields a swarm ignores.
@@ -81,6 +82,19 @@ pub fn warn_of_files(project: &Project) {
     for profile in project.unused_profiles() {
         eprintln!("Warning: no service has the profile {}", one_line(profile));
     }
+}
+
+/// What the swarm keeps of a project whose objects were built, with the fields of `--ignore`.
+pub fn kept_files(project: &Project, ignored_fields: Vec<String>) -> ProjectFiles {
+    for path in project.unread_files() {
+        eprintln!("Warning: the project does not use the file {}", one_line(&path));
+    }
+    let files =
+        skep_deployer::files::within_limit(ProjectFiles { ignored_fields, ..project.kept_files() });
+    if let Some(why) = skep_deployer::files::omission(&files) {
+        eprintln!("Warning: the swarm does not keep the Compose files for later edits: {why}");
+    }
+    files
 }
 
 /// Refuses the `option` that removes services if a profile may be mistyped.

@@ -129,7 +129,7 @@ pub async fn follow(
             news.iter().for_each(|line| eprintln!("{line}"));
             let stack = one_line(stack);
             eprintln!(
-                "Deployment {number} holds: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' goes back."
+                "Deployment {number} waits for your decision: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' undoes it."
             );
             return Ok(wait::Progress::Done(()));
         }

@@ -15,9 +15,11 @@ pub(crate) mod files;
 mod follow;
 mod history;
 pub(crate) mod images;
+mod kept;
 pub(crate) mod left_data;
 pub(crate) mod list;
 mod policy;
+mod redeploy;
 pub(crate) mod remove;
 mod rollback;
 mod show;
@@ -44,11 +46,13 @@ pub enum Command {
     Deploy(deploy::Deploy),
     Diff(rollback::Diff),
     Disallow(policy::Disallow),
+    Files(kept::Files),
     History(history::History),
     #[command(alias = "list")]
     Ls(list::List),
     Promote(canary::Promote),
     Ps(list::Tasks),
+    Redeploy(redeploy::Redeploy),
     #[command(aliases = ["remove", "down"])]
     Rm(remove::Remove),
     Rollback(rollback::Rollback),
@@ -66,6 +70,8 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Config(config) => config.run(),
         Command::Deploy(deploy) => deploy.run(session).await,
         Command::Diff(diff) => diff.run(session).await,
+        Command::Files(files) => files.run(session).await,
+        Command::Redeploy(redeploy) => redeploy.run(session).await,
         Command::History(history) => history.run(session).await,
         Command::Ls(list) => list.run(session).await,
         Command::Promote(promote) => promote.run(session).await,

@@ -26,7 +26,7 @@ fn a_deployment_holds_until_it_is_promoted_or_aborted() {
     let running = |image: &str| succeeds(&daemon, RUNNING).matches(image).count();
     assert!(deploy("app:1").contains("did you mean skep.drain-delay?"));
 
-    assert!(deploy("app:2").contains("Deployment 2 holds"));
+    assert!(deploy("app:2").contains("Deployment 2 waits"));
     assert_eq!(running("app:2"), 3);
     assert!(text(&daemon.run("skep doctor")).contains("skep service promote shop_api"));
     for (line, expected) in [

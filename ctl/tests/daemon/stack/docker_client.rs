@@ -47,7 +47,7 @@ fn it_ends_a_deployment_whose_canary_holds_without_data() {
     let labels = "skep.canary: '1', skep.canary.query: up, skep.canary.min: '1'";
     let Some(daemon) = deployed(labels) else { return };
     let held = succeeds(&daemon, "V=2 skep stack deploy -c compose.yaml shop");
-    assert!(held.contains("Deployment 2 holds") && held.contains("has no data"), "{held}");
+    assert!(held.contains("Deployment 2 waits") && held.contains("has no data"), "{held}");
     succeeds(&daemon, &format!("V=3 {} {DEPLOY}", command(&daemon)));
     let history = succeeds(&daemon, "skep stack history shop");
     assert!(!history.contains("started"), "{history}");

@@ -54,6 +54,33 @@ fn a_project_is_updated_rolled_back_removed_and_finds_its_node_again() {
 }
 
 #[test]
+fn a_project_is_edited_without_its_folder() {
+    let daemon = daemon();
+    succeeds(&daemon, "skep up -q --profile debug");
+    let first = succeeds(&daemon, CONFIG);
+    assert_eq!(succeeds(&daemon, "skep stack files shop"), PROJECT);
+    succeeds(&daemon, "rm compose.yaml site.conf");
+    assert_eq!(
+        succeeds(&daemon, "skep stack redeploy --dry-run shop | tail -n 1"),
+        "No changes.\n"
+    );
+
+    succeeds(&daemon, "skep stack files shop | sed '/^    image/s/app:1/app:2/' > compose.yaml");
+    let said = succeeds(&daemon, "skep stack redeploy -q --prune --file compose.yaml shop");
+    assert_eq!(said, "Updating service shop_web\n");
+    assert_eq!(succeeds(&daemon, CONFIG), first);
+    assert!(succeeds(&daemon, "skep stack files shop compose.yaml").contains("app:2"));
+    assert!(fails(&daemon, "skep stack files shop site.conf").contains("it has compose.yaml"));
+
+    succeeds(&daemon, "skep stack rollback -q shop");
+    assert_eq!(succeeds(&daemon, "skep stack files shop"), PROJECT);
+    succeeds(&daemon, "skep service scale -d shop_web=2");
+    assert!(succeeds(&daemon, "skep stack files shop").contains("changed since deployment 3"));
+    succeeds(&daemon, "skep down -p shop");
+    assert!(fails(&daemon, "skep stack files shop").contains("has no history"));
+}
+
+#[test]
 fn nothing_of_another_profile_or_another_kind_of_stack_is_removed() {
     let daemon = daemon();
     succeeds(&daemon, "skep up -q --profile debug");

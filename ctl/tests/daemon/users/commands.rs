@@ -90,6 +90,28 @@ services:
 }
 
 #[test]
+fn only_who_may_deploy_a_stack_reads_and_edits_its_files() {
+    check(
+        &with_users(),
+        &[
+            ("echo '# a remark' >> shop.yml; skep stack deploy -q -d -c shop.yml blog", "exit 0"),
+            ("deployer: TAG=7 skep stack deploy -q -c shop.yml shop", "exit 0"),
+            ("deployer: skep stack files shop", "${TAG:-1}"),
+            ("deployer: skep stack files --format '{{.Variables}}' shop", "TAG"),
+            ("deployer: skep stack files blog", "lacks the permission 'deploy' in stack blog"),
+            ("operator: skep stack files shop", "lacks the permission 'deploy'"),
+            ("viewer: skep stack redeploy shop", "lacks the permission 'deploy'"),
+            ("deployer: TAG=7 skep stack redeploy shop", "these variables need values: TAG"),
+            ("echo TAG=7 > values; sed -i 's|data:/data|/etc:/data|' shop.yml", "exit 0"),
+            ("deployer: skep stack redeploy --env-file values --dry-run shop", "No changes."),
+            ("deployer: skep stack redeploy --env-file values --file shop.yml shop", "bind=/etc"),
+            ("skep audit --format json", "!remark"),
+            ("skep support-bundle b.tar.gz > /dev/null; tar -xzOf b.tar.gz", "!a remark"),
+        ],
+    );
+}
+
+#[test]
 fn each_role_does_its_work_and_is_named_as_the_author() {
     check(
         &with_users(),
@@ -183,7 +205,7 @@ fn a_pipeline_takes_over_a_stack_with_canaries_and_a_sticky_volume() {
             ),
             ("skep stack allow shop network=proxy aliases", "exit 0"),
             ("deployer: skep stack deploy -c shop.yml shop", "exit 0"),
-            ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "Deployment 2 holds"),
+            ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "Deployment 2 waits"),
             ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
             ("skep stack status shop", "!cancelled"),
             ("operator: skep stack promote shop", "!holds"),

@@ -54,7 +54,7 @@ const WEAKEST: [(Role, &str); 6] = [
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
         CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
-        PutSwarmImage",
+        PutSwarmImage GetDeploymentFiles",
     ),
 ];
 

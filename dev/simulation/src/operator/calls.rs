@@ -50,7 +50,7 @@ pub enum Request {
     RemoveNode(String),
     Drain(DrainRequest),
     Rebalance,
-    Deploy(DeploymentRequest),
+    Deploy(Box<DeploymentRequest>),
     TransferLeadership,
     Promote(PromoteCanariesRequest),
     Abort(AbortCanariesRequest),

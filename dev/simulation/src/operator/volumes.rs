@@ -85,8 +85,13 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
         prune: rng.random(),
         progress_deadline: Duration::from_secs(60).try_into().ok(),
         converts: false,
+        files: None,
+        reused: None,
     };
-    Call::new(format!("deploy {name}, prune: {}", request.prune), Request::Deploy(request))
+    Call::new(
+        format!("deploy {name}, prune: {}", request.prune),
+        Request::Deploy(Box::new(request)),
+    )
 }
 
 /// Stops all tasks. The stack keeps its services, because its history names them.

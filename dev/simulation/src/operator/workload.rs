@@ -116,5 +116,5 @@ fn deploy(what: String, source: Source) -> Call {
         progress_deadline: Duration::from_secs(60).try_into().ok(),
         ..Default::default()
     };
-    Call::new(what, Request::Deploy(request))
+    Call::new(what, Request::Deploy(Box::new(request)))
 }

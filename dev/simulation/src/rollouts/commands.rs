@@ -111,7 +111,7 @@ impl Command {
                     progress_deadline: Duration::from_millis(800).try_into().ok(),
                     ..Default::default()
                 };
-                Call::new(what, Request::Deploy(request))
+                Call::new(what, Request::Deploy(Box::new(request)))
             }
             Command::Label => update(&|spec| specs::set_label(spec, "note", &number.to_string())),
             Command::Scale(replicas) => {

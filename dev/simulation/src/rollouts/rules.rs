@@ -136,7 +136,7 @@ impl Episode {
 
     fn the_dry_run_has_said_what_happens(&self, now: &Observed) -> bool {
         let (Some(preview), [command]) = (&self.preview, &self.commands[..]) else { return true };
-        let holds = preview.notes.iter().any(|note| note.contains("would hold"));
+        let holds = preview.notes.iter().any(|note| note.contains("would wait at"));
         if *command == Command::RollBack && holds {
             return false;
         }

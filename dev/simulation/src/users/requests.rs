@@ -111,7 +111,7 @@ fn deploy(number: u32, rng: &mut StdRng) -> Call {
     let stack = if rng.random_bool(0.1) { OTHER_STACK } else { STACK }.to_owned();
     Call::new(
         format!("deploy {number}: {stack}"),
-        Request::Deploy(DeploymentRequest { stack, source, ..Default::default() }),
+        Request::Deploy(Box::new(DeploymentRequest { stack, source, ..Default::default() })),
     )
 }
 

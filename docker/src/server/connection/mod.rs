@@ -2,6 +2,7 @@
 //! prior knowledge (h2c).
 
 mod hijack;
+mod long_urls;
 mod stream;
 
 use std::{

@@ -19,8 +19,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// hyper refuses longer request targets.
-const REQUEST_LINE_BYTES_MAX: u64 = 64 << 10;
+use super::long_urls::{LINE_BYTES_MAX, Requests};
+
 /// Over TCP a closed connection looks like a half-closed one, so both end after this time without
 /// output.
 const HALF_CLOSED_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,6 +39,7 @@ struct Inner {
     io: BufReader<Box<dyn Io>>,
     /// Returned before anything from `io`.
     unread: Bytes,
+    requests: Requests,
     last_write: Instant,
 }
 
@@ -46,13 +47,16 @@ impl ClientStream {
     /// Waits for the first request line.
     pub async fn accept(io: impl Io) -> io::Result<ClientStream> {
         let mut io = BufReader::new(Box::new(io) as Box<dyn Io>);
-        let mut line = Vec::new();
+        let (mut line, mut requests) = (Vec::new(), Requests::default());
         // Anything but a method name, such as a TLS handshake, may have no line end. hyper refuses
         // it at once.
         if io.fill_buf().await?.first().is_some_and(u8::is_ascii_uppercase) {
-            (&mut io).take(REQUEST_LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
+            (&mut io).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line).await?;
+        } else {
+            requests.stop();
         }
-        let inner = Inner { io, unread: encode_quotes(&line), last_write: Instant::now() };
+        let unread = requests.feed(&encode_quotes(&line)).into();
+        let inner = Inner { io, unread, requests, last_write: Instant::now() };
         Ok(ClientStream(Arc::new(Mutex::new(inner))))
     }
 
@@ -61,10 +65,11 @@ impl ClientStream {
         self.0.lock().unread.starts_with(b"PRI * HTTP/2.0")
     }
 
-    /// Puts bytes back, to be read next.
+    /// Puts bytes back, to be read next. What follows is no longer HTTP.
     pub fn unread(&self, bytes: &[u8]) {
         let mut inner = self.0.lock();
-        inner.unread = [bytes, &inner.unread].concat().into();
+        let held = inner.requests.stop();
+        inner.unread = [bytes, &inner.unread, &held].concat().into();
     }
 
     /// Resolves when the client no longer waits for a response. A client that only closed its
@@ -115,9 +120,20 @@ impl AsyncRead for ClientStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut inner = self.0.lock();
-        if inner.unread.is_empty() {
-            return Pin::new(&mut inner.io).poll_read(cx, buf);
+        let inner = &mut *self.0.lock();
+        while inner.unread.is_empty() {
+            let room = buf.remaining();
+            if inner.requests.passes(room) {
+                ready!(Pin::new(&mut inner.io).poll_read(cx, buf))?;
+                inner.requests.skip(room - buf.remaining());
+                return Poll::Ready(Ok(()));
+            }
+            let input = ready!(Pin::new(&mut inner.io).poll_fill_buf(cx))?;
+            let count = input.len();
+            let output =
+                if count == 0 { inner.requests.stop() } else { inner.requests.feed(input) };
+            inner.unread = output.into();
+            Pin::new(&mut inner.io).consume(count);
         }
         let count = inner.unread.len().min(buf.remaining());
         buf.put_slice(&inner.unread.split_to(count));

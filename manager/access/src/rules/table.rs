@@ -107,6 +107,8 @@ rules! {
         OrderWildcard => admin().names::<skep::OrderWildcardRequest>();
         AddDnsZone => admin().names::<skep::AddDnsZoneRequest>();
         ListDnsZones => admin();
+        CheckDashboardRoute => admin();
+        SetDashboardRoute => admin().names::<skep::DashboardRoute>();
         RemoveDnsZone => admin().names::<skep::RemoveDnsZoneRequest>();
     }
     "skep.v1.Containers" {
@@ -131,6 +133,7 @@ rules! {
         WaitDeployment => needs(View).checks::<skep::WaitDeploymentRequest>().filters::<skep::WaitDeploymentResponse>();
         CancelDeployments => needs(Operate).checks::<skep::CancelDeploymentsRequest>();
         ClearDeployments => needs(Deploy).checks::<skep::ClearDeploymentsRequest>();
+        GetDeploymentFiles => needs(Deploy).checks::<skep::GetDeploymentFilesRequest>();
         CreateOneOff => needs(Deploy).checks::<skep::CreateOneOffRequest>();
         StartOneOff => needs(Deploy).checks::<skep::StartOneOffRequest>();
         WaitOneOff => needs(Operate).checks::<skep::WaitOneOffRequest>().filters::<skep::WaitOneOffResponse>();

@@ -8,8 +8,9 @@ use skep_objects::{
     https_route::{Claim, claims},
 };
 use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_resources::https::is_of_dashboard;
 
-use super::{Checked, Checker};
+use super::{Checked, Checker, Forbidden};
 use crate::{policy::Exception, scope::stack_in};
 
 #[derive(Default)]
@@ -41,6 +42,10 @@ impl Checker<'_> {
         new.add(spec);
         if new.claims.is_empty() && new.of_routers.is_empty() {
             return Ok(());
+        }
+        let mut names = new.claims.iter().map(|claim| &claim.name).chain(&new.of_routers);
+        if let Some(name) = names.find(|name| is_of_dashboard(self.tables, name)) {
+            return Err(Forbidden(format!("the host name {name} belongs to the dashboard")));
         }
         new.claims.iter().try_for_each(|claim| self.host(&claim.name))?;
         for stored in self.tables.all::<Service>().filter_map(|service| service.spec.as_ref()) {

@@ -2,7 +2,7 @@
 
 use skep_objects::labels::STACK;
 use skep_proto::{
-    skep::StackPolicy,
+    skep::{DashboardRoute, StackPolicy},
     swarmkit::{Annotations, Secret, SecretSpec, Service, ServiceSpec},
 };
 use skep_store::{Store, solo::lead_alone};
@@ -71,5 +71,25 @@ async fn a_deployer_takes_nothing_of_another_stack_without_a_grant() {
             assert!(refusal.contains(&format!("allow blog {needed}'")), "{labels}: {refusal}");
         }
         assert_eq!(check(needed).await, Ok(()), "{labels}");
+    }
+}
+
+#[tokio::test]
+async fn no_grant_gives_a_deployer_the_name_of_the_dashboard() {
+    let store = Store::system();
+    let _leader = lead_alone(&store);
+    let exceptions = vec!["host=swarm.a.org".to_owned()];
+    let policy = StackPolicy { stack: "blog".into(), exceptions, ..Default::default() };
+    let route = DashboardRoute { name: "swarm.a.org".into(), ..Default::default() };
+    store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();
+    store.update(|tx| skep_resources::save(tx, &route)).await.unwrap();
+    for labels in [
+        "skep.https=Swarm.a.org",
+        "skep.https=swarm.a.org/api",
+        "traefik.http.routers.blog.rule=Host(`swarm.a.org`)",
+    ] {
+        let checked = Checker::new(&store.view(), "blog").service(None, &spec("blog_web", labels));
+        let refusal = checked.expect_err(labels).to_string();
+        assert!(refusal.contains("belongs to the dashboard"), "{refusal}");
     }
 }

@@ -3,6 +3,7 @@
 mod adoption;
 mod ca;
 mod cloudflare;
+mod dashboards;
 mod dns;
 mod imports;
 mod limits;

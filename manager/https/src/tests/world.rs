@@ -110,6 +110,7 @@ impl World {
             proxies: Arc::new(proxies),
             authority: self.authority.clone(),
             dns: outside.clone(),
+            dashboard_calls: Arc::default(),
         }
     }
 

@@ -9,15 +9,15 @@ use skep_control::{
     origin::{Author, Origin},
 };
 use skep_deployer::{
-    Plan, Refused, Write,
+    Plan, Refused, Write, files,
     history::{CONTENT_BYTES_MAX, is_unfinished},
 };
 use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
     ClearDeploymentsResponse, CreateOneOffRequest, CreateOneOffResponse, Deployment,
-    DeploymentPlan, DeploymentRequest, DeploymentRequestPart, StartOneOffRequest,
-    StartOneOffResponse, WaitDeploymentRequest, WaitDeploymentResponse, WaitOneOffRequest,
-    WaitOneOffResponse, deployments_server::Deployments,
+    DeploymentPlan, DeploymentRequest, DeploymentRequestPart, GetDeploymentFilesRequest,
+    GetDeploymentFilesResponse, StartOneOffRequest, StartOneOffResponse, WaitDeploymentRequest,
+    WaitDeploymentResponse, WaitOneOffRequest, WaitOneOffResponse, deployments_server::Deployments,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
@@ -194,6 +194,19 @@ impl Deployments for DeploymentsService {
         let writes = skep_deployer::clear(&self.deployer.store.view(), &request.get_ref().stack);
         self.deployer.write(&writes.map_err(refused)?).await?;
         Ok(Response::new(ClearDeploymentsResponse {}))
+    }
+
+    async fn get_deployment_files(
+        &self,
+        request: Request<GetDeploymentFilesRequest>,
+    ) -> Result<Response<GetDeploymentFilesResponse>, Status> {
+        self.check_leader(&request)?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        let GetDeploymentFilesRequest { stack, number } = request.into_inner();
+        let view = self.deployer.store.view();
+        let found = skep_host::spawn_blocking(move || files::get(&view, &stack, number)).await;
+        let found = found.map_err(|error| Status::internal(format!("reading failed: {error}")))?;
+        found.map(Response::new).map_err(|Refused(why)| Status::not_found(why))
     }
 
     async fn create_one_off(

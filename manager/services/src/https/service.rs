@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use skep_control::query::QueryPool;
-use skep_https::{Https, HttpsError, listing, requests, route_problems};
+use skep_https::{Https, HttpsError, dashboards, listing, requests, route_problems};
 use skep_proto::skep::{
-    AcmeAccount, AddDnsZoneRequest, CertificateChange, ImportCertificateRequest,
-    ListCertificatesRequest, ListCertificatesResponse, ListDnsZonesRequest, ListDnsZonesResponse,
-    OrderWildcardRequest, RemoveCertificateRequest, RemoveDnsZoneRequest, RenewCertificateRequest,
-    SetAcmeAccountRequest, certificates_server::Certificates,
+    AcmeAccount, AddDnsZoneRequest, CertificateChange, CheckDashboardRouteResponse, DashboardRoute,
+    ImportCertificateRequest, ListCertificatesRequest, ListCertificatesResponse,
+    ListDnsZonesRequest, ListDnsZonesResponse, OrderWildcardRequest, RemoveCertificateRequest,
+    RemoveDnsZoneRequest, RenewCertificateRequest, SetAcmeAccountRequest,
+    certificates_server::Certificates,
 };
 use skep_raft_group::RaftGroup;
 use skep_store::Tx;
@@ -100,6 +101,21 @@ impl Certificates for CertificatesService {
         request: Request<RemoveCertificateRequest>,
     ) -> Reply<CertificateChange> {
         self.write(|tx| requests::remove(tx, request.get_ref())).await
+    }
+
+    async fn check_dashboard_route(
+        &self,
+        request: Request<DashboardRoute>,
+    ) -> Reply<CheckDashboardRouteResponse> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.check_dashboard(request.get_ref())?))
+    }
+
+    async fn set_dashboard_route(
+        &self,
+        request: Request<DashboardRoute>,
+    ) -> Reply<CertificateChange> {
+        self.write(|tx| dashboards::set(tx, request.get_ref())).await
     }
 
     async fn order_wildcard(

@@ -67,7 +67,7 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
     }
     notes.extend(
         autoscale_hold(tables, service)
-            .map(|why| format!("the autoscaler holds the count, because {why}")),
+            .map(|why| format!("the autoscaler does not change the replicas, because {why}")),
     );
     match job_schedule::get(tables, &service.id).map(|mut record| record.runs.pop()) {
         Ok(Some(run)) => {
@@ -88,7 +88,7 @@ pub fn of_plan(tables: &Tables, service: &Service, replaced: u64, now: SystemTim
     if let (Some(policy), Some(_), 1..) = (policy, step_message(service), replaced) {
         let steps = counted(policy.steps() as usize, "canary step");
         notes.push(format!(
-            "the update would hold at {steps}; the other tasks are replaced after the promotion"
+            "the update would wait at {steps}; the other tasks are replaced after the promotion"
         ));
     }
     notes
@@ -114,8 +114,10 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     }
     let settings = ServiceSettings::of(spec);
     if let Ok(Some(delay)) = settings.leaving_time() {
-        notes
-            .push(format!("before a planned stop, a task is leaving for {}", duration_text(delay)));
+        notes.push(format!(
+            "before Skep stops a task, proxies get {} to send its requests elsewhere",
+            duration_text(delay)
+        ));
     }
     notes.extend(
         settings.autoscale_policy().ok().flatten().map(|policy| autoscaling(&policy, spec)),

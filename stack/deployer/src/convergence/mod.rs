@@ -211,7 +211,10 @@ fn by_slot<K: Ord>(
         let was_refused = |task: &&Task| has_failed(task) && is_current(task, service, spec);
         kept_old +=
             u64::from(!runs && tasks.iter().any(is_outdated) && tasks.iter().any(was_refused));
-        let trouble = if runs { String::new() } else { trouble(tasks) };
+        // While the slot has a wanted task, the failures of an earlier spec say nothing about it.
+        let is_relevant = |task: &&Task| !there || is_current(task, service, spec);
+        let relevant = Vec::from_iter(tasks.iter().copied().filter(is_relevant));
+        let trouble = if runs { String::new() } else { trouble(&relevant) };
         if !trouble.is_empty() {
             last_trouble.clone_from(&trouble);
         }

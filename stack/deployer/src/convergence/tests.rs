@@ -291,3 +291,12 @@ fn a_removed_service_never_converges() {
     let gone = ServiceState::default();
     assert_eq!(seen(&gone, Operation::Update).1, "failed: the service was removed");
 }
+
+#[test]
+fn the_error_of_an_earlier_spec_is_not_shown_beside_a_new_task() {
+    let mut old = task(1, OLD, TaskState::Failed, TaskState::Shutdown);
+    old.status.as_mut().unwrap().err = "exit 1".into();
+    let starting = task(1, NEW, TaskState::Starting, TaskState::Running);
+    let state = service_state(replicated(1), vec![old, starting]);
+    assert_eq!(assess(&state, &Nodes::new(), Operation::Update).trouble(), "");
+}

@@ -19,6 +19,7 @@ use crate::{
     Refused, Write,
     compare::has_spec,
     content::indexes,
+    files,
     payload::StoredPayload,
     steps::is_step,
     swarm::{lasting_services, name_of, of_stack, stack_of},
@@ -242,6 +243,21 @@ impl History {
         }
     }
 
+    /// The deployment with this number, or the newest one for 0.
+    pub(crate) fn find(&self, stack: &str, number: u64) -> Result<&Record, Refused> {
+        if self.records.is_empty() {
+            return Err(Refused(format!(
+                "stack {stack} has no history; only 'skep stack deploy' records deployments"
+            )));
+        }
+        let is_wanted = |record: &&Record| number == 0 || record.deployment.number == number;
+        self.records.iter().find(is_wanted).ok_or_else(|| {
+            Refused(format!(
+                "deployment {number} of stack {stack} is not in its history; see 'skep stack history {stack}'"
+            ))
+        })
+    }
+
     /// The deployment that a rollback returns to: the last one that worked, unless it is the newest
     /// and the stack still has its services. Then the one before it that was different.
     pub fn rollback_target(&self, tables: &Tables) -> Option<&Record> {
@@ -268,8 +284,8 @@ impl History {
         self.records.extract_if(.., is_dropped).collect()
     }
 
-    /// Removes `dropped`, which were taken out of the history, with the parts that no other
-    /// deployment has.
+    /// Removes `dropped`, which were taken out of the history, with their files and the parts that
+    /// no other deployment has.
     pub(crate) fn removals(&self, tables: &Tables, dropped: &[Record]) -> Vec<Write> {
         let mut seen: BTreeSet<&str> =
             self.records.iter().map(|record| record.deployment.content_digest.as_str()).collect();
@@ -281,6 +297,7 @@ impl History {
             if !is_typed {
                 continue;
             }
+            writes.extend(files::removal(tables, deployment));
             let Deployment { stack, content_digest, content_parts, .. } = deployment;
             let mut objects = vec![skep_resources::remove::<Deployment>(tables, &deployment.key())];
             if seen.insert(content_digest) {

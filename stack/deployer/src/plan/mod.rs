@@ -7,6 +7,7 @@ mod kind;
 mod networks;
 mod protection;
 pub(crate) mod queue;
+mod reuse;
 mod versions;
 mod warnings;
 pub(crate) mod writers;
@@ -36,6 +37,7 @@ use crate::{
     cleanup::{Unused, removes_all_unused},
     compare::{action, keep_what_files_lack, take_credentials, written_spec},
     content::{indexes, name, start_order},
+    files,
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     names::STACK_LABEL,
     payload::{Kind, Payload},
@@ -132,7 +134,15 @@ pub fn plan_submitted(
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Result<Plan, Refused> {
-    let DeploymentRequest { stack, source, mut prune, progress_deadline, converts } = request;
+    let DeploymentRequest {
+        stack,
+        source,
+        mut prune,
+        progress_deadline,
+        converts,
+        mut files,
+        reused,
+    } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
             "the name of a stack must have 1 to {STACK_NAME_MAX} characters"
@@ -143,13 +153,15 @@ pub fn plan_submitted(
     let mut changes = DeploymentPlan::default();
     let mut left_in_target = Vec::new();
     let (mut content, versions, origin) = match source {
-        Some(Source::File(file)) => {
+        Some(Source::File(mut file)) => {
+            reuse::fill(tables, &stack, &history, &reused.unwrap_or_default(), &mut file)?;
             let (content, versions) = from_file(tables, &stack, file, rng)?;
             (content, versions, FILE_ORIGIN.to_owned())
         }
         Some(Source::RollbackTo(number)) => {
             let (target, content) = from_history(tables, &stack, &history, number)?;
             let number = target.number;
+            files = files::stored(tables, target).unwrap_or_default();
             left_in_target.clone_from(&target.left);
             (prune, changes.rollback_to) = (true, number);
             (content, Vec::new(), format!("rollback to {number}"))
@@ -249,6 +261,7 @@ pub fn plan_submitted(
         options,
         now,
     )?);
+    writes.extend(files::write(tables, &history.records[0].deployment, files));
     changes.deployment =
         Some(Deployment { credentials: Vec::new(), ..history.records[0].deployment.clone() });
     let earlier = history.records[1..].iter().find(|record| record.is_active());
@@ -314,25 +327,14 @@ fn from_history<'h>(
     history: &'h History,
     number: u64,
 ) -> Result<(&'h Deployment, StackContent), Refused> {
-    if history.records.is_empty() {
-        return Err(Refused(format!(
-            "stack {stack} has no history; only 'skep stack deploy' records deployments"
-        )));
-    }
-    let see = format!("see 'skep stack history {stack}'");
-    let record = match number {
-        0 => history.rollback_target(tables).ok_or_else(|| {
+    let mut record = history.find(stack, number)?;
+    if number == 0 {
+        record = history.rollback_target(tables).ok_or_else(|| {
             Refused(format!(
-                "stack {stack} has no earlier deployment that worked and was different; {see}"
+                "stack {stack} has no earlier deployment that worked and was different; see 'skep stack history {stack}'"
             ))
-        })?,
-        number => (history.records.iter().find(|record| record.deployment.number == number))
-            .ok_or_else(|| {
-                Refused(format!(
-                    "deployment {number} of stack {stack} is not in its history; {see}"
-                ))
-            })?,
-    };
+        })?;
+    }
     let number = record.deployment.number;
     let damaged = || {
         Refused(format!(

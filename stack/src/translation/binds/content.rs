@@ -42,6 +42,10 @@ pub struct File {
     pub uid: u32,
     pub gid: u32,
     pub mode: u32,
+    /// Whether the deployment before an edit has sent it as a secret.
+    pub was_secret: bool,
+    /// Whether it has no data here, and keeps what the swarm has.
+    pub is_reused: bool,
 }
 
 /// Why a path cannot be sent as files.
@@ -172,6 +176,8 @@ impl<'r> Walk<'r> {
             uid: metadata.uid(),
             gid: metadata.gid(),
             mode: metadata.mode() & 0o777,
+            was_secret: false,
+            is_reused: false,
         });
         Ok(())
     }

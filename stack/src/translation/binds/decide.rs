@@ -13,6 +13,7 @@ use super::{
     Bind, Source, below,
     content::{Content, Request, Unreadable},
     guess::{self, Purpose},
+    kept,
 };
 use crate::{ComposeProject, Context, names, tree::Node};
 
@@ -52,12 +53,22 @@ pub fn decide(
     let exists = |name: fn(&str, &Path) -> String| {
         context.volumes.contains(&name(&project.name, &source.relative))
     };
+    let file_system = &project.project.file_system;
+    let edit = file_system.edit();
+    let is_file = || match edit {
+        Some(edit) => edit.bound_path(&source.relative).is_some_and(|bound| bound.is_file),
+        None => source.absolute.is_file(),
+    };
     // A forgotten file has become a folder's volume, which cannot take the place of the file.
-    let is_folder = exists(names::folder_volume) && !source.absolute.is_file();
+    let is_folder = exists(names::folder_volume) && !is_file();
     if is_folder || exists(names::file_volume) {
         let has_files = |content: Content| !content.files.is_empty();
-        let has_content = request.read().map_or(true, |content| content.is_some_and(has_files));
+        let has_content =
+            edit.is_none() && request.read().map_or(true, |content| content.is_some_and(has_files));
         return Decision::Existing { is_file: !is_folder, has_content };
+    }
+    if let Some(edit) = edit {
+        return kept::decide(edit, file_system, source);
     }
     let outcome = if is_seeded {
         request.is_file().map(|is_file| match is_file {

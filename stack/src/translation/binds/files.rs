@@ -52,8 +52,7 @@ impl Payloads {
         report: &mut Report,
     ) {
         let shown = source.shown();
-        let is_secret =
-            |file: &File| !file.data.is_empty() && guess::is_key(&source.relative, file);
+        let is_secret = |file: &File| guess::is_secret(&source.relative, file);
         let files = Vec::from_iter(content.files.iter().map(|file| (file, is_secret(file))));
         for bind in &source.binds {
             let draft = &mut drafts[bind.service];
@@ -61,6 +60,9 @@ impl Payloads {
             for (file, is_secret) in files.iter().filter(|(file, _)| bind.shows(&file.path)) {
                 let name = names::payload(stack.name, &joined(&source.relative, &file.path));
                 let target = file_target(file, &joined(&bind.target, &file.path));
+                if file.is_reused {
+                    stack.trace.reuse(*is_secret, &name);
+                }
                 if !is_secret {
                     configs += 1;
                     self.add_config(draft, name, file, target);
@@ -181,9 +183,14 @@ fn counted(configs: usize, secrets: usize) -> String {
 }
 
 /// Lets secrets and configs be empty, as files can.
-pub fn allow_empty_payloads(objects: &mut Objects) {
-    let configs = objects.configs.iter_mut().map(|spec| (&mut spec.data, &mut spec.templating));
-    let secrets = objects.secrets.iter_mut().filter(|spec| spec.driver.is_none());
+pub fn allow_empty_payloads(stack: &Stack, objects: &mut Objects) {
+    let is_sent = |is_secret: bool, annotations: &Option<Annotations>| {
+        annotations.as_ref().is_none_or(|named| !stack.trace.is_reused(is_secret, &named.name))
+    };
+    let configs = objects.configs.iter_mut().filter(|spec| is_sent(false, &spec.annotations));
+    let configs = configs.map(|spec| (&mut spec.data, &mut spec.templating));
+    let secrets = objects.secrets.iter_mut().filter(|spec| is_sent(true, &spec.annotations));
+    let secrets = secrets.filter(|spec| spec.driver.is_none());
     let secrets = secrets.map(|spec| (&mut spec.data, &mut spec.templating));
     for (data, templating) in configs.chain(secrets).filter(|(data, _)| data.is_empty()) {
         *data = EMPTY_TEMPLATE.into();

@@ -118,8 +118,13 @@ fn is_binary(file: &File) -> bool {
     file.data.contains(&0)
 }
 
-/// Whether a file of `source` should be a secret. A wrong yes only hides it from `config inspect`.
-pub fn is_key(source: &Path, file: &File) -> bool {
+/// Whether a file of `source` is sent as a secret.
+pub fn is_secret(source: &Path, file: &File) -> bool {
+    file.was_secret || !file.data.is_empty() && is_key(source, file)
+}
+
+/// Whether a file of `source` looks like a key. A wrong yes only hides it from `config inspect`.
+fn is_key(source: &Path, file: &File) -> bool {
     let name = file.name.to_ascii_lowercase();
     let has = |mark: &&[u8]| file.data.windows(mark.len()).any(|window| window == *mark);
     KEY_EXTENSIONS.contains(&extension(&name).as_str())

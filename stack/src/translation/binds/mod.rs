@@ -1,12 +1,14 @@
 //! Bind mounts of the project's own files and folders, which no node has.
 //!
 //! `content` reads a path, and `decide` says what it is on the cluster. `files` then sends it as
-//! configs and secrets, or `volumes` gives it a volume.
+//! configs and secrets, or `volumes` gives it a volume. `kept` stands in for the project's folder
+//! in an edit.
 
 mod content;
 mod decide;
 mod files;
 mod guess;
+mod kept;
 mod volumes;
 
 use std::{
@@ -24,7 +26,12 @@ use super::{
     draft::{Draft, Mounted},
     report::Report,
 };
-use crate::{Error, Objects, forms::Entry, objects::Stack, source::cleaned};
+use crate::{
+    Error, Objects,
+    forms::Entry,
+    objects::Stack,
+    source::{cleaned, relative},
+};
 
 /// A path of the project, and its mounts.
 struct Source<'t> {
@@ -81,6 +88,7 @@ pub fn translate(
     for source in sources.values().rev() {
         let is_seeded = seeded.contains(&source.absolute);
         let decision = decide::decide(project, source, is_seeded, &decisions, context);
+        kept::note(stack, source, &decision);
         decisions.insert(&source.absolute, decision);
     }
     let places = volumes::places(stack.name, &sources, &decisions, context);
@@ -104,6 +112,12 @@ pub fn translate(
         volumes::mount_nested(stack, source, &places, drafts);
     }
     objects.seeds = volumes::seeds(&sources, &decisions, &places, context);
+    if stack.file_system.edit().is_some() {
+        for seed in objects.seeds.extract_if(.., |seed| seed.source.is_some()) {
+            let cause = format!("the new volume {} needs files of the project", seed.volume);
+            report.fail(Error::in_file("", format!("{cause}: run 'skep up' in its folder")));
+        }
+    }
     payloads.add_to(stack, objects, report);
 }
 
@@ -169,18 +183,6 @@ fn seeded(
         }
     }
     seeded
-}
-
-/// The way from a folder to a path. Both are absolute.
-fn relative(folder: &Path, path: &Path) -> PathBuf {
-    let mut up = PathBuf::new();
-    for base in folder.ancestors() {
-        if let Ok(below) = path.strip_prefix(base) {
-            return joined(&up, below);
-        }
-        up.push("..");
-    }
-    path.to_owned()
 }
 
 /// The entries strictly below a folder, each with its path from there.

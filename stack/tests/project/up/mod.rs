@@ -2,6 +2,7 @@
 
 mod binds;
 mod data;
+mod edits;
 mod fields;
 mod search;
 

@@ -99,11 +99,12 @@ impl Answer for Volumes {
     }
 }
 
-/// Looks up the paths that each image declares with `VOLUME`, for who has started this process.
+/// Looks up the paths that each image declares with `VOLUME`.
 pub async fn look_up_volumes(
     images: BTreeSet<&str>,
+    requester: &Requester,
 ) -> BTreeMap<String, Result<Volumes, LookupError>> {
-    ask_all(images, &Requester::Owner, None).await
+    ask_all(images, requester, None).await
 }
 
 /// Looks up each image. Invalid references are left out: the manager rejects them with its own

@@ -3,6 +3,7 @@
 
 use skep_objects::{https_route::claims, labels};
 use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_resources::https::is_of_dashboard;
 use skep_store::{By, Tables};
 
 use crate::control::errors::ControlError;
@@ -16,6 +17,12 @@ pub(super) fn free(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlErr
     let stored = tables.find_one::<Service>(By::Name(annotations.name.clone()));
     for known in stored.into_iter().flat_map(|service| claims_of(service)) {
         new.retain(|claim| *claim != known);
+    }
+    if let Some(claim) = new.iter().find(|claim| is_of_dashboard(tables, &claim.name)) {
+        let name = &claim.name;
+        return Err(ControlError::argument(format!(
+            "the host name {name} belongs to the dashboard; choose another one"
+        )));
     }
     let stack = labels::text(spec, labels::STACK);
     let others =

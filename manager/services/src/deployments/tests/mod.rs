@@ -3,6 +3,7 @@
 
 mod deployers;
 mod faults;
+mod files;
 mod history;
 mod kinds;
 mod one_offs;

@@ -185,7 +185,8 @@ impl Explained<'_> {
         } else if let Some(network) = reason::network_without_address(self.tables, task) {
             let name = network.name().unwrap_or_default();
             let lacks = format!("its node waits for an address in network {name}");
-            reason.text = format!("{lacks}, and starts no task of it before; {}", reason.text);
+            reason.text =
+                format!("{lacks}, and cannot start the task without one; {}", reason.text);
             vec![network.id.clone()]
         } else {
             Vec::new()

@@ -26,7 +26,7 @@ pub fn moved(tables: &Tables, report: &mut MoveReport<'_>, task: &Task) -> Optio
         let why =
             why(tables, planned.unwrap_or(TaskMove { reason: moving.reason, from, to: None }));
         let waits = moving.waits.map(|waits| format!("; {waits}")).unwrap_or_default();
-        return Some(format!("it is to move to another node: {why}{waits}"));
+        return Some(format!("it will move to another node: {why}{waits}"));
     }
     let made = made?;
     Some(format!("it replaced a task on {}: {}", hostname(tables, &made.from), why(tables, made)))

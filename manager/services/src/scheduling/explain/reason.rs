@@ -92,9 +92,9 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
             ),
             None => Reason::of("its node is preparing it"),
         },
-        TaskState::Ready if task.desired_state <= TaskState::Ready as i32 => {
-            Reason::of("it is prepared, and starts when the old task has stopped")
-        }
+        TaskState::Ready if task.desired_state <= TaskState::Ready as i32 => Reason::of(
+            "it is prepared, and starts when the old task has stopped and any restart delay is over",
+        ),
         TaskState::Ready => Reason::of("it is prepared and will start now"),
         TaskState::Starting => Reason::with(
             "it is starting",
@@ -103,7 +103,7 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
         TaskState::Running => match (is_wanted(task), leaving::delay(task)) {
             (true, _) => Reason::of("nothing to do"),
             (false, Some(delay)) => Reason::of(format!(
-                "it is leaving: clients see it as stopped, and its engine stops it after {delay}"
+                "it gets no new requests, and is stopped after the drain delay of {delay}"
             )),
             (false, None) => Reason::of("it is being stopped"),
         },

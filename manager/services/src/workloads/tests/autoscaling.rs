@@ -58,13 +58,15 @@ async fn a_query_scales_without_restarts_or_revisions_and_holds_without_data() {
         pass(600).await;
         assert_eq!(world.replicas("web"), 5);
         assert!(
-            world.explained("web").contains("holds the count, because the query returns no data")
+            world
+                .explained("web")
+                .contains("does not change the replicas, because the query returns no data")
         );
     }
     *world.metric.lock() = vec![0.0];
     pass(270).await;
     assert_eq!(world.replicas("web"), 5, "the time without data does not count as low load");
-    assert!(!world.explained("web").contains("holds the count"));
+    assert!(!world.explained("web").contains("does not change the replicas"));
     pass(60).await;
     assert_eq!(world.replicas("web"), 2);
 }

@@ -27,7 +27,7 @@ async fn each_planned_stop_waits_for_the_delay() {
         pass(88).await;
         // That is longer than a new task waits for a hung worker.
         assert_eq!((leaving(&world), world.starts("web")), (1, 2), "{stop}");
-        assert!(world.explained("web").contains("it is leaving"), "{stop}");
+        assert!(world.explained("web").contains("it gets no new requests"), "{stop}");
         pass(200).await;
         assert_eq!(
             (leaving(&world), world.running("web").len()),

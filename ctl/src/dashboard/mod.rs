@@ -1,7 +1,9 @@
 //! `skep dashboard`: the swarm in the browser.
 
+mod route;
+
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
@@ -18,25 +20,38 @@ use skep_ctl_base::{
 };
 use skep_dashboard::{Access, Hosts, Options, Password, Printed, PublicUrl, Skep};
 use skep_listener::{
-    serve_with,
+    Peer, serve_with,
     tls::{self, TlsListener},
 };
+use skep_objects::https::host_name;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
+use self::route::Route;
 use crate::{command_line, commands};
+
+const DEFAULT_PORT: u16 = 8377;
 
 /// Show the swarm in the browser, live
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep dashboard --read-only
+  skep dashboard --https swarm.example.org
   skep dashboard --users-only --url https://swarm.example.org
   skep dashboard --listen 0.0.0.0:8377 --tls-cert c.pem --tls-key k.pem --password-file p")]
 pub struct Dashboard {
     /// Listen address; other addresses than loopback need TLS or --url, and a password or
-    /// --users-only
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8377")]
-    listen: SocketAddr,
+    /// --users-only [default: 127.0.0.1:8377; with --https, port 8377 of all addresses]
+    #[arg(long, value_name = "IP:PORT")]
+    listen: Option<SocketAddr>,
+    /// Serve it under this host name through Skep's proxy, with a certificate; implies --users-only
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_parser = host_name,
+        conflicts_with_all = ["tls_cert", "tls_key", "password_file", "url"]
+    )]
+    https: Option<String>,
     /// Offer no actions
     #[arg(long)]
     read_only: bool,
@@ -63,18 +78,14 @@ pub struct Dashboard {
 
 impl Dashboard {
     /// Serves until the process is ended.
-    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
-        let has_links = self.password_file.is_none() && !self.users_only;
-        let is_safe = (self.tls_cert.is_some()
-            || self.url.as_ref().is_some_and(PublicUrl::is_https))
-            && !has_links;
-        if !self.listen.ip().is_loopback() && !is_safe {
-            return Err(Failure::Usage(format!(
-                "--listen {}: anyone who can reach it controls the swarm; add --tls-cert, --tls-key and --password-file, or use a \
-                 loopback address. --users-only can replace the password, and behind a proxy --url https://… the certificate",
-                self.listen
-            )));
+    pub async fn run(mut self, target: &Target, timeout: Duration) -> Result<(), Failure> {
+        if let Some(name) = &self.https {
+            let url = format!("https://{name}").parse::<PublicUrl>();
+            self.url = Some(url.map_err(|error| Failure::Usage(error.to_string()))?);
+            self.users_only = true;
         }
+        let has_links = self.password_file.is_none() && !self.users_only;
+        self.check_listen(has_links)?;
         let refused = |error: tls::TlsError| Failure::Invalid(error.to_string());
         let (acceptor, hosts) = match (&self.tls_cert, &self.tls_key) {
             (Some(cert), Some(key)) => {
@@ -98,12 +109,21 @@ impl Dashboard {
             }
         };
         let connection = target.open_as(DASHBOARD_USER_AGENT, timeout).await?;
-        let listener = TcpListener::bind(self.listen).await.map_err(|error| {
-            let text =
-                format!("cannot listen on {}: {error}; choose another --listen", self.listen);
-            Failure::Invalid(text)
+        let route = match &self.https {
+            Some(name) => Some(Route::new(&connection, name).await?),
+            None => None,
+        };
+        let ip = route.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), Route::default_listen_ip);
+        let listen = self.listen.unwrap_or(SocketAddr::new(ip, DEFAULT_PORT));
+        let listener = TcpListener::bind(listen).await.map_err(|error| {
+            Failure::Invalid(format!("cannot listen on {listen}: {error}; choose another --listen"))
         })?;
         let address = listener.local_addr()?;
+        let (acceptor, is_routed) =
+            (route.as_ref().map(Route::acceptor).or(acceptor), route.is_some());
+        if let Some(route) = route {
+            tokio::spawn(route.keep(address));
+        }
         let url = hosts.origin(&shown(address).to_string());
         let behind_proxy =
             if self.url.is_some() { format!(" (listening on {address})") } else { String::new() };
@@ -115,7 +135,14 @@ impl Dashboard {
         let dashboard = skep_dashboard::Dashboard::start(channel, options);
 
         tokio::spawn(print_links(url, behind_proxy, printed, has_links, !self.no_browser));
-        let answer = move |request| dashboard.clone().answer(request);
+        let answer = move |mut request: http::Request<_>| {
+            if is_routed {
+                // Only proxies can connect, so the address that they forward is trusted as that of
+                // a proxy on this machine is.
+                request.extensions_mut().insert(Peer(Some(Ipv4Addr::LOCALHOST.into())));
+            }
+            dashboard.clone().answer(request)
+        };
         // It has nothing to save, so it runs until a signal ends it.
         let forever = CancellationToken::new();
         match acceptor {
@@ -123,6 +150,23 @@ impl Dashboard {
             Some(tls) => serve_with(answer, TlsListener::new(listener, tls), forever).await,
         }
         Ok(())
+    }
+
+    fn check_listen(&self, has_links: bool) -> Result<(), Failure> {
+        let Some(listen) = self.listen else { return Ok(()) };
+        if self.https.is_some() && listen.ip().is_loopback() {
+            return Err(Failure::Usage(format!(
+                "--listen {listen}: the proxies cannot reach a loopback address; leave it out"
+            )));
+        }
+        let has_tls = self.tls_cert.is_some() || self.url.as_ref().is_some_and(PublicUrl::is_https);
+        if listen.ip().is_loopback() || has_tls && !has_links {
+            return Ok(());
+        }
+        Err(Failure::Usage(format!(
+            "--listen {listen}: anyone who can reach it controls the swarm; add --tls-cert, --tls-key and --password-file, or use a \
+             loopback address. --users-only can replace the password, and behind a proxy --url https://… the certificate"
+        )))
     }
 }
 

@@ -1,0 +1,130 @@
+//! `skep stack files`: the Compose files that the swarm keeps with each deployment.
+
+use std::{collections::BTreeSet, path::Path};
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    output::{Format, InspectOptions},
+    session::Session,
+};
+use skep_proto::skep::{GetDeploymentFilesRequest, GetDeploymentFilesResponse, ProjectFiles};
+use tonic::Code;
+
+/// Print the Compose files of a deployment, as they were written
+///
+/// The swarm keeps them without the values of variables and the content of secrets. Only those who
+/// may deploy the stack can read them. Of several files, each gets a comment with its path.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep stack files shop
+  skep stack files --deployment 3 shop compose.yaml")]
+pub struct Files {
+    /// Number of the deployment in 'skep stack history' [default: the newest]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    deployment: Option<u64>,
+    /// Output format: json, or a template such as '{{.Variables}}' [default: the files' text]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+    /// Path of one file in the project [default: all]
+    file: Option<String>,
+}
+
+/// The files of a deployment.
+pub struct Kept {
+    pub number: u64,
+    pub files: ProjectFiles,
+    has_changed_since: bool,
+}
+
+impl Kept {
+    /// Gets the files, or says why there are none. Warns if they no longer describe the stack.
+    pub async fn get(
+        connection: &Connection,
+        stack: &str,
+        number: Option<u64>,
+    ) -> Result<Kept, Failure> {
+        let request =
+            GetDeploymentFilesRequest { stack: stack.to_owned(), number: number.unwrap_or(0) };
+        let reply =
+            connection.deployments().get_deployment_files(connection.request(request)).await;
+        let reply = reply.map_err(|status| match status.code() {
+            Code::NotFound => Failure::Invalid(one_line(status.message())),
+            Code::Unimplemented => Failure::Invalid(
+                "this manager or the leader is a stock or older one, which keeps no files; \
+                 upgrade all managers"
+                    .into(),
+            ),
+            _ => Failure::call("read the files")(status),
+        })?;
+        let GetDeploymentFilesResponse { number, files, has_changed_since } = reply.into_inner();
+        if has_changed_since {
+            eprintln!(
+                "Warning: the services of {} have changed since deployment {number}, and its files do not have these changes",
+                one_line(stack)
+            );
+        }
+        Ok(Kept { number, files: files.unwrap_or_default(), has_changed_since })
+    }
+
+    /// The paths and texts, the main files first.
+    fn texts(&self) -> Vec<(&String, &String)> {
+        let position = |path| self.files.main_paths.iter().position(|main| main == path);
+        let mut texts = Vec::from_iter(&self.files.texts);
+        texts.sort_by_key(|(path, _)| position(*path).unwrap_or(usize::MAX));
+        texts
+    }
+
+    fn json(&self, texts: &[(&String, &String)]) -> Value {
+        let files = &self.files;
+        let shown = texts.iter().map(|(path, text)| {
+            json!({ "Path": path, "Content": text, "IsCompose": files.main_paths.contains(path) })
+        });
+        let declared = files.payloads.iter().map(|origin| Path::new(&origin.file));
+        let declared = declared.map(|path| path.strip_prefix(&files.folder).unwrap_or(path));
+        let bound = files.bound_paths.iter().filter(|bound| !bound.is_volume);
+        let reused = declared.chain(bound.map(|bound| Path::new(&bound.path)));
+        let reused = reused.filter_map(Path::to_str).filter(|path| !path.is_empty());
+        json!({
+            "Deployment": self.number,
+            "Kind": if files.is_compose { "project" } else { "stack" },
+            "Files": Vec::from_iter(shown),
+            "Variables": files.variables,
+            "Withheld": files.withheld_paths,
+            "Reused": BTreeSet::from_iter(reused),
+            "ChangedSince": self.has_changed_since,
+        })
+    }
+}
+
+impl Files {
+    /// Prints the files.
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let kept = Kept::get(&session.connection, &self.stack, self.deployment).await?;
+        let mut texts = kept.texts();
+        if let Some(file) = &self.file {
+            let paths = Vec::from_iter(texts.iter().map(|(path, _)| path.as_str())).join(", ");
+            texts.retain(|(path, _)| *path == file.trim_start_matches("./"));
+            if texts.is_empty() {
+                let text = format!("deployment {} has no file {file}; it has {paths}", kept.number);
+                return Err(Failure::Invalid(one_line(&text)));
+            }
+        }
+        if let Some(format) = self.format {
+            return session.output.inspect(&[kept.json(&texts)], &InspectOptions { format });
+        }
+        if let [(_, text)] = texts[..] {
+            return session.output.raw(text.as_bytes());
+        }
+        for (path, text) in texts {
+            session.output.line(format!("--- # {}", one_line(path)))?;
+            session.output.raw(format!("{}\n", text.trim_end_matches('\n')).as_bytes())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,74 @@
+//! `skep stack redeploy`: deploys the kept files of a stack again, after an edit.
+
+use bytes::Bytes;
+use skep_ctl_base::{
+    console::uploads, errors::Failure, input, name_arg::NameArg, session::Session,
+};
+use skep_stack::{Edit, Edited};
+
+use super::{Deploy, RolloutOptions, builds::ProjectBuilds, files::invalid, kept::Kept};
+use crate::project::{Login, Up};
+
+/// Deploy the files of 'skep stack files' again, with your changes
+///
+/// It needs no project folder, and builds nothing. Secrets, configs, mounted files and built images
+/// stay as in that deployment, unless you supply their files. The command names the variables and
+/// the files that it lacks. The exit code of --dry-run is 10 if there are changes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep stack redeploy --file compose.yaml --dry-run shop
+  skep stack redeploy --file compose.yaml --file app.env --env-file values.env shop")]
+pub struct Redeploy {
+    /// Number of the deployment whose files are used [default: the newest]
+    #[arg(long, help_heading = HEADING, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    deployment: Option<u64>,
+    /// File that replaces or adds the one with the same path in the project
+    #[arg(long = "file", help_heading = HEADING, value_name = "PATH")]
+    files: Vec<String>,
+    /// File with the values of the variables
+    #[arg(long, help_heading = HEADING, value_name = "FILE")]
+    env_file: Option<String>,
+    /// Remove services that are no longer in the file
+    #[arg(long)]
+    prune: bool,
+    /// Send the credentials of 'docker login' to the engines
+    #[arg(long, help_heading = "Registry")]
+    with_registry_auth: bool,
+    #[command(flatten)]
+    rollout: RolloutOptions,
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+}
+
+const HEADING: &str = "Files";
+
+impl Redeploy {
+    /// Deploys the stack with the meaning that the files had, or shows what would change.
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
+        let Redeploy { deployment, files, env_file, prune, with_registry_auth, rollout, stack } =
+            self;
+        let read = |path: &str| input::payload(path).map(|data| Bytes::copy_from_slice(&data));
+        let variables = env_file.as_deref().map(read).transpose()?;
+        let files = files.into_iter().map(|path| read(&path).map(|data| (path, data)));
+        let files = files.collect::<Result<_, _>>()?;
+        // Without any upload, the dashboard would send the logins of its own machine.
+        let sends_login = with_registry_auth && uploads().is_none_or(|all| !all.is_empty());
+        let kept = Kept::get(&session.connection, &stack, deployment).await?;
+        let (images, ignored) =
+            (kept.files.built_images.clone(), kept.files.ignored_fields.clone());
+        let edit = Edit { deployment: kept.number, kept: kept.files, files, variables };
+        match edit.load(&stack).map_err(invalid)? {
+            Edited::Stack(mut project) => {
+                ProjectBuilds::of(&project, &stack)?.use_images(&mut project, images);
+                let deploy = Deploy::of_edit(&stack, prune, sends_login, rollout);
+                deploy.deploy(session, *project).await
+            }
+            Edited::Compose(mut project) => {
+                ProjectBuilds::of(project.files(), &stack)?.use_images(project.files_mut(), images);
+                let login = if sends_login { Login::Required } else { Login::None };
+                Up::of_edit(ignored, prune, rollout).deploy(session, *project, login).await
+            }
+        }
+    }
+}

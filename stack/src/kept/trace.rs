@@ -1,0 +1,57 @@
+//! Notes what a project reads while it is loaded and translated.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use skep_proto::skep::{BoundPath, PayloadOrigin};
+use zeroize::Zeroizing;
+
+/// Its clones share the notes. Noting the same twice changes nothing.
+#[derive(Clone, Default)]
+pub struct Trace(Arc<Mutex<Noted>>);
+
+/// Secrets and configs are known by whether they are secrets, and by their names.
+#[derive(Default)]
+pub struct Noted {
+    /// The Compose files, by the paths by which they were opened.
+    pub texts: BTreeMap<PathBuf, Zeroizing<String>>,
+    /// The absolute paths of the files that an edit has opened.
+    pub opened: BTreeSet<PathBuf>,
+    /// The variables that were looked up and had a value.
+    pub set: BTreeSet<String>,
+    /// Those that had none.
+    pub unset: BTreeSet<String>,
+    pub payloads: BTreeMap<(bool, String), PayloadOrigin>,
+    pub reused: BTreeSet<(bool, String)>,
+    pub bound_paths: BTreeMap<String, BoundPath>,
+    pub built_images: BTreeMap<String, String>,
+}
+
+impl Trace {
+    pub fn lock(&self) -> MutexGuard<'_, Noted> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn variable(&self, name: &str, is_set: bool) {
+        let mut noted = self.lock();
+        let names = if is_set { &mut noted.set } else { &mut noted.unset };
+        if !names.contains(name) {
+            names.insert(name.to_owned());
+        }
+    }
+
+    pub fn bound_path(&self, bound: BoundPath) {
+        self.lock().bound_paths.insert(bound.path.clone(), bound);
+    }
+
+    pub fn reuse(&self, is_secret: bool, name: &str) {
+        self.lock().reused.insert((is_secret, name.to_owned()));
+    }
+
+    pub fn is_reused(&self, is_secret: bool, name: &str) -> bool {
+        self.lock().reused.contains(&(is_secret, name.to_owned()))
+    }
+}

@@ -1,0 +1,70 @@
+//! An edit has no project folder. Its paths stay what the deployment before has made of them.
+
+use std::{io::Read as _, path::PathBuf};
+
+use skep_proto::skep::{BoundPath, bound_path};
+
+use super::{
+    Source,
+    content::{Content, File, joined},
+    decide::Decision,
+    guess,
+};
+use crate::{kept::Edit, objects::Stack, source::FileSystem};
+
+/// Notes what an edit needs to know about a path. A volume with content shows itself.
+pub fn note(stack: &Stack, source: &Source, decision: &Decision) {
+    let mut bound = BoundPath { path: source.relative.display().to_string(), ..Default::default() };
+    match decision {
+        Decision::Empty(_) => bound.is_volume = true,
+        Decision::Files(content) => {
+            let file = |file: &File| bound_path::File {
+                path: file.path.display().to_string(),
+                uid: file.uid,
+                gid: file.gid,
+                mode: file.mode,
+                is_secret: guess::is_secret(&source.relative, file),
+            };
+            let folders = content.empty_folders.iter();
+            bound.is_file = content.is_file;
+            bound.files = content.files.iter().map(file).collect();
+            bound.empty_folders = folders.map(|folder| folder.display().to_string()).collect();
+        }
+        Decision::Existing { .. } | Decision::Copied { .. } | Decision::Refused(_) => return,
+    }
+    stack.trace.bound_path(bound);
+}
+
+/// The decision for a path that is no volume yet.
+pub fn decide(edit: &Edit, file_system: &FileSystem, source: &Source) -> Decision {
+    let Some(bound) = edit.bound_path(&source.relative) else {
+        return Decision::Refused(format!(
+            "the swarm does not have {}: run 'skep up' in the project's folder, or use a named \
+             volume",
+            source.shown()
+        ));
+    };
+    if bound.is_volume {
+        return Decision::Empty(None);
+    }
+    let file = |kept: &bound_path::File| {
+        let (path, mut data) = (joined(&source.absolute, kept.path.as_ref()), Vec::new());
+        let read = file_system.open(&path).and_then(|mut file| file.read_to_end(&mut data));
+        File {
+            path: PathBuf::from(&kept.path),
+            name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            data: data.into(),
+            uid: kept.uid,
+            gid: kept.gid,
+            mode: kept.mode,
+            was_secret: kept.is_secret,
+            is_reused: read.is_err(),
+        }
+    };
+    Decision::Files(Content {
+        is_file: bound.is_file,
+        files: bound.files.iter().map(file).collect(),
+        empty_folders: bound.empty_folders.iter().map(PathBuf::from).collect(),
+        is_open: false,
+    })
+}

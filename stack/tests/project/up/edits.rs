@@ -1,0 +1,49 @@
+//! Edits of a project without its folder.
+
+use skep_stack::{Context, Edited, load_project};
+
+use crate::{Files, edits::edit};
+
+const COMPOSE: &str = "
+services:
+  web:
+    image: app
+    volumes: ['./conf:/conf:ro', '${PWD}/site.conf:/site.conf:ro', ./data:/data, ./logs:/logs]
+";
+
+#[test]
+fn mounted_paths_stay_what_they_were_and_no_new_one_is_read() {
+    let files = Files::new(&[
+        ("compose.yaml", COMPOSE),
+        ("conf/a.conf", "a"),
+        ("conf/empty", ""),
+        ("conf/tls", "PRIVATE KEY-----hunter2"),
+        ("site.conf", "site"),
+        ("data/first", "seeded"),
+        ("other.conf", "other"),
+    ]);
+    let project = load_project(&files.search()).unwrap();
+    project.translate(&Context::default()).unwrap();
+    let (kept, up) = (project.files().kept_files(), files.up());
+    assert!(kept.variables.is_empty() && !format!("{kept:?}").contains("hunter2"), "{kept:?}");
+    let edited = |files: &[(&str, &str)]| match edit(&kept, files, "").unwrap() {
+        Edited::Compose(project) => project,
+        Edited::Stack(_) => panic!("a stack"),
+    };
+
+    let project = edited(&[("conf/a.conf", "new")]);
+    let objects = project.translate(&up.deployed()).unwrap().objects;
+    assert!(objects.services == up.objects.services && objects.seeds.is_empty());
+    let sent = objects.configs.iter().map(|spec| &spec.data).filter(|data| !data.is_empty());
+    assert_eq!(Vec::from_iter(sent), ["new"]);
+    let reused = project.files().reused_payloads().unwrap();
+    assert_eq!((reused.secrets.len(), reused.configs.len()), (1, 2));
+
+    let refusal = |compose: &str, context: &Context| {
+        edited(&[("compose.yaml", compose)]).translate(context).err().unwrap().remove(0).cause
+    };
+    let other = refusal(&COMPOSE.replace("site.conf:/", "other.conf:/"), &up.deployed());
+    assert!(other.contains("the swarm does not have ./other.conf"), "{other}");
+    let without_volume = refusal(COMPOSE, &Context::default());
+    assert!(without_volume.contains("the swarm does not have ./data"), "{without_volume}");
+}

@@ -87,8 +87,11 @@ async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificat
     let replaces =
         record.issued.as_ref().filter(|_| record.has_window).map(|issued| &*issued.chain);
     let url = match https.authority.order(account, &record.name, replaces).await {
-        // Another account has ordered it, or it was replaced before the swarm was restored.
-        Err(HttpsError::Refused(_) | HttpsError::Invalid(_)) if replaces.is_some() => {
+        // Another account has ordered it, or it was replaced before the swarm was restored. A CA
+        // that does not know the certificate may also answer with a server error.
+        Err(HttpsError::Refused(_) | HttpsError::Invalid(_) | HttpsError::Unavailable(_))
+            if replaces.is_some() =>
+        {
             https.authority.order(account, &record.name, None).await
         }
         outcome => outcome,

@@ -50,6 +50,8 @@ pub struct State {
     pub limited_until: i64,
     pub refusals: usize,
     pub busy_until: i64,
+    /// Whether an order that names the certificate that it replaces gets a server error.
+    pub fails_replacements: bool,
     pub zones: Zones,
     /// Renewal windows by chain.
     pub windows: BTreeMap<String, Range<i64>>,
@@ -111,6 +113,9 @@ impl Authority for Outside {
                     detail: "later".into(),
                     seconds: 60,
                 });
+            }
+            if state.fails_replacements && replaces.is_some() {
+                return Err(HttpsError::Unavailable("the CA has failed".into()));
             }
             let url = state.orders.len().to_string();
             let step = Ok(Step::Challenge {

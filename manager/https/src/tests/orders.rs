@@ -96,14 +96,25 @@ async fn a_check_that_fails_behind_nat_only_delays_the_order() {
 
 #[tokio::test(start_paused = true)]
 async fn the_renewal_is_in_the_window_of_the_ca() {
+    assert!(renews_as_replacement(World::new().await).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ca_that_fails_to_find_the_old_certificate_does_not_delay_the_renewal() {
     let world = World::new().await;
+    world.outside.state.lock().fails_replacements = true;
+    assert!(!renews_as_replacement(world).await);
+}
+
+/// Checks that the renewal is in the CA's window.
+async fn renews_as_replacement(world: World) -> bool {
     world.deploy("web", &["skep.https=a.org"]).await;
     pass(10).await;
     let chain = world.served_chains().await.remove(0);
     world.outside.state.lock().windows.insert(chain, START + 8 * HOUR..START + 9 * HOUR);
     pass(10 * HOUR).await;
     assert!((8 * HOUR..9 * HOUR + 5).contains(&world.orders("a.org")[1]));
-    assert!(world.outside.state.lock().orders[1].is_replacement);
+    world.outside.state.lock().orders[1].is_replacement
 }
 
 #[tokio::test(start_paused = true)]

@@ -73,7 +73,8 @@ fn exec_and_run_know_the_names_in_the_file() {
     succeeds(&daemon, "skep up -q");
     // Simulated workers have no containers, so the command gets as far as the node.
     let said = text(&daemon.run("skep exec web.1 true"));
-    assert!(said.contains("in shop_web.1 on worker-1"), "{said}");
+    let node = succeeds(&daemon, NODES);
+    assert!(said.contains(&format!("in shop_web.1 on {}", node.trim())), "{said}");
     let said = text(&daemon.run("skep run debug true"));
     assert!(said.contains("'skep up --profile NAME'"), "{said}");
 }

@@ -46,8 +46,17 @@ impl Core {
             self.peers.mark_reachable(from);
         }
         self.note_pre_vote(&message);
+        let asks_for_vote = message.get_msg_type() == MessageType::MsgRequestVote;
+        let waited =
+            (self.raw.raft.state != StateRole::Leader).then_some(self.raw.raft.election_elapsed);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft did not take a message: {error}");
+        }
+        // Raft restarts the election timer at each new term, the paper only at a granted vote
+        // (figure 2). Otherwise a candidate whose log is behind could keep this member from
+        // campaigning.
+        if let Some(ticks) = waited.filter(|_| asks_for_vote && self.raw.raft.vote != from.0) {
+            self.raw.raft.election_elapsed = ticks;
         }
         if let Some(progress) = self.raw.raft.prs().get(from.0) {
             self.peers.mark_progress(from, progress.matched);

@@ -42,3 +42,23 @@ fn another_member_leads_after_the_leader_is_silent() {
     assert_eq!(group.status(0).role, Role::Follower);
     assert_eq!(group.members[0].recorder.entries(), ["before", "after"]);
 }
+
+#[test]
+fn a_candidate_whose_log_is_behind_does_not_delay_the_one_that_can_win() {
+    let mut group = Group::with(3, |config| config.timing.pre_vote = false);
+    group.isolate(2);
+    group.propose(0, &["only two have it"]);
+    group.heal();
+    group.isolate(0);
+    // The member that is behind has a much shorter timeout, so it always campaigns first.
+    for _ in 0..10 * group.members[1].config.timing.election_ticks {
+        for place in [2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 1] {
+            group.members[place].core.tick();
+            group.run();
+            if group.status(1).role == Role::Leader {
+                return;
+            }
+        }
+    }
+    panic!("no leader after ten election timeouts");
+}

@@ -15,9 +15,12 @@ use rand::seq::SliceRandom as _;
 use skep_agent::Dial;
 use skep_node::node::Node;
 use skep_oci::piece;
-use skep_proto::skep::{Blob, BlobPiece, PullBlobRequest, image_files_client::ImageFilesClient};
+use skep_proto::skep::{
+    Blob, BlobPiece, PullBlobRequest, image_files_client::ImageFilesClient,
+    image_files_server::ImageFiles as _,
+};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 /// How long a manager may take to begin with a blob, and to send the next piece. It reads what
 /// comes before an offset too.
@@ -69,11 +72,15 @@ impl Managers for Connections {
     }
 
     async fn pull(&self, addr: &str, request: PullBlobRequest) -> Result<Pieces, Status> {
+        let manager = self.node.upgrade().and_then(|node| node.manager());
+        if let Some(manager) = manager.filter(|it| it.advertised_addr().as_deref() == Some(addr)) {
+            let pieces = manager.image_files().pull_blob(Request::new(request)).await?;
+            return Ok(pieces.into_inner().boxed());
+        }
         let channel = self.dial.dial(addr).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        let compress = self.own_addr().as_deref() != Some(addr);
         let mut client = ImageFilesClient::new(channel);
-        let pieces = client.pull_blob(PullBlobRequest { compress, ..request }).await?;
+        let pieces = client.pull_blob(PullBlobRequest { compress: true, ..request }).await?;
         *self.last_good.lock() = addr.to_owned();
         Ok(pieces.into_inner().boxed())
     }

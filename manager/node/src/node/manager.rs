@@ -134,6 +134,7 @@ pub struct Manager {
     diagnosis: DiagnosisService,
     access: Arc<Access>,
     user_port: Arc<UserPort>,
+    images: skep_images::Images,
     /// Cancelled if no other manager will be left to lead when this one stops.
     handover: CancellationToken,
 }
@@ -335,6 +336,11 @@ impl Manager {
     /// The part of the listener that is for users.
     pub fn user_port(&self) -> &UserPort {
         &self.user_port
+    }
+
+    /// The files of the swarm's images, for callers in this process.
+    pub fn image_files(&self) -> &impl skep_proto::skep::image_files_server::ImageFiles {
+        &self.images
     }
 
     /// The raft node.

@@ -266,6 +266,7 @@ impl Frontend {
             diagnosis: diagnosis.clone(),
             access: access.clone(),
             user_port: self.user_port,
+            images: context.images.clone(),
             handover: Default::default(),
         });
         let settings = SettingsSync {

@@ -104,7 +104,9 @@ pub fn key(prompt: &str, prefix: &str) -> Result<Zeroizing<String>, Failure> {
 /// A URL with a secret in it, read like a [`key`]. Unlike a key, it may have commas.
 pub fn url(prompt: &str) -> Result<Zeroizing<String>, Failure> {
     let failed = |source| no_text("the URL", source);
-    let line = if io::stdin().is_terminal() {
+    let line = if crate::console::is_captured() {
+        skep_input::read_key(io::BufReader::new(open("-")?)).map_err(failed)?
+    } else if io::stdin().is_terminal() {
         Some(Zeroizing::new(rpassword::prompt_password(prompt).map_err(|e| failed(e.into()))?))
     } else {
         skep_input::read_key(io::stdin().lock()).map_err(failed)?

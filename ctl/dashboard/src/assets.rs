@@ -20,19 +20,23 @@ macro_rules! assets {
 pub const INDEX: Asset = Asset { name: "index.html", content: include_bytes!("../web/index.html") };
 
 const ALL: &[Asset] = assets! {
-    "actions/action.js" "actions/nodes.js" "actions/resources.js" "actions/services.js"
-    "actions/stacks.js" "actions/users.js" "actions/volumes.js" "axes.js" "command.js" "dialog.js"
-    "difference.js" "dom.js" "fields.js" "files.js" "frame.js" "health.js" "icon.svg" "icons.js"
-    "keys.js" "layout.css" "live.js" "main.js" "pages.css" "pages.js" "pages/audit.js"
-    "pages/backups.js" "pages/certificates.js" "pages/events.js" "pages/explanation.js"
-    "pages/history.js" "pages/logs.js" "pages/managers.js" "pages/networks.js" "pages/node.js"
-    "pages/nodes.js" "pages/overview.js" "pages/payloads.js" "pages/repository.js"
-    "pages/service.js" "pages/services.js" "pages/spec.js" "pages/stacks.js" "pages/task.js"
-    "pages/tasks.js" "pages/topology.js" "pages/usage.js" "pages/users.js" "pages/volumes.js"
-    "palette.js" "parts.css" "parts.js" "plot.js" "preview.js" "problems.js" "range.js"
-    "remedies.js" "route.js" "session.js" "shell.js" "signin.js" "swarm.js" "table.js"
-    "terminal-keys.js" "terminal-session.js" "terminal.css" "terminal.js" "theme.css"
-    "topology-draw.js" "topology-layout.js" "types.js" "words.js"
+    "actions/action.js" "actions/backups.js" "actions/deploy.js" "actions/editor.js"
+    "actions/nodes.js" "actions/notifications.js" "actions/resources.js" "actions/services.js"
+    "actions/sites.js" "actions/stacks.js" "actions/users.js" "actions/volumes.js"
+    "applications.css" "axes.js" "command.js" "dialog.js" "difference.js" "dom.js" "fields.js"
+    "files.js" "frame.js" "health.js" "icon.svg" "icons.js" "keys.js" "layout.css" "live.js"
+    "main.js" "pages.css" "pages.js" "pages/applications.js" "pages/audit.js" "pages/backups.js"
+    "pages/certificates.js" "pages/data.js" "pages/events.js" "pages/explanation.js"
+    "pages/history.js" "pages/images.js" "pages/logs.js" "pages/managers.js" "pages/networks.js"
+    "pages/node.js" "pages/nodes.js" "pages/notifications.js" "pages/overview.js"
+    "pages/payloads.js" "pages/repository.js" "pages/service.js" "pages/services.js"
+    "pages/sites.js" "pages/spec.js" "pages/stack.js" "pages/stacks.js" "pages/task.js"
+    "pages/tasks.js" "pages/tiles.js" "pages/topology.js" "pages/usage.js" "pages/users.js"
+    "pages/volumes.js" "palette.js" "parts.css" "parts.js" "plot.js" "preview.js" "problem-list.js"
+    "problems.js" "range.js" "remedies.js" "route.js" "session.js" "shell.js" "signin.js"
+    "stacks.js" "swarm.js" "table.js" "terminal-keys.js" "terminal-session.js" "terminal.css"
+    "terminal.js" "text-difference.js" "theme.css" "topology-draw.js" "topology-layout.js"
+    "types.js" "words.js"
 };
 
 /// The file of this name.

@@ -26,6 +26,7 @@ const TAIL_MAX: i64 = 10_000;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct LogsQuery {
+    /// IDs, with commas.
     service: String,
     task: String,
     tail: i64,
@@ -37,7 +38,7 @@ pub async fn follow(
     Extension(browser): Extension<Browser>,
     Query(query): Query<LogsQuery>,
 ) -> Response {
-    let ids = |id: String| if id.is_empty() { Vec::new() } else { vec![id] };
+    let ids = |ids: String| ids.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
     let selector = LogSelector {
         service_ids: ids(query.service),
         task_ids: ids(query.task),

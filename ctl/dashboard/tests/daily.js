@@ -1,5 +1,6 @@
 // A day's work on two machines with real engines, as an administrator, a deployer and a viewer. `skep` only creates the users
-// and checks results. IMAGE is a busybox image, and FIRST and SECOND are the machines.
+// and checks results. IMAGE is a busybox image, FIRST and SECOND are the machines, and the swarm has a repository
+// for backups.
 
 import assert from 'node:assert/strict';
 
@@ -27,7 +28,7 @@ const DATABASE = `services:
     command: sleep 9999
     stop_signal: KILL
     volumes: [data:/data]
-    deploy: {labels: [skep.sticky=true], update_config: {monitor: 100ms}}
+    deploy: {labels: [skep.volume-backup=files], update_config: {monitor: 100ms}}
 volumes: {data: {}}
 `;
 
@@ -85,6 +86,7 @@ async function deployAndRepair(page) {
   assert.match(await dialog.locator('.output').innerText(), /\+ service shop_app[^]*PASSWORD=•/);
   await confirm(dialog);
 
+  await page.getByRole('log').getByText('ERR bad MODE').first().waitFor();
   await visit(page, '/');
   await page.locator('.problems li.bad', { hasText: 'shop_app' }).getByRole('link', { name: 'Logs' }).click();
   await page.getByText('ERR bad MODE', { exact: true }).first().waitFor();
@@ -100,10 +102,34 @@ async function deployAndRepair(page) {
   await state(page, 'running, 2/2');
   await confirm(await review(page, /^Edit variables/, { Variables: 'RELEASE=2' }));
   await visit(page, '/');
-  await page.getByText('waiting for promotion').waitFor();
+  await page.getByText('waiting for promotion').first().waitFor({ state: 'attached' });
   await confirm(await review(page, /^Promote/));
   await visit(page, '/services/shop_web');
   await state(page, 'running, 2/2');
+
+  await visit(page, '/stacks/shop');
+  await page.getByRole('table', { name: 'Deployments' }).getByText('deployer').waitFor();
+  await page.getByRole('button', { name: 'Edit', exact: true }).first().click();
+  assert.equal(await page.getByLabel(/^compose.yaml/).inputValue(), APP);
+}
+
+/** @param {Page} page */
+async function backUpAndRestore(page) {
+  await visit(page, '/stacks/store');
+  await page.getByRole('button', { name: /^Back up now/ }).click();
+  await confirm(page.getByRole('dialog'));
+  await page.getByRole('button', { name: /^Restore/ }).waitFor();
+  skep('exec', 'store_db', 'rm', '/data/row');
+  const task = skep('service', 'ps', '--quiet', '--no-trunc', '--filter=desired-state=running', 'store_db');
+  await visit(page, '/backups');
+  await page.getByRole('table', { name: 'Stored backups' }).getByText('store_data').waitFor();
+  await visit(page, '/stacks/store');
+  await confirm(await review(page, /^Restore/));
+  await visit(page, `/tasks/${task}`);
+  await state(page, 'shutdown');
+  await visit(page, '/services/store_db');
+  await state(page, 'running, 1/1');
+  await inShell(page, 'cat /data/row', 'é42');
 }
 
 /** @param {Page} page */
@@ -142,6 +168,7 @@ async function refusals(page, offered) {
     ['node', 'drain', SECOND],
     ['volume', 'move', `--to=${SECOND}`, 'x'],
     ['user', 'token', 'viewer'],
+    ['notify', 'ls'],
   ]) {
     assert.match(await request(page, '/api/run', words), /lacks the permission 'administer'/);
   }
@@ -178,9 +205,14 @@ await inBrowser(async (administrator, browser) => {
   };
   assert.match(await request(viewer, '/api/run', deployment), /lacks the permission/);
   assert.doesNotMatch(await request(viewer, '/api/run', ['service', 'inspect', 'shop_app']), /hunter/);
+  assert.match(await request(viewer, '/api/run', ['stack', 'files', 'shop']), /lacks the permission/);
+  await visit(viewer, '/stacks/shop');
+  await viewer.getByRole('table', { name: 'Deployments' }).waitFor();
+  assert.equal(await viewer.locator('main button').count(), 0);
   await viewer.close();
 
   await revocation(await signedInAs(browser, 'debugger'));
   await moveAndDrain(administrator);
+  await backUpAndRestore(administrator);
   assert.deepEqual(complaints, []);
 });

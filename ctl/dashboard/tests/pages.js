@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 
+import { applicationLife } from './applications.js';
 import { PATHS, axe, complaints, confirm, inBrowser, link, open, review, skep, visit } from './browser.js';
 
 /** @import {BrowserContext, Page} from 'playwright-core' */
@@ -86,10 +87,15 @@ async function deployment(page) {
   api: {image: 'api:1', depends_on: [db]}`;
   execFileSync('skep', ['stack', 'deploy', '--detach', '-c', '-', 'waiting'], { input });
   await visit(page, '/stacks/waiting');
-  for (const text of ['0 of 2 services converged', 'waits for waiting_db']) await page.getByText(text).waitFor();
+  for (const text of ['0 of 2 services converged', 'waits for waiting_db'])
+    await page.getByText(text).first().waitFor();
   await page.getByRole('button', { name: 'Cancel deployment' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel deployment' }).click();
-  await page.getByText('it was cancelled').waitFor();
+  const problem = page.locator('.problems li', { hasText: 'Deployment 1 was cancelled' });
+  await problem.getByText(/^It was cancelled/).waitFor({ state: 'attached' });
+  assert.ok(await problem.getByText(/^It was cancelled/).isHidden());
+  await problem.getByText('Details').click();
+  await problem.getByText(/^It was cancelled/).waitFor();
   skep('stack', 'rm', 'waiting');
 }
 
@@ -149,7 +155,7 @@ async function accessibility(context, colorScheme) {
   const page = await open(context);
   await page.emulateMedia({ colorScheme });
   const service = skep('service', 'inspect', '--format', '{{.ID}}', 'marked');
-  for (const path of [...PATHS, `/services/${service}`, `/logs?service=${service}`]) {
+  for (const path of [...PATHS, '/stacks/shop', `/services/${service}`, `/logs?service=${service}`]) {
     await visit(page, path);
     await page.addScriptTag({ path: axe });
     /** @type {{violations: {id: string, help: string, nodes: {html: string, failureSummary: string}[]}[]}} */
@@ -214,6 +220,7 @@ async function timeRange(page) {
   const plot = page.locator('.plot svg').first();
   await page.locator('.plot .value-axis').first().getByText('0', { exact: true }).waitFor();
   assert.equal(await page.locator('.plot .time-axis').first().locator('span').count(), 3);
+  await plot.scrollIntoViewIfNeeded();
   await plot.dragTo(plot, { sourcePosition: { x: 10, y: 20 }, targetPosition: { x: 200, y: 20 } });
   await page.waitForURL(/range=\d{4}-.+Z%2F\d{4}-.+Z$/);
   const shown = page.getByRole('navigation', { name: 'Time range' }).locator('[aria-current]');
@@ -272,6 +279,7 @@ await inBrowser(async (page, browser) => {
   await keyboard(page);
   await timeRange(page);
   await deployment(page);
+  await applicationLife(page);
   await editors(page);
   await users(page);
   assert.deepEqual(complaints, []);

@@ -13,6 +13,8 @@ Object.assign(globalThis, {
 const { line } = await import('../web/command.js');
 const { differences } = await import('../web/difference.js');
 const { editable, pairChanges } = await import('../web/actions/action.js');
+const { envLine, missingNames } = await import('../web/actions/editor.js');
+const { changedLines } = await import('../web/text-difference.js');
 const { decodeText } = await import('../web/files.js');
 const { withoutValues } = await import('../web/preview.js');
 const { access } = await import('../web/session.js');
@@ -123,8 +125,8 @@ test('one crash is one problem with its remedies, and a service that starts is n
     assert.deepEqual(titles(), ['bad: web: service-update']);
     return problems()[0].remedies?.map(({ name }) => name);
   };
-  assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Details']);
-  assert.deepEqual(remedies('view'), ['Details']);
+  assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Show service']);
+  assert.deepEqual(remedies('view'), ['Show service']);
 });
 
 test('a swarm with a repository needs no folders for backups', () => {
@@ -141,6 +143,38 @@ test('an editor changes only the lines that were edited', () => {
   const before = editable(['A=1', 'B=x=y', 'C=3', 'PEM=a\nb', 'BARE']);
   assert.deepEqual(pairChanges('env', before, before), []);
   assert.deepEqual(pairChanges('env', before, '\n B=x=y\nC=4\n# A=1'), ['--env-rm=A', '--env-add=C=4']);
+});
+
+test('the difference of two texts has the changed lines, and two around them', () => {
+  const shown = (/** @type {string} */ before, /** @type {string} */ after) =>
+    changedLines([...before].join('\r\n'), [...after].join('\n'))
+      .map(({ sign, text }) => sign.trim() + text)
+      .join(' ');
+  assert.equal(shown('abc', 'abc'), '');
+  assert.equal(shown('abcdefghij', 'aXcdefghi'), 'a -b +X c d h i -j');
+  assert.equal(shown('aaa', 'aaaa'), 'a a +a');
+  assert.equal(shown('abcd', 'bcda'), '-a b c d +a');
+  assert.equal(shown('', 'a'), '+a');
+});
+
+test('the value of a variable is taken literally', () => {
+  assert.equal(envLine('A', 'a"\\$b'), 'A="a\\"\\\\$$b"');
+});
+
+test('the editor adds the host names that the files lack', () => {
+  fill({ network: { n1: { ...NAMED, name: 'skep-proxy' }, n2: { ...NAMED, name: 'shop_default' } } });
+  const added = (/** @type {string} */ text, /** @type {string} */ kind, labels = {}) => {
+    const web = { ...SERVICE, name: 'shop_web', stack: 'shop', networks: ['n2', 'n1'] };
+    const kept = { Kind: kind, Files: [{ Content: `services:\n  web: ${text}` }] };
+    const service = { ...web, labels: { 'skep.https': 'a.org:81', ...labels } };
+    return missingNames(/** @type {any} */ (kept), [/** @type {any} */ (service)]);
+  };
+  assert.match(added('{}', 'stack'), /web:\n +networks: \[default, skep-proxy\][^]*a.org:81[^]*external: true/);
+  assert.doesNotMatch(added('{}', 'project'), /networks/);
+  assert.match(added('skep.https: www.a.org', 'stack'), /a.org:81/);
+  for (const text of ['skep.https: A.org:81', '[skep.https=a.org]', 'skep.https: ${NAME}'])
+    assert.equal(added(text, 'stack'), '', text);
+  assert.equal(added('{}', 'stack', { 'skep.https-password': 'users' }), '', 'the site would be open');
 });
 
 test('a dry run hides the values of variables', () => {
@@ -193,8 +227,8 @@ test('a finding of an older manager has its detail, its link and its commands', 
     node: { n1: { ...NODE, name: 'one' } },
     finding: { all: [{ ...FINDING, kind: 'node-down', title: 'node down', objects, actions }] },
   });
-  const { title, detail, href, remedies } = problems()[0];
-  assert.deepEqual([title, detail, href], ['Node down', 'It fails. Start it.', '/nodes/n1']);
+  const { title, advice, details, href, remedies } = problems()[0];
+  assert.deepEqual([title, advice, details, href], ['Node down', 'Start it.', ['It fails.'], '/nodes/n1']);
   assert.deepEqual(remedies, [{ name: 'skep node rm n1' }]);
 });
 

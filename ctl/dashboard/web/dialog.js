@@ -21,6 +21,9 @@ import { go } from './route.js';
 /** @type {Dialog | null} */
 let open = null;
 
+/** The title of the action whose window is being prepared. */
+let preparing = '';
+
 /** The outcome of the last command. @type {{text: string, at: number} | null} */
 let notice = null;
 
@@ -29,8 +32,20 @@ const NOTICE_TIME = 6_000;
 /** A window waits this long for its dry run, so that it opens with the warnings and its buttons do not move. */
 const OPEN_TIMEOUT = 1_000;
 
-/** @param {Action} action */
-export async function openAction(action) {
+/** @param {Action} offered */
+export async function openAction(offered) {
+  if (preparing) return;
+  let [action, failure] = [offered, ''];
+  if (offered.prepare) {
+    preparing = offered.title;
+    redraw();
+    try {
+      action = await offered.prepare();
+    } catch (error) {
+      failure = /** @type {Error} */ (error).message;
+    }
+    preparing = '';
+  }
   /** @type {Dialog} */
   const dialog = {
     action,
@@ -47,12 +62,9 @@ export async function openAction(action) {
     },
     failed: (err) => enter(dialog, 'edits', { code: 1, out: '', err }),
   };
-  try {
-    if (action.load) Object.assign(dialog.values, await action.load());
-    await Promise.race([dialog.changed(!hasEditor(action)), new Promise((done) => setTimeout(done, OPEN_TIMEOUT))]);
-  } catch (error) {
-    dialog.failed(/** @type {Error} */ (error).message);
-  }
+  // Without what it had to read, the window only says why.
+  if (failure) enter(dialog, 'done', { code: 1, out: '', err: failure });
+  else await Promise.race([dialog.changed(!hasEditor(action)), new Promise((done) => setTimeout(done, OPEN_TIMEOUT))]);
   open = dialog;
   redraw();
 }
@@ -69,9 +81,9 @@ const hasEditor = (action) => action.fields?.some(({ type }) => type === 'lines'
 const isFilledIn = ({ action, values }) =>
   (action.fields ?? []).every(({ name, type, optional }) => optional || type === 'checkbox' || values[name].trim());
 /** @param {Dialog} dialog */
-const wordsOf = ({ action, values }) => action.words(trimmed(action, values));
+const wordsOf = ({ action, values, uploads }) => action.words(trimmed(action, values), uploads);
 /** @param {Dialog} dialog */
-const filesOf = ({ action, values, uploads }) => ({ ...uploads, ...action.files?.(trimmed(action, values)) });
+const filesOf = ({ action, values, uploads }) => action.files?.(trimmed(action, values), uploads);
 /** @param {Dialog} dialog */
 const previewOf = (dialog) => dryRun(wordsOf(dialog));
 
@@ -105,6 +117,7 @@ async function confirm(dialog) {
   if (hasFailed(printed)) return;
   notice = { text: `${action.title}: ${words.includes('--detach') ? 'requested' : 'done'}`, at: Date.now() };
   setTimeout(redraw, NOTICE_TIME + 50);
+  action.done?.(values);
   if (action.next) go(action.next(trimmed(action, values)));
 }
 
@@ -132,6 +145,7 @@ export const actionButton = (action, isSmall) =>
       key: action.name,
       type: 'button',
       'aria-haspopup': 'dialog',
+      'aria-busy': preparing === action.title ? 'true' : null,
       'aria-label': isSmall ? `${action.name}: ${action.title}` : null,
       on: { click: () => openAction(action) },
     },
@@ -195,10 +209,17 @@ function buttons(dialog) {
 
 export function actionDialog() {
   if (!open) return null;
-  const { action, state, printed, showsValues } = open;
+  const { action, state, values, printed, showsValues } = open;
+  const words = wordsOf(open);
   return h(
     'dialog.action',
-    { key: 'action', ref: showModal, 'aria-labelledby': 'action-title', on: { close } },
+    {
+      key: 'action',
+      class: action.isWide ? 'wide' : null,
+      ref: showModal,
+      'aria-labelledby': 'action-title',
+      on: { close },
+    },
     h(
       'form',
       { method: 'dialog', on: { submit } },
@@ -210,9 +231,14 @@ export function actionDialog() {
         { key: 'fields', disabled: state === 'runs', hidden: state === 'done' || !action.fields },
         fieldViews(action.fields ?? [], open),
       ),
-      commandLine(wordsOf(open)),
+      words.length > 0 && commandLine(words),
       printed &&
-        h('div.printed', { key: 'printed', role: 'status', ref: scrollOnce }, printedView(printed, showsValues)),
+        h(
+          'div.printed',
+          { key: 'printed', role: 'status', ref: scrollOnce },
+          state !== 'done' && action.changes?.(values),
+          printedView(printed, showsValues),
+        ),
       h('div.buttons', { key: 'buttons' }, buttons(open)),
     ),
   );

@@ -1,6 +1,7 @@
 // Describes a page as a tree of plain objects, and changes the document where the tree has changed.
 //
-// All text becomes text nodes and attributes. Nothing here parses markup, and links lead only to pages of our own.
+// All text becomes text nodes and attributes. Nothing here parses markup, and links lead only to pages of our own and
+// to the sites of services.
 
 /**
  * @typedef {string | number | boolean | null | undefined} Value
@@ -17,6 +18,8 @@ const SVG = 'http://www.w3.org/2000/svg';
 const PROPERTIES = new Set(['value', 'checked', 'indeterminate']);
 /** A page of ours, a place in it, or a file that the page made itself. */
 const OWN_LINK = /^(\/(?!\/)|#|blob:)/;
+/** A host name and a path, as the managers accept them for a service. */
+const SITE_LINK = /^https:\/\/[a-z0-9.-]+(\/[\w.~-]+)*$/;
 
 /**
  * An element: `h('a.name', {href: '/'}, 'text')`.
@@ -171,7 +174,7 @@ function setProp(element, name, old, value) {
   } else if (PROPERTIES.has(name)) {
     if (element[name] !== value) element[name] = value;
   } else if (old !== value) {
-    const isForeign = name === 'href' && !OWN_LINK.test(String(value));
+    const isForeign = name === 'href' && ![OWN_LINK, SITE_LINK].some((link) => link.test(String(value)));
     if (value === undefined || value === null || value === false || isForeign) element.removeAttribute(name);
     else element.setAttribute(name, value === true ? '' : String(value));
   }

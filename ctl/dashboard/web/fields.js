@@ -34,7 +34,7 @@ async function upload(field, form, input) {
 
 /** @param {Field} field @param {Form} form */
 function fieldView(field, form) {
-  const { name, label, hint, type, options = [] } = field;
+  const { name, label, hint, type, options = [], texts = options } = field;
   const value = form.values[name];
   const input = (/** @type {{target: HTMLInputElement}} */ { target }) => {
     form.values[name] = type === 'checkbox' && !target.checked ? '' : target.value;
@@ -61,7 +61,7 @@ function fieldView(field, form) {
         h(
           'select',
           { value, on: { input } },
-          options.map((one) => h('option', null, one)),
+          options.map((one, at) => h('option', { value: one }, texts[at])),
         ),
       );
     case 'files':
@@ -82,12 +82,22 @@ function fieldView(field, form) {
           'label',
           null,
           title,
-          h('textarea', { ...text, value: value.replace(/\r\n?/g, '\n'), rows: field.group ? 4 : 9, wrap: 'off' }),
+          h('textarea', {
+            ...text,
+            value: value.replace(/\r\n?/g, '\n'),
+            rows: field.rows ?? (field.group ? 4 : 9),
+            wrap: 'off',
+          }),
         ),
         type === 'document' && h('input', { type: 'file', 'aria-label': `Upload: ${label}`, on: { change } }),
       );
     default:
-      return h('label', { key: name }, title, h('input', { ...text, type, min: type === 'number' ? '0' : null }));
+      return h(
+        'label',
+        { key: name, class: field.isNarrow ? 'narrow' : null },
+        title,
+        h('input', { ...text, type, min: type === 'number' ? '0' : null }),
+      );
   }
 }
 

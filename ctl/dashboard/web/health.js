@@ -42,7 +42,7 @@ const health = computed((tables) => new Map(tables.health.get('all')?.map((row) 
 
 /** @param {Service} service @returns {Health} */
 export const serviceHealth = ({ id }) =>
-  health().get(id) ?? { id, level: 'off', text: 'not checked', running: 0, wanted: 0, done: 0 };
+  health().get(id) ?? { id, level: 'off', text: 'not checked', running: 0, wanted: 0, done: 0, sites: [] };
 
 /** How many of its tasks run, as `skep service ls` has it. @param {Service} service */
 export function replicas(service) {

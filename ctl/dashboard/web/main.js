@@ -5,7 +5,7 @@ import { drawWith, redraw } from './frame.js';
 import { listenToKeys } from './keys.js';
 import { connection, goLive } from './live.js';
 import { offeredPages, PAGES } from './pages.js';
-import { leaveLogs } from './pages/logs.js';
+import { leaveLogs, pauseRecentLogs } from './pages/logs.js';
 import { leaveSpec } from './pages/spec.js';
 import { nothing } from './parts.js';
 import { problems } from './problems.js';
@@ -19,7 +19,6 @@ const CLOCK = 5_000;
 
 function page() {
   const { page: name, id } = place();
-  if (name !== 'logs') leaveLogs();
   leaveSpec(id);
   const found = offeredPages().find((one) => one.name === name);
   if (!found || (id && !found.detail)) return nothing('There is no such page.');
@@ -35,12 +34,14 @@ function title() {
 function begin() {
   goLive();
   setInterval(redraw, CLOCK);
+  document.addEventListener('visibilitychange', pauseRecentLogs);
   redraw();
 }
 
 function draw() {
   if (access.signedIn && connection.state === 'signed out') access.signedIn = false;
   const views = access.signedIn ? shell(page()) : signInPage(() => location.reload());
+  leaveLogs();
   document.getElementById('not-loaded')?.remove();
   show(document.body, views);
   const text = access.signedIn ? title() : 'Skep';

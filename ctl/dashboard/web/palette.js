@@ -2,9 +2,10 @@
 
 /** @import {Action} from './actions/action.js' */
 
+import { deployActions } from './actions/deploy.js';
 import { nodeActions } from './actions/nodes.js';
 import { generalActions, serviceActions } from './actions/services.js';
-import { deployActions, stackActions } from './actions/stacks.js';
+import { stackActions } from './actions/stacks.js';
 import { openAction, showModal } from './dialog.js';
 import { h } from './dom.js';
 import { redraw } from './frame.js';

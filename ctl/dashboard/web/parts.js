@@ -25,7 +25,12 @@ export const when = (at) => (at ? h('time', { title: time(at), datetime: new Dat
  * @param {...Child} content
  */
 export const section = (title, aside, ...content) =>
-  h('section', null, h('header', null, h('h2', null, title), aside && h('div.aside', null, aside)), ...content);
+  h(
+    'section',
+    { key: typeof title === 'string' ? title : undefined },
+    h('header', null, h('h2', null, title), aside && h('div.aside', null, aside)),
+    ...content,
+  );
 
 /**
  * Names and values; empty values are left out.
@@ -47,16 +52,19 @@ export const facts = (pairs) =>
       ),
   );
 
+/** A text of users in a cell that may cut it off. @param {string} text */
+export const whole = (text) => h('bdi', { title: text }, text);
+
 /** @param {...Child} text */
 export const nothing = (...text) => h('p.nothing', null, ...text);
 
 /**
  * Shares of a whole, side by side. The words are beside it, so it is not read out.
  * @param {{level: string, count: number}[]} parts
- * @param {number} [whole]
+ * @param {number} [total]
  */
-export function shares(parts, whole = parts.reduce((sum, part) => sum + part.count, 0)) {
-  const share = (/** @type {number} */ count) => `${whole ? Math.min(100, (100 * count) / whole) : 0}%`;
+export function shares(parts, total = parts.reduce((sum, part) => sum + part.count, 0)) {
+  const share = (/** @type {number} */ count) => `${total ? Math.min(100, (100 * count) / total) : 0}%`;
   return h(
     'div.shares',
     { 'aria-hidden': 'true' },

@@ -9,9 +9,10 @@ import { capitalized } from './words.js';
 /** The commands that have `--dry-run`. @type {Record<string, string[]>} */
 const DRY_RUNS = {
   service: ['create', 'update', 'scale', 'rollback', 'promote', 'abort', 'release', 'rebalance', 'rm'],
-  stack: ['deploy', 'rollback', 'promote', 'abort', 'rm'],
+  stack: ['deploy', 'redeploy', 'rollback', 'promote', 'abort', 'rm'],
   node: ['drain', 'update', 'promote', 'demote', 'prune', 'rm'],
-  volume: ['move', 'pin', 'unpin', 'rm'],
+  volume: ['move', 'pin', 'unpin', 'restore', 'rm'],
+  image: ['rm'],
   secret: ['replace', 'rm'],
   config: ['replace', 'rm'],
   network: ['rm'],

@@ -4,19 +4,21 @@
 /** @import {Tables} from './swarm.js' */
 
 /** @import {Remedy} from './remedies.js' */
-/** @import {Finding, Service} from './types.js' */
+/** @import {Finding, FindingObject, Service} from './types.js' */
 
 import { nodeActions } from './actions/nodes.js';
 import { serviceHealth, takesTasks } from './health.js';
 import { remedy, serviceButton } from './remedies.js';
 import { path } from './route.js';
+import { usedBy } from './stacks.js';
 import { computed, grouped, swarm } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
 
 /**
  * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
- * @typedef {{key: string, level: string, title: string, detail: string, href: string, kind?: string,
- *   remedies?: Remedy[]}} Problem
+ * `advice` is the remedy as a sentence, and `details` are shown on request.
+ * @typedef {{key: string, level: string, title: string, advice: string, details?: string[], href: string, kind?: string,
+ *   objects?: FindingObject[], remedies?: Remedy[]}} Problem
  * @typedef {(tables: Tables) => Problem[]} Rule
  */
 
@@ -78,12 +80,17 @@ function problem(key, group, tables) {
     ...group.flatMap((finding) => finding.actions).flatMap(remedy),
     ...(service && first.kind === 'sticky-slots' ? stickyRemedies(service) : []),
   ];
+  const details = group.map(sentence);
+  // If the advice only names a guide, the detail says what to do.
+  const advice = first.advice.startsWith('See docs/') ? (details.shift() ?? '') : first.advice.replace(/:$/, '.');
   return {
     key,
     kind: first.kind,
+    objects: group.flatMap((finding) => finding.objects),
     level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
     title: name ? `${name}: ${first.title}` : capitalized(first.title),
-    detail: [...group.slice(0, 3).map(sentence), first.advice.replace(/:$/, '.')].join(' '),
+    advice,
+    details,
     href: target(first, tables),
     remedies: [...new Map(remedies.map((one) => [one.name, one])).values()],
   };
@@ -96,8 +103,9 @@ function findings(tables) {
     return kind === 'service-replicas' && service && ['busy', 'ok'].includes(serviceHealth(service).level);
   };
   const all = (tables.finding.get('all') ?? []).filter((finding) => !isOnlyStarting(finding));
-  const groups = grouped(all, (finding) =>
-    SYMPTOMS.includes(finding.kind) ? `tasks ${finding.objects[0]?.id}` : `${finding.kind} ${all.indexOf(finding)}`,
+  // A key does not depend on the other findings, so that details stay open.
+  const groups = grouped(all, ({ kind, title, objects }) =>
+    SYMPTOMS.includes(kind) ? `tasks ${objects[0]?.id}` : JSON.stringify([kind, title, objects]),
   );
   return [...groups].map(([key, group]) => problem(key, group, tables));
 }
@@ -116,7 +124,7 @@ function room(tables) {
       level: 'hint',
       title: `${Math.round((100 * used) / total)} % of the memory is reserved`,
       href: path('nodes', '', { sort: '-Reserved' }),
-      detail: 'If a node is lost, its tasks may not fit on the others. Add a node, or reserve less.',
+      advice: 'If a node is lost, its tasks may not fit on the others. Add a node, or reserve less.',
     },
   ];
 }
@@ -126,18 +134,18 @@ function room(tables) {
  * @param {string} key
  * @param {Service[]} found
  * @param {string} what
- * @param {string} detail
+ * @param {string} advice
  * @param {(service: Service) => Remedy[]} [help]
  * @returns {Problem[]}
  */
-function advice(key, found, what, detail, help) {
+function hints(key, found, what, advice, help) {
   if (found.length > SINGLE_MAX) {
     return [
       {
         key,
         level: 'hint',
         title: `${found.length} services ${what.replace(/^has/, 'have')}`,
-        detail,
+        advice,
         href: path('services', '', { show: key }),
       },
     ];
@@ -146,7 +154,7 @@ function advice(key, found, what, detail, help) {
     key: key + service.id,
     level: 'hint',
     title: `${service.name} ${what}`,
-    detail,
+    advice,
     href: path('services', service.id),
     remedies: help?.(service),
   }));
@@ -160,7 +168,7 @@ export const isUnchecked = (/** @type {Service} */ service) =>
 
 /** @type {Rule} */
 const single = (tables) =>
-  advice(
+  hints(
     'single',
     [...tables.service.values()].filter(isSingle),
     'has a single replica',
@@ -170,7 +178,7 @@ const single = (tables) =>
 
 /** @type {Rule} */
 const unchecked = (tables) =>
-  advice(
+  hints(
     'unchecked',
     [...tables.service.values()].filter(isUnchecked),
     'has no health check',
@@ -184,10 +192,26 @@ function backups(tables) {
   const lacksSchedule = tables.backup.get('all')?.some(({ every }) => every === 0);
   if (!lacksSchedule && !protection?.unsaved.length) return [];
   const title = lacksSchedule ? 'A manager writes no backups' : 'A volume with data has no backup';
-  return [{ key: 'backups', level: 'hint', title, detail: 'See what is not backed up.', href: path('backups') }];
+  return [{ key: 'backups', level: 'hint', title, advice: 'See what is not backed up.', href: path('backups') }];
 }
 
 /** The managers send the most severe findings first. @type {Rule[]} */
 const RULES = [findings, backups, room, single, unchecked];
 
 export const problems = computed((tables) => RULES.flatMap((rule) => rule(tables)));
+
+/**
+ * The findings about these services, their volumes and their stack.
+ * @param {Service[]} services
+ * @param {string} [stack]
+ */
+export function problemsOf(services, stack) {
+  const { volume, clustervolume } = swarm.tables;
+  const own = new Set([
+    `stack ${stack}`,
+    ...services.map(({ name }) => `service ${name}`),
+    ...usedBy(volume.get('all'), services).map(({ name }) => `volume ${name}`),
+    ...usedBy(clustervolume.get('all'), services).map(({ name }) => `cluster-volume ${name}`),
+  ]);
+  return problems().filter(({ objects }) => objects?.some(({ kind, name }) => own.has(`${kind} ${name}`)));
+}

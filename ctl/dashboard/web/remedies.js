@@ -70,7 +70,7 @@ function removeNode(action) {
 /** @type {Map<string, Offer>} */
 const OFFERS = new Map(
   Object.entries({
-    'show-service': forService(({ id }) => [{ name: 'Details', href: path('services', id) }]),
+    'show-service': forService(({ id }) => [{ name: 'Show service', href: path('services', id) }]),
     'show-logs': forService(({ id, stack }) =>
       may('logs', stack) ? [{ name: 'Logs', href: path('logs', '', { service: id }) }] : [],
     ),

@@ -15,6 +15,7 @@ import { status } from './parts.js';
 import { problems } from './problems.js';
 import { path, place } from './route.js';
 import { access, signOut } from './session.js';
+import { stackHealth, stacks } from './stacks.js';
 import { computed } from './swarm.js';
 import { terminalDialog } from './terminal.js';
 import { number } from './words.js';
@@ -26,13 +27,13 @@ export const help = { isOpen: false };
 const counts = computed((tables) => {
   const bad = [...tables.service.values()].filter((service) => serviceHealth(service).level === 'bad').length;
   const down = [...tables.node.values()].filter((node) => node.state !== 'ready').length;
-  const stacks = new Set([...tables.service.values()].map((service) => service.stack).filter(Boolean));
+  const troubled = stacks().filter((stack) => stackHealth(stack).level === 'bad').length;
   /** @type {Record<string, {all?: number, bad?: number}>} */
   const found = {
     '': { bad: problems().filter((problem) => problem.level === 'bad').length },
     services: { all: tables.service.size, bad },
     nodes: { all: tables.node.size, bad: down },
-    stacks: { all: stacks.size },
+    stacks: { all: stacks().length, bad: troubled },
     networks: { all: tables.network.size },
     secrets: { all: tables.secret.size },
     configs: { all: ownPayloads('config').length },

@@ -24,6 +24,8 @@ export function emptyTables() {
     'backup',
     'protection',
     'volume',
+    'clustervolume',
+    'load',
     'certificate',
     'sample',
     'event',

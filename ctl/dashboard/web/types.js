@@ -25,8 +25,8 @@
  *   version: number, image: string, cpu: number, memory: number, message: string}} Task
  *
  * A deployment of a stack; `pending` has the services that a running one waits for.
- * @typedef {{id: string, stack: string, number: number, state: string, converged: number, services: number, error: string,
- *   pending: {name: string, summary: string, trouble: string}[]}} Deployment
+ * @typedef {{id: string, stack: string, number: number, state: string, author: string, submitted: number,
+ *   converged: number, services: number, error: string, pending: {name: string, summary: string, trouble: string}[]}} Deployment
  *
  * @typedef {{id: string, total: number, free: number, subnets: string[], services: number, tasks: number,
  *   waits: string}} Usage
@@ -39,15 +39,22 @@
  *
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
  *   last_backup: number | null, status: string, node_id: string, is_busy: boolean, backup_jobs: string[]}} Volume
+ * @typedef {{id: string, name: string, driver: string, nodes: string[], size: number | null, services: string[],
+ *   status: string, problem: string}} ClusterVolume
  * @typedef {{id: string, name: string, every: number | null, newest: number, size: number}} BackupSchedule
  *
  * `unsaved` has the names of the volumes with data that get no backups.
  * @typedef {{id: string, has_repository: boolean, unsaved: string[]}} Protection
  *
  * Of a service. `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
- * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number}} Health
+ * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number, sites: Site[]}} Health
+ * @typedef {{name: string, path: string, level: string, text: string}} Site
  *
- * @typedef {{id: string, service: string, source: string, status: string, expires: number, problem: string}} Certificate
+ * What tasks use, and what the nodes have; the latter is 0 for a user of some stacks. `disk` is the fullest one.
+ * @typedef {{id: string, is_known: boolean, cpu: [number, number], memory: [number, number],
+ *   disk: {node: string, used: number, total: number} | null}} Load
+ *
+ * @typedef {{id: string, service: string, source: string, status: string, expires: number}} Certificate
  * @typedef {{id: string, created: number, root_until: number, rotates_root: boolean, is_locked: boolean,
  *   address_pools: string[]}} Cluster
  *
@@ -71,7 +78,7 @@
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
  *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
  *   volume: Volume[], certificate: Certificate[], health: Health[], backup: BackupSchedule[],
- *   protection: Protection, sample: Sample, event: SwarmEvent,
+ *   protection: Protection, clustervolume: ClusterVolume[], load: Load, sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */
 export {};

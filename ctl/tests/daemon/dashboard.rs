@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     io::{BufRead as _, BufReader, Write as _},
+    net::TcpListener,
     path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -25,10 +26,27 @@ fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
         .unwrap()
 }
 
+/// The URL of a server that accepts every request. A script cannot have one: it runs in a network
+/// that the daemon does not reach.
+fn start_webhook() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            lines.find(String::is_empty);
+            let _ = (&stream).write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n");
+            // Closing with an unread body would reset the connection.
+            lines.for_each(drop);
+        }
+    });
+    url
+}
+
 fn check_with_workers(script: &str, workers: u32) {
     let daemon = Daemon::with_workers(workers);
     let Some((_dashboard, mut command)) = in_browser(script, daemon.socket()) else { return };
-    let used = command.output().unwrap();
+    let used = command.env("WEBHOOK", start_webhook()).output().unwrap();
     print!("{}", String::from_utf8_lossy(&used.stdout));
     let error = String::from_utf8_lossy(&used.stderr);
     assert!(used.status.success(), "{error}\nThe daemon's log:\n{}", daemon.log());

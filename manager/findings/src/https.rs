@@ -76,7 +76,7 @@ fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {
             severity,
             title,
             summary.sentence(),
-            "When you have corrected that, try again:",
+            "Check the DNS records of the name, and what the CA has answered. Then try again:",
         )
         .actions([Action::skep(
             ActionKind::RenewCertificate,

@@ -35,6 +35,7 @@ mod safe_advice;
 #[cfg(test)]
 mod samples;
 mod services;
+mod site_health;
 mod sites;
 mod socket_mounts;
 mod volumes;
@@ -49,7 +50,9 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-pub use self::{health::service_health, notifications::for_notifications};
+pub use self::{
+    health::service_health, notifications::for_notifications, site_health::health_with_sites,
+};
 
 /// The findings that each check lists.
 const LISTED_MAX: usize = 50;

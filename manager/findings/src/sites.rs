@@ -21,35 +21,43 @@ use super::{Facts, LISTED_MAX, actions, objects};
 pub const ALL_FAIL: &str = "visitors cannot reach the service";
 
 /// A failure, and the node that reports it.
-type Reported<'a> = (&'a Node, &'a SiteFailure);
+pub type Reported<'a> = (&'a Node, &'a SiteFailure);
 
 /// For each service, at most one finding about its answers and one about its certificates.
 pub fn sites(facts: &Facts<'_>) -> Vec<Finding> {
     let (Some(tables), Some(samples)) = (facts.tables, facts.samples) else { return Vec::new() };
-    let reported = Vec::from_iter(tables.all::<Node>().flat_map(|node| {
-        let failures = samples.of_node(node).into_iter().flat_map(|report| &report.site_failures);
-        failures.map(move |failure| (&**node, failure))
-    }));
-    if reported.is_empty() {
+    let mut reports = tables.all::<Node>().filter_map(|node| samples.of_node(node));
+    if reports.all(|report| report.site_failures.is_empty()) {
         return Vec::new();
     }
     let plan = planned(tables, skep_https::seconds(facts.now));
-    let current = BTreeSet::from_iter(plan.checks.iter().map(|at| (&at.name, &at.service_id)));
     let mut groups = BTreeMap::<(bool, &str), Vec<Reported<'_>>>::new();
-    for (node, failure) in reported {
-        // A report may be older than the last change, and counts only for the node's own proxy.
-        if plan.node_ids.contains(&node.id)
-            && current.contains(&(&failure.name, &failure.service_id))
-        {
-            let key = (failure.fault().is_of_certificate(), failure.service_id.as_str());
-            groups.entry(key).or_default().push((node, failure));
-        }
+    for (node, failure) in current_failures(tables, samples, &plan) {
+        let key = (failure.fault().is_of_certificate(), failure.service_id.as_str());
+        groups.entry(key).or_default().push((node, failure));
     }
     let findings = groups.into_iter().filter_map(|((_, service_id), failures)| {
         let service = tables.get_text::<Service>(service_id)?;
         finding(service, &failures, &plan, port_advice(tables, samples, service))
     });
     findings.take(LISTED_MAX).collect()
+}
+
+/// A report may be older than the last change, and counts only for the node's own proxy.
+pub fn current_failures<'a>(
+    tables: &'a Tables,
+    samples: &'a Samples,
+    plan: &Planned,
+) -> Vec<Reported<'a>> {
+    let current = BTreeSet::from_iter(plan.checks.iter().map(|at| (&at.name, &at.service_id)));
+    let nodes = plan.node_ids.iter().filter_map(|id| tables.get_text::<Node>(id));
+    let reported = nodes.flat_map(|node| {
+        let failures = samples.of_node(node).into_iter().flat_map(|report| &report.site_failures);
+        failures.map(move |failure| (&**node, failure))
+    });
+    reported
+        .filter(|(_, failure)| current.contains(&(&failure.name, &failure.service_id)))
+        .collect()
 }
 
 /// The corrected label, if the service's image exposes another port than the default one.
@@ -201,8 +209,17 @@ mod tests {
             let (view, samples) = (store.view(), reports.samples());
             sites(&Facts { tables: Some(&view), samples: Some(&samples), ..facts(&[]) })
         };
+        let web_site = || {
+            let (view, samples) = (store.view(), reports.samples());
+            let facts = Facts { tables: Some(&view), samples: Some(&samples), ..facts(&[]) };
+            let all = crate::health_with_sites(&facts).unwrap();
+            let web = all.into_iter().find(|health| health.service_id == id("web")).unwrap();
+            format!("{}: {}", web.sites[0].name, web.sites[0].summary)
+        };
         assert!(fail_at("inner").is_empty());
+        assert_eq!(web_site(), "web.org: has no route", "it is on no network");
         assert_eq!(fail_at("a")[0].title.as_str(), "some requests of visitors fail");
+        assert_eq!(web_site(), "web.org: answers 502");
         let found = fail_at("b");
         assert_eq!(found[0].title.as_str(), ALL_FAIL);
         assert_eq!(

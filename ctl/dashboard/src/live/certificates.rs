@@ -27,6 +27,5 @@ fn row(summary: &CertificateSummary) -> Value {
         "source": summary.source().word(),
         "status": summary.status().word(),
         "expires": summary.issued.as_ref().map_or(0, |issued| issued.not_after.saturating_mul(1000)),
-        "problem": summary.problem_text(),
     })
 }

@@ -3,11 +3,16 @@
 use serde::Serialize;
 use skep_proto::skep::{Deployment, DeploymentState};
 
+use super::rows::ms;
+
 #[derive(Serialize)]
 struct Row<'d> {
     stack: &'d str,
     number: u64,
     state: String,
+    /// Empty for root.
+    author: &'d str,
+    submitted: i64,
     converged: u32,
     /// The number of services that it applies.
     services: usize,
@@ -35,6 +40,8 @@ pub fn row(deployment: &Deployment) -> impl Serialize {
             .as_str_name()
             .trim_start_matches("DEPLOYMENT_STATE_")
             .to_lowercase(),
+        author: &deployment.author,
+        submitted: ms(deployment.submitted_at.as_ref().or(deployment.created_at.as_ref())),
         converged: deployment.converged,
         services: (deployment.services as usize).saturating_sub(deployment.left.len()),
         error: &deployment.error,

@@ -1,9 +1,9 @@
-//! How each service is doing, as the manager judges it.
+//! How each service and its sites are doing, as the manager judges them.
 
 use serde_json::{Value, json};
 use skep_client::channel::Channel;
 use skep_proto::skep::{
-    ListServiceHealthRequest, ServiceHealth, diagnosis_client::DiagnosisClient,
+    ListServiceHealthRequest, ServiceHealth, SiteHealth, diagnosis_client::DiagnosisClient,
     service_health::Level,
 };
 
@@ -19,19 +19,27 @@ pub async fn run(live: Live, channel: Channel) {
     listing::follow(live, Kind::Health, list).await;
 }
 
-fn row(health: &ServiceHealth) -> Value {
-    let level = match health.level() {
+fn word(level: Level) -> &'static str {
+    match level {
         Level::Running => "ok",
         Level::Changing | Level::Unspecified => "busy",
         Level::Problem => "bad",
         Level::Idle => "off",
-    };
+    }
+}
+
+fn site_row(site: &SiteHealth) -> Value {
+    json!({ "name": site.name, "path": site.path, "level": word(site.level()), "text": site.summary })
+}
+
+fn row(health: &ServiceHealth) -> Value {
     json!({
         "id": health.service_id,
-        "level": level,
+        "level": word(health.level()),
         "text": health.summary,
         "running": health.running_tasks,
         "wanted": health.desired_tasks,
         "done": health.completed_tasks,
+        "sites": Vec::from_iter(health.sites.iter().map(site_row)),
     })
 }

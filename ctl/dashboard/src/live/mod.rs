@@ -9,6 +9,7 @@ mod follow;
 mod health;
 mod history;
 mod listing;
+mod load;
 mod machines;
 mod poll;
 mod restarts;
@@ -85,6 +86,7 @@ impl Live {
         tasks.spawn(findings::run(live.clone(), channel.clone()));
         tasks.spawn(health::run(live.clone(), channel.clone()));
         tasks.spawn(volumes::run(live.clone(), channel.clone()));
+        tasks.spawn(load::run(live.clone(), channel.clone()));
         tasks.spawn(certificates::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));
         live

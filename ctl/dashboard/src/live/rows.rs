@@ -35,7 +35,8 @@ fn brief(text: &str) -> Cow<'_, str> {
     }
 }
 
-fn ms(time: Option<&Timestamp>) -> i64 {
+/// Milliseconds since 1970, or 0 without a time.
+pub fn ms(time: Option<&Timestamp>) -> i64 {
     time.and_then(|time| SystemTime::try_from(*time).ok()).map_or(0, unix_ms)
 }
 

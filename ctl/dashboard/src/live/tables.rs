@@ -38,6 +38,10 @@ pub enum Kind {
     Protection,
     /// The local volumes of all nodes, in one row.
     Volume,
+    /// The cluster volumes, in one row.
+    ClusterVolume,
+    /// The CPU, memory and disk in use; one row.
+    Load,
     /// The certificates of services, in one row.
     Certificate,
     /// Numbers at a time, for plots.

@@ -1,12 +1,15 @@
-//! The volumes of all nodes, for as long as a browser is connected.
+//! The volumes of all nodes and the cluster volumes, for as long as a browser is connected.
 
 use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_proto::skep::{
-    ListLocalVolumesRequest, LocalVolume, local_volumes_client::LocalVolumesClient,
+    ClusterVolume, ListLocalVolumesRequest, LocalVolume, local_volumes_client::LocalVolumesClient,
 };
 
-use super::{Live, listing, tables::Kind};
+use super::{
+    Live, listing,
+    tables::{Kind, Phase},
+};
 
 #[derive(Serialize)]
 struct Row<'v> {
@@ -24,6 +27,18 @@ struct Row<'v> {
     status: String,
 }
 
+#[derive(Serialize)]
+struct ClusterRow<'v> {
+    id: &'v str,
+    name: &'v str,
+    driver: &'v str,
+    nodes: &'v [String],
+    size: Option<u64>,
+    services: &'v [String],
+    status: &'v str,
+    problem: &'v str,
+}
+
 /// Never returns.
 pub async fn run(live: Live, channel: Channel) {
     let client =
@@ -31,9 +46,11 @@ pub async fn run(live: Live, channel: Channel) {
     let list = || async {
         let reply =
             client.clone().list_local_volumes(ListLocalVolumesRequest::default()).await.ok()?;
+        let cluster = Vec::from_iter(reply.get_ref().cluster_volumes.iter().map(cluster_row));
+        live.change(|tables| tables.set(Kind::ClusterVolume, "all", 0, Phase::default(), &cluster));
         serde_json::to_value(Vec::from_iter(reply.get_ref().volumes.iter().map(row))).ok()
     };
-    listing::follow(live, Kind::Volume, list).await;
+    listing::follow(live.clone(), Kind::Volume, list).await;
 }
 
 fn row(volume: &LocalVolume) -> Row<'_> {
@@ -53,5 +70,18 @@ fn row(volume: &LocalVolume) -> Row<'_> {
             Some(operation) => format!("{}, for {}", operation.phase().word(), operation.purpose()),
             None => volume.status().to_owned(),
         },
+    }
+}
+
+fn cluster_row(volume: &ClusterVolume) -> ClusterRow<'_> {
+    ClusterRow {
+        id: &volume.id,
+        name: &volume.name,
+        driver: &volume.driver,
+        nodes: &volume.hostnames,
+        size: volume.size_bytes,
+        services: &volume.service_names,
+        status: &volume.status,
+        problem: &volume.problem,
     }
 }

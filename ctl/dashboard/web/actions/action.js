@@ -9,15 +9,20 @@ import { swarm } from '../swarm.js';
 /**
  * A value that a person enters. `type` is that of an input, or `select`, `lines`, `document` for lines that can be
  * loaded from a file, or `files`. A checkbox that is not set has an empty value. Fields with a `group` are folded away.
+ * `texts` are shown for the `options`. Narrow fields stand side by side.
  * @typedef {{name: string, label: string, type: string, value: string, optional?: boolean, hint?: string,
- *   options?: string[], group?: string}} Field
+ *   options?: string[], texts?: string[], group?: string, rows?: number, isNarrow?: boolean}} Field
  * @typedef {Record<string, string>} Values
  *
- * `destroys` says what is lost, and `note` what happens otherwise. `load` gives the first values, and may throw. `files`
- * are sent with the command. `next` is the page after a success.
- * @typedef {{name: string, title: string, fields?: Field[], words: (values: Values) => string[], destroys?: string,
- *   note?: string, load?: () => Promise<Values>, files?: (values: Values) => Values,
- *   showsOutput?: boolean, next?: (values: Values) => string}} Action
+ * `destroys` says what is lost, and `note` what happens otherwise. `prepare` reads what the window needs and returns the
+ * action that it shows; it may throw. `files` are sent with the command. `changes` is shown above the dry run. After a
+ * success, `done` is called, and `next` is the page.
+ * @typedef {Record<string, Uint8Array>} Uploads
+ * @typedef {{name: string, title: string, fields?: Field[], words: (values: Values, uploads?: Uploads) => string[],
+ *   destroys?: string, note?: string, prepare?: () => Promise<Action>,
+ *   files?: (values: Values, uploads: Uploads) => Record<string, string | Uint8Array>,
+ *   changes?: (values: Values) => import('../dom.js').Child, isWide?: boolean, showsOutput?: boolean,
+ *   done?: (values: Values) => void, next?: (values: Values) => string}} Action
  */
 
 /**
@@ -36,7 +41,9 @@ export const mayDeploy = (object) => may(object.stack ? 'deploy' : 'administer',
 
 /** Operators are not offered what needs a deployer. @param {Action[]} actions @param {boolean} isDeployer */
 export const offered = (actions, isDeployer) =>
-  actions.filter((action) => isDeployer || !['Update', 'Make sticky', 'Release', 'Remove'].includes(action.name));
+  actions.filter(
+    (action) => isDeployer || !['Edit', 'Update', 'Make sticky', 'Release', 'Remove'].includes(action.name),
+  );
 
 /**
  * How a command names an object: by its name if that is unmistakable, else by its ID.

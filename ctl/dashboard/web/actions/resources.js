@@ -1,4 +1,4 @@
-// The actions of secrets, configs, networks and certificates.
+// The actions of secrets, configs, networks, certificates and images.
 
 /** @import {Certificate, Named, Network} from '../types.js' */
 /** @import {Action, Field} from './action.js' */
@@ -37,12 +37,12 @@ export function newPayloadActions(kind) {
   ];
 }
 
-/** @param {string} id */
-async function configContent(id) {
+/** The action with the content of the config in its field. @param {Action} action @param {string} id */
+async function withContent(action, id) {
   const { code, out, err } = await run(['config', 'inspect', '--format=json', id]);
   if (code !== 0) throw new Error(err);
   const bytes = Uint8Array.from(window.atob(JSON.parse(out).Spec.Data ?? ''), (letter) => letter.charCodeAt(0));
-  return { content: decodeText(bytes) };
+  return { ...action, fields: [{ ...CONTENT, value: decodeText(bytes) }] };
 }
 
 /**
@@ -54,17 +54,16 @@ export function payloadActions(kind, object) {
   if (!takesChanges('deploy', object.stack) || !mayDeploy(object)) return [];
   const name = called(swarm.tables[kind].values(), object);
   if (usersOf(kind, object.id).length) {
-    return [
-      {
-        name: 'Edit',
-        title: `Edit ${kind} ${object.name}`,
-        note: `This creates a new ${kind} and updates the services. The old one stays, for a rollback.`,
-        fields: [CONTENT],
-        load: kind === 'config' ? () => configContent(object.id) : undefined,
-        words: () => [kind, 'replace', '--detach', name, '-'],
-        files: ({ content }) => ({ '-': content }),
-      },
-    ];
+    /** @type {Action} */
+    const edit = {
+      name: 'Edit',
+      title: `Edit ${kind} ${object.name}`,
+      note: `This creates a new ${kind} and updates the services. The old one stays, for a rollback.`,
+      fields: [CONTENT],
+      words: () => [kind, 'replace', '--detach', name, '-'],
+      files: ({ content }) => ({ '-': content }),
+    };
+    return [kind === 'config' ? { ...edit, prepare: () => withContent(edit, object.id) } : edit];
   }
   return [
     {
@@ -127,6 +126,19 @@ export function certificateActions({ id, service, source }) {
       title: `Renew the certificate of ${id}`,
       note: "The order counts against the CA's rate limits.",
       words: () => ['certificate', 'renew', '--detach', id],
+    },
+  ];
+}
+
+/** A row of `skep image ls`. @param {Record<string, string>} image @returns {Action[]} */
+export function imageActions({ Name: name, ID: id, Digest: digest, Stack: stack, UsedBy: usedBy }) {
+  if (usedBy || !takesChanges(stack ? 'deploy' : 'administer', stack)) return [];
+  return [
+    {
+      name: 'Remove',
+      title: `Remove image ${id} of ${name}`,
+      destroys: 'The managers delete their copies.',
+      words: () => ['image', 'rm', `${name}@${digest}`],
     },
   ];
 }

@@ -2,56 +2,12 @@
 
 /** @import {Action} from './action.js' */
 
-import { base64 } from '../files.js';
 import { canaryStep } from '../health.js';
-import { path } from '../route.js';
 import { may } from '../session.js';
 import { swarm } from '../swarm.js';
-import { deploysSomewhere, flag, offered, stackField, takesChanges } from './action.js';
+import { offered, takesChanges } from './action.js';
+import { openEditor } from './editor.js';
 import { canaryActions } from './services.js';
-
-/** As `docker login` names it. */
-const DOCKER_HUB = 'https://index.docker.io/v1/';
-
-/** @param {string} [name] of the stack; without it, the window asks @returns {Action[]} */
-export function deployActions(name) {
-  if (name ? !takesChanges('deploy', name) : !deploysSomewhere()) return [];
-  const more = { value: '', optional: true, group: 'Variables and other files' };
-  const login = { value: '', optional: true, group: 'Login for a private registry' };
-  return [
-    {
-      name: 'Deploy',
-      title: name ? `Deploy stack ${name}` : 'Deploy a stack',
-      fields: [
-        ...(name ? [] : [stackField()]),
-        { name: 'compose', label: 'Compose file', type: 'document', value: '' },
-        { name: 'prune', label: 'Remove services that are not in the file', type: 'checkbox', value: '' },
-        { ...more, name: 'env', label: 'Variables', hint: 'as in .env', type: 'document' },
-        { ...more, name: 'others', label: 'Files that it names', hint: 'configs, secrets, env_file', type: 'files' },
-        { ...login, name: 'registry', label: 'Registry', hint: 'such as ghcr.io; empty for Docker Hub', type: 'text' },
-        { ...login, name: 'username', label: 'User', type: 'text' },
-        { ...login, name: 'password', label: 'Password', type: 'password' },
-      ],
-      words: ({ stack, prune, password }) => [
-        'stack',
-        'deploy',
-        '--detach',
-        '--compose-file=compose.yaml',
-        ...flag('prune', prune),
-        ...flag('with-registry-auth', password),
-        name ?? stack,
-      ],
-      files: ({ compose, env, registry, username, password }) => ({
-        'compose.yaml': compose,
-        ...(env && { '.env': env }),
-        ...(password && {
-          'registry login': JSON.stringify({ [registry || DOCKER_HUB]: { auth: base64(`${username}:${password}`) } }),
-        }),
-      }),
-      next: ({ stack }) => path('stacks', name ?? stack),
-    },
-  ];
-}
 
 /** @param {string} name @returns {Action[]} */
 export function stackActions(name) {
@@ -63,7 +19,7 @@ export function stackActions(name) {
   return offered(
     [
       ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
-      ...deployActions(name),
+      { name: 'Edit', title: `Edit stack ${name}`, words: () => [], prepare: () => openEditor(name) },
       ...(hasEarlier
         ? [
             {

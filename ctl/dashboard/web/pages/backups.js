@@ -3,17 +3,17 @@
 /** @import {Column} from '../table.js' */
 /** @import {BackupSchedule, Volume} from '../types.js' */
 
-import { serviceActions } from '../actions/services.js';
+import { hasRepository, saversOf, volumeBackupActions } from '../actions/backups.js';
 import { rowActions } from '../dialog.js';
 import { serviceHealth } from '../health.js';
 import { heading, linkTo, nothing, section, status, when } from '../parts.js';
+import { problemList } from '../problem-list.js';
 import { problems } from '../problems.js';
 import { may } from '../session.js';
-import { find, swarm } from '../swarm.js';
+import { swarm } from '../swarm.js';
 import { table } from '../table.js';
 import { bytes, span } from '../words.js';
-import { problemList } from './overview.js';
-import { repositorySections } from './repository.js';
+import { repositorySections, storedBackups } from './repository.js';
 
 /** @param {BackupSchedule} row */
 function schedule({ every }) {
@@ -33,14 +33,11 @@ const MANAGER_COLUMNS = [
   { name: 'Size', rank: 2, cell: ({ size }) => (size ? bytes(size) : '') },
 ];
 
-/** @param {Volume} volume */
-const saversOf = (volume) => volume.backup_jobs.slice(0, 1).flatMap((name) => find(swarm.tables.service, name) ?? []);
-
 /** The managers decide which volumes need a backup. @param {Volume} volume */
 const lacksBackup = ({ name }) => Boolean(swarm.tables.protection.get('all')?.unsaved.includes(name));
 
 /** @param {Volume} volume */
-function lastBackup(volume) {
+export function lastBackup(volume) {
   if (volume.last_backup) return when(volume.last_backup);
   if (volume.last_backup === 0) return status('warn', 'not yet');
   return status(lacksBackup(volume) ? 'warn' : 'off', 'no backup');
@@ -51,49 +48,29 @@ const VOLUME_COLUMNS = [
   { name: 'Volume', rank: 1, cell: ({ name }) => name },
   { name: 'Node', rank: 3, cell: ({ node }) => node },
   { name: 'Last backup', rank: 1, cell: lastBackup },
-  { name: 'Saved by', rank: 1, cell: (volume) => saversOf(volume).map((job) => linkTo('service', job.id)) },
+  { name: 'Saved by', rank: 2, cell: (volume) => linkTo('service', saversOf(volume)[0]?.id) },
   {
     name: 'State',
     rank: 2,
     cell: (volume) =>
       saversOf(volume)
+        .slice(0, 1)
         .map(serviceHealth)
         .map(({ level, text }) => status(level, text)),
   },
-  {
-    name: 'Actions',
-    rank: 2,
-    width: '110px',
-    cell: (volume) =>
-      rowActions(
-        saversOf(volume)
-          .flatMap(serviceActions)
-          .filter(({ name }) => name === 'Run now'),
-      ),
-  },
+  { name: 'Actions', rank: 1, width: '190px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
 ];
 
 export function backupsPage() {
   const managers = swarm.tables.backup.get('all') ?? [];
   // The folders of the managers are optional in a swarm with a repository.
-  const hasRepository = swarm.tables.protection.get('all')?.has_repository;
-  const showsFolders = !hasRepository || managers.some(({ every }) => every);
+  const showsFolders = !hasRepository() || managers.some(({ every }) => every);
   const volumes = swarm.tables.volume
     .get('all')
     ?.filter((volume) => volume.services.length || volume.backup_jobs.length || lacksBackup(volume));
   return [
     heading('Backups', null),
     problemList(problems().filter(({ kind }) => kind?.includes('backup'))),
-    may('administer') && repositorySections(),
-    may('administer') &&
-      showsFolders &&
-      section(
-        "The swarm's state in folders of the managers",
-        null,
-        table('Managers', MANAGER_COLUMNS, managers, 'The managers have not reported yet.'),
-        managers.some(({ every }) => every === 0) &&
-          nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
-      ),
     section(
       'Volumes',
       null,
@@ -104,5 +81,16 @@ export function backupsPage() {
         volumes ? 'No service uses a named volume.' : 'The leader has not listed the volumes yet.',
       ),
     ),
+    may('administer') && repositorySections(),
+    may('administer') &&
+      showsFolders &&
+      section(
+        "The swarm's state in folders of the managers",
+        null,
+        table('Managers', MANAGER_COLUMNS, managers, 'The managers have not reported yet.'),
+        managers.some(({ every }) => every === 0) &&
+          nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
+      ),
+    may('administer') && storedBackups(),
   ];
 }

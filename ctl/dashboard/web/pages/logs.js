@@ -3,9 +3,10 @@
 import { h } from '../dom.js';
 import { redraw } from '../frame.js';
 import { icon } from '../icons.js';
-import { choice, filterField, heading, matcher, nothing } from '../parts.js';
-import { chosen, choose } from '../route.js';
-import { swarm } from '../swarm.js';
+import { choice, filterField, heading, matcher, nothing, section } from '../parts.js';
+import { chosen, choose, path } from '../route.js';
+import { stacks } from '../stacks.js';
+import { swarm, tasksOfService } from '../swarm.js';
 import { byName } from '../table.js';
 import { clock, plural } from '../words.js';
 import { nameOf } from './tasks.js';
@@ -17,12 +18,21 @@ const LINES_MAX = 50_000;
 /** Lines that are drawn: the last ones. */
 const SHOWN_MAX = 1_000;
 const COLOURS = 8;
+/** The page of a stack shows this many lines, unless the stack has more tasks than that. */
+const RECENT_MAX = 100;
+const RECENT_TAIL = '20';
+/** Their IDs must fit into an address. */
+const SERVICES_MAX = 200;
 
 /** @type {{subject: string, stream: EventSource | null, count: number, lines: LogLine[], end: string | null, tasks: Map<string, number>}} */
 const log = { subject: '', stream: null, count: 0, lines: [], end: null, tasks: new Map() };
 
+/** Whether the page that is being drawn shows logs. */
+let isShown = false;
+
 /** @param {string} subject the query of the stream; empty for none */
 function follow(subject) {
+  isShown = Boolean(subject);
   if (log.subject === subject) return;
   log.stream?.close();
   Object.assign(log, { subject, stream: null, count: 0, lines: [], end: null, tasks: new Map() });
@@ -56,8 +66,24 @@ function follow(subject) {
   });
 }
 
-/** Ends the stream when another page is shown. */
-export const leaveLogs = () => follow('');
+/** Ends the stream if the page that was just drawn has no logs. */
+export function leaveLogs() {
+  if (!isShown) follow('');
+  isShown = false;
+}
+
+/** Browsers allow only a few streams for each site, so a hidden page keeps only logs that were asked for. */
+export function pauseRecentLogs() {
+  if (document.hidden && location.pathname !== path('logs')) follow('');
+  redraw();
+}
+
+/** @param {import('../types.js').Service[]} services */
+const idsOf = (services) =>
+  services
+    .slice(0, SERVICES_MAX)
+    .map(({ id }) => id)
+    .join();
 
 /** @param {LogLine} line */
 function origin(line) {
@@ -84,8 +110,41 @@ function stayAtEnd(element) {
   if (wasAtEnd) element.scrollTop = element.scrollHeight;
 }
 
+/** @param {LogLine[]} shown */
+const lineViews = (shown) =>
+  h(
+    'div.log',
+    { key: log.subject, tabindex: '0', role: 'log', 'aria-label': 'Lines', 'aria-live': 'off', ref: stayAtEnd },
+    shown.map((line) =>
+      h(
+        'div',
+        { key: line.number, class: line.kind },
+        h('time', null, clock(line.at)),
+        h(`span.from.colour-${log.tasks.get(line.task)}`, null, line.kind === 'notice' ? 'managers' : origin(line)),
+        h('bdi', null, line.text),
+      ),
+    ),
+  );
+
+const streamEnd = () =>
+  log.end !== null &&
+  h('p.nothing', { role: 'status' }, log.end ? `The stream has ended: ${log.end}.` : 'The stream has ended.');
+
+/** The last lines of a stack's services. @param {string} stack @param {import('../types.js').Service[]} services */
+export function recentLogs(stack, services) {
+  if (!services.length) return null;
+  const link = h('a', { href: path('logs', '', { stack }) }, 'Search and save');
+  if (services.flatMap(({ id }) => tasksOfService(id)).length > RECENT_MAX)
+    return section('Logs', link, nothing('It has too many tasks to show their logs here.'));
+  follow(new URLSearchParams({ service: idsOf(services), tail: RECENT_TAIL }).toString());
+  const lines = log.lines.slice(-RECENT_MAX);
+  const views = lines.length ? h('div.recent', null, lineViews(lines)) : log.end === null && nothing('No lines yet.');
+  return section('Logs', link, views, streamEnd());
+}
+
 export function logsPage() {
-  const service = chosen('service');
+  const stack = stacks().find(({ name }) => name === chosen('stack'));
+  const service = stack ? idsOf(stack.services) : chosen('service');
   const task = chosen('task');
   follow(
     service || task
@@ -96,6 +155,7 @@ export function logsPage() {
   const found = log.lines.filter((line) => matches(line.text));
   const shown = found.slice(-SHOWN_MAX);
   const picked = swarm.tables.task.get(task);
+  const unpicked = stack ? `Stack ${stack.name}` : 'Choose a service';
   const services = [...swarm.tables.service.values()].sort(byName);
   return [
     heading(
@@ -112,11 +172,13 @@ export function logsPage() {
           'aria-label': 'Service',
           on: {
             change: (/** @type {Event} */ event) =>
-              choose({ service: /** @type {HTMLSelectElement} */ (event.target).value, task: '' }),
+              choose({ service: /** @type {HTMLSelectElement} */ (event.target).value, task: '', stack: '' }),
           },
         },
-        h('option', { value: '', selected: !service && !task }, picked ? nameOf(picked) : 'Choose a service'),
-        services.map((one) => h('option', { key: one.id, value: one.id, selected: one.id === service }, one.name)),
+        h('option', { value: '', selected: Boolean(stack) || !service }, picked ? nameOf(picked) : unpicked),
+        services.map((one) =>
+          h('option', { key: one.id, value: one.id, selected: !stack && one.id === service }, one.name),
+        ),
       ),
       filterField('Search'),
       choice('tail', 'Lines of each task', [
@@ -125,26 +187,7 @@ export function logsPage() {
         ['10000', 'Last 10,000'],
       ]),
     ),
-    !log.subject
-      ? nothing('Choose a service, or open the logs of a task from its page.')
-      : h(
-          'div.log',
-          { key: log.subject, tabindex: '0', role: 'log', 'aria-label': 'Lines', 'aria-live': 'off', ref: stayAtEnd },
-          shown.map((line) =>
-            h(
-              'div',
-              { key: line.number, class: line.kind },
-              h('time', null, clock(line.at)),
-              h(
-                `span.from.colour-${log.tasks.get(line.task)}`,
-                null,
-                line.kind === 'notice' ? 'managers' : origin(line),
-              ),
-              h('bdi', null, line.text),
-            ),
-          ),
-        ),
-    log.end !== null &&
-      h('p.nothing', { role: 'status' }, log.end ? `The stream has ended: ${log.end}.` : 'The stream has ended.'),
+    !log.subject ? nothing('Choose a service, or open the logs of a task from its page.') : lineViews(shown),
+    streamEnd(),
   ];
 }

@@ -1,14 +1,16 @@
-// The swarm's repository for backups, with the results of its schedules. Only administrators may read it.
+// The swarm's repository for backups, with its schedules and backups. Only administrators may read it.
 
 /** @import {Action} from '../actions/action.js' */
+/** @import {Backup} from '../actions/backups.js' */
 /** @import {Column} from '../table.js' */
 
 import { takesChanges } from '../actions/action.js';
-import { ask } from '../command.js';
+import { backUp, backupActions } from '../actions/backups.js';
+import { ask, jsonLines } from '../command.js';
 import { actionButton, rowActions } from '../dialog.js';
-import { h } from '../dom.js';
 import { now } from '../live.js';
-import { facts, nothing, section, status, when } from '../parts.js';
+import { facts, filterField, matcher, nothing, section, status, when, whole } from '../parts.js';
+import { chosen } from '../route.js';
 import { table } from '../table.js';
 import { bytes, time } from '../words.js';
 
@@ -29,22 +31,11 @@ const KINDS = { swarm: 'State of the swarm', check: 'Check', cleanup: 'Cleanup',
 /** @param {string | null} text */
 const moment = (text) => (text ? Date.parse(text) : 0);
 
-/** @param {string} text */
-const whole = (text) => h('bdi', { title: text }, text);
-
 /** @param {Status} row */
 function nameOf({ Kind: kind, Volume: volume, Slot: slot }) {
   if (kind !== 'volume') return KINDS[kind] ?? kind;
   return slot > 1 ? `${volume} (slot ${slot})` : volume;
 }
-
-/** @param {string} title @param {string[]} what @returns {Action} */
-const backUp = (title, ...what) => ({
-  name: 'Back up now',
-  title,
-  note: what.includes('--swarm') ? undefined : 'A service with skep.volume-backup=stop is stopped for a short time.',
-  words: () => ['backup', 'run', '--detach', ...what],
-});
 
 /** @param {Status} row @returns {Action[]} */
 function actionsOf({ Kind: kind, Volume: volume, Schedule: schedule }) {
@@ -80,15 +71,64 @@ const RUN_COLUMNS = [
   { name: 'Progress', rank: 2, cell: (run) => whole(progress(run)) },
 ];
 
+/** @type {Column<Backup & {id: string}>[]} */
+const BACKUP_COLUMNS = [
+  { name: 'Name', rank: 1, width: '20%', cell: (row) => whole(row.Name) },
+  { name: 'Created', rank: 1, width: '20%', cell: (row) => time(moment(row.Created)) },
+  { name: 'Size', rank: 2, width: '96px', cell: (row) => bytes(row.SizeBytes) },
+  { name: 'Kind', rank: 3, width: '80px', cell: (row) => row.Kind },
+  { name: 'ID', rank: 3, width: '100px', cell: (row) => row.ID },
+  { name: 'Warning', rank: 2, cell: (row) => row.Warning && status('warn', whole(row.Warning)) },
+  { name: 'Actions', rank: 1, width: '130px', cell: (row) => rowActions(backupActions(row)) },
+];
+
+const inspect = () => ask(['backup', 'repository', 'inspect', '--format=json'], Math.floor(now() / REFRESH_INTERVAL));
+
+/** @param {Run[]} runs */
+const runTable = (runs) =>
+  runs.length > 0 &&
+  table(
+    'Runs',
+    RUN_COLUMNS,
+    runs.map((run) => ({ ...run, id: String(run.Number) })),
+  );
+
+/** The backups and restores of these volumes that run now. @param {string[]} volumes */
+export function runsOf(volumes) {
+  /** @type {Run[]} */
+  const runs = inspect().value?.Runs ?? [];
+  return runTable(runs.filter((run) => run.Volumes.some((name) => volumes.includes(name))));
+}
+
+/** The backups in the repository, the newest first. */
+export function storedBackups() {
+  /** @type {Repository | null} */
+  const repository = inspect().value;
+  if (!repository) return null;
+  // Listing reads the storage, so it is repeated only after a run.
+  const version = repository.Statuses.map((row) => row.SucceededAt).join();
+  const { value, error } = ask(['backup', 'ls', '--format=json'], version, jsonLines);
+  const matches = matcher(chosen('q'));
+  /** @type {Backup[]} */
+  const all = value ?? [];
+  const rows = all
+    .filter((row) => matches(`${row.Name} ${row.ID}`))
+    .map((row) => ({ ...row, id: `${row.ID} ${row.Name}` }));
+  const none = all.length ? 'No backup matches the filter.' : 'The repository has no backups yet.';
+  return section(
+    'Stored backups',
+    filterField('Volume or ID'),
+    error ? nothing(error) : table('Stored backups', BACKUP_COLUMNS, rows, value ? none : 'Reading the repository…'),
+  );
+}
+
 export function repositorySections() {
-  const words = ['backup', 'repository', 'inspect', '--format=json'];
-  const { value, error } = ask(words, Math.floor(now() / REFRESH_INTERVAL));
+  const { value, error } = inspect();
   /** @type {Repository | null} */
   const repository = value;
   // Without a repository, the error says how to add one.
   if (error || !repository) return [section('Repository', null, nothing(error || 'The leader has not answered yet.'))];
   const statuses = repository.Statuses.map((row) => ({ ...row, id: `${row.Kind}/${row.Volume}/${row.Slot}` }));
-  const runs = repository.Runs.map((run) => ({ ...run, id: String(run.Number) }));
   return [
     section(
       'Repository',
@@ -99,6 +139,6 @@ export function repositorySections() {
       ]),
       table('Schedules', STATUS_COLUMNS, statuses, 'The leader has not planned a backup yet.'),
     ),
-    runs.length > 0 && section('In progress', null, table('Runs', RUN_COLUMNS, runs)),
+    repository.Runs.length > 0 && section('In progress', null, runTable(repository.Runs)),
   ];
 }

@@ -7,6 +7,8 @@ import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { failuresByService, isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
 import { facts, heading, imageName, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
+import { problemList } from '../problem-list.js';
+import { problemsOf } from '../problems.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
 import { find, swarm, tasksOfService } from '../swarm.js';
@@ -16,6 +18,7 @@ import { FAILED, REJECTED, RUNNING, capitalized } from '../words.js';
 import { explanation } from './explanation.js';
 import { revisions, runs } from './history.js';
 import { portText } from './services.js';
+import { sitesSection } from './sites.js';
 import { specSections } from './spec.js';
 import { inOrder, taskColumns } from './tasks.js';
 import { usagePlots } from './usage.js';
@@ -99,6 +102,7 @@ export function servicePage(given) {
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     health.level === 'bad' && failure && h('p.lead', null, 'A task failed ', when(failure.at), `: ${failure.error}`),
+    problemList(problemsOf([service])),
     versions(service, health),
     (health.level === 'bad' ||
       isScheduled(service) ||
@@ -130,6 +134,7 @@ export function servicePage(given) {
       ['ID', h('code', null, id)],
       ['Labels', labelList(service.labels)],
     ]),
+    sitesSection([service]),
     tasks.length <= TASKS_FIRST_MAX && taskList,
     h('div.sections', { key: 'spec' }, specSections(service)),
     usagePlots(id),

@@ -29,9 +29,9 @@ const series = (name, level, field) => ({ name, level, value: (/** @type {Point}
 const byId = (text) => new Map(jsonLines(text).map((row) => [row.ID, row]));
 
 /**
- * The columns with what tasks or nodes use now. They are empty where a node reports nothing.
- * @param {'task' | 'node'} by
- * @param {...string} subject The ID of a service, or `--node=ID`; nothing for all.
+ * The columns with what tasks, services or nodes use now. They are empty where a node reports nothing.
+ * @param {'task' | 'service' | 'node'} by
+ * @param {...string} subject The ID of a service, `--node=ID` or `--stack=NAME`; nothing for all.
  * @returns {import('../table.js').Column<{id: string}>[]}
  */
 export function usageColumns(by, ...subject) {

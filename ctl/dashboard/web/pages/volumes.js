@@ -1,29 +1,33 @@
-// The local volumes of all nodes.
+// The local volumes of all nodes, and the cluster volumes.
 
-/** @import {Volume} from '../types.js' */
+/** @import {ClusterVolume, Volume} from '../types.js' */
 
+import { keptDataActions } from '../actions/backups.js';
 import { volumeActions } from '../actions/volumes.js';
 import { ask, jsonLines } from '../command.js';
 import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { now } from '../live.js';
-import { filterField, heading, matcher, section, when } from '../parts.js';
+import { filterField, heading, matcher, section, status, when, whole } from '../parts.js';
 import { chosen } from '../route.js';
 import { swarm } from '../swarm.js';
 import { count, table } from '../table.js';
 import { bytes } from '../words.js';
 
+/** @type {import('../table.js').Column<{size: number | null}>} */
+export const SIZE_COLUMN = {
+  name: 'Size',
+  rank: 2,
+  width: '9%',
+  cell: ({ size }) => (size === null ? '' : bytes(size)),
+  sort: ({ size }) => size ?? 0,
+};
+
 /** @type {import('../table.js').Column<Volume>[]} */
 const COLUMNS = [
   { name: 'Name', rank: 1, width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
   { name: 'Node', rank: 1, width: '10%', cell: (volume) => h('bdi', null, volume.node), sort: (volume) => volume.node },
-  {
-    name: 'Size',
-    rank: 2,
-    width: '9%',
-    cell: ({ size }) => (size === null ? '' : bytes(size)),
-    sort: ({ size }) => size ?? 0,
-  },
+  SIZE_COLUMN,
   { name: 'Pinned', rank: 2, width: '64px', cell: (volume) => (volume.is_pinned ? 'yes' : 'no') },
   { name: 'Used by', rank: 3, width: '12%', cell: (volume) => volume.services.join(', ') },
   {
@@ -37,14 +41,30 @@ const COLUMNS = [
   { name: 'Actions', rank: 1, width: '216px', cell: (volume) => rowActions(volumeActions(volume)) },
 ];
 
+/** @type {import('../table.js').Column<ClusterVolume>[]} */
+const CLUSTER_COLUMNS = [
+  { name: 'Name', rank: 1, width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
+  { name: 'Driver', rank: 3, width: '16%', cell: (volume) => volume.driver },
+  SIZE_COLUMN,
+  { name: 'Nodes', rank: 2, width: '14%', cell: (volume) => volume.nodes.join(', ') },
+  { name: 'Used by', rank: 3, width: '14%', cell: (volume) => volume.services.join(', ') },
+  { name: 'Status', rank: 1, cell: (row) => (row.problem ? status('bad', whole(row.problem)) : row.status) },
+];
+
+/** @param {ClusterVolume[]} rows */
+export const clusterVolumeTable = (rows) => table('Cluster volumes', CLUSTER_COLUMNS, rows);
+
 const KEPT_REFRESH_INTERVAL = 10_000;
 
 /** The fields of `skep volume ls --kept`. @type {import('../table.js').Column<Record<string, string>>[]} */
-const KEPT_COLUMNS = ['Name', 'Node', 'Size', 'Kept', 'Expires', 'ID'].map((name, at) => ({
-  name,
-  rank: at < 2 ? 1 : 2,
-  cell: (row) => h('bdi', null, row[name]),
-}));
+const KEPT_COLUMNS = [
+  ...['Name', 'Node', 'Size', 'Kept', 'Expires', 'ID'].map((name, at) => ({
+    name,
+    rank: /** @type {1 | 2} */ (at < 2 ? 1 : 2),
+    cell: (/** @type {Record<string, string>} */ row) => whole(row[name]),
+  })),
+  { name: 'Actions', rank: 1, width: '100px', cell: (row) => rowActions(keptDataActions(row)) },
+];
 
 /** The former data of replaced and removed volumes. @param {(text: string) => boolean} matches */
 function keptData(matches) {
@@ -52,7 +72,7 @@ function keptData(matches) {
   /** @type {Record<string, string>[]} */
   const all = ask(words, Math.floor(now() / KEPT_REFRESH_INTERVAL), jsonLines).value ?? [];
   const rows = all.filter((row) => matches(`${row.Name} ${row.Node}`)).map((row) => ({ ...row, id: row.ID }));
-  const hint = "'skep volume restore --kept' brings it back";
+  const hint = 'of volumes that were replaced or removed';
   return rows.length > 0 && section('Kept data', hint, table('Kept data', KEPT_COLUMNS, rows));
 }
 
@@ -61,11 +81,15 @@ export function volumesPage() {
   const known = swarm.tables.volume.get('all');
   const all = known ?? [];
   const rows = all.filter((volume) => matches(`${volume.name} ${volume.node} ${volume.services.join(' ')}`));
+  const cluster = (swarm.tables.clustervolume.get('all') ?? []).filter((volume) =>
+    matches([volume.name, ...volume.nodes, ...volume.services].join(' ')),
+  );
   const none = all.length ? 'No volume matches the filter.' : 'No node is known to have a named volume.';
   return [
     heading('Volumes', count(rows.length, all.length, 'volumes')),
     h('div.filters', null, filterField('Name, node or service')),
     table('Volumes', COLUMNS, rows, known ? none : 'The leader has not listed the volumes yet.'),
+    cluster.length > 0 && section('Cluster volumes', null, clusterVolumeTable(cluster)),
     keptData(matches),
   ];
 }

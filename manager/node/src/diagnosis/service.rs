@@ -1,13 +1,9 @@
 //! The service. Every daemon has it, with or without a manager.
 
-use skep_findings::{Facts, findings, service_health};
-use skep_proto::{
-    skep::{
-        DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport,
-        DiagnosisReportRequest, ListServiceHealthRequest, ListServiceHealthResponse,
-        diagnosis_server::Diagnosis,
-    },
-    swarmkit::Service,
+use skep_findings::{Facts, findings, health_with_sites};
+use skep_proto::skep::{
+    DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport, DiagnosisReportRequest,
+    ListServiceHealthRequest, ListServiceHealthResponse, diagnosis_server::Diagnosis,
 };
 use tonic::{Request, Response, Status};
 
@@ -67,16 +63,7 @@ impl Diagnosis for DiagnosisService {
         &self,
         _: Request<ListServiceHealthRequest>,
     ) -> Result<Response<ListServiceHealthResponse>, Status> {
-        let list = |facts: &Facts<'_>| {
-            let tables = facts.tables?;
-            Some(
-                tables
-                    .all::<Service>()
-                    .map(|service| service_health(tables, service, facts.now))
-                    .collect(),
-            )
-        };
-        let services = self.decide(Vec::new(), list).await?;
+        let services = self.decide(Vec::new(), health_with_sites).await?;
         let services = services.ok_or_else(|| Status::unavailable("this node is not a manager"))?;
         Ok(Response::new(ListServiceHealthResponse { services }))
     }

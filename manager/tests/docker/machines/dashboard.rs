@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use skep_testkit::dashboard_process::Dashboard;
+use skep_testkit::{
+    dashboard_process::Dashboard,
+    requirements::{missing_programs, skipped},
+};
 
 use super::{
     machine::{IMAGE, Machine},
@@ -12,8 +15,14 @@ use crate::docker::services::command::program;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn daily_work_needs_no_command_line() {
+    if skipped(missing_programs("restores in a browser", &["restic"])) {
+        return;
+    }
     let Some(machines) = Machine::start(2).await else { return };
     form_swarm(&machines);
+    let repository = machines[0].host().lib_dir().join("repository");
+    let access = format!("--password-file password {}", repository.display());
+    machines[0].sh(&format!("echo secret > password; skep backup repository add {access}"));
     let socket = machines[0].host().run_dir().join("skep/control.sock");
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let started = Dashboard::with_script(&program(), &socket, cache, "daily.js").unwrap();

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use skep_ctl_base::{
     connect::Connection,
-    console::interrupted,
+    console::{interrupted, is_captured},
     errors::{Failure, one_line},
     output::bytes,
     session::Session,
@@ -51,6 +51,10 @@ pub async fn write(session: &mut Session, options: &Restore, dump: &Backup) -> R
             "{what} cannot fill a volume; write it to a file, without --stop, --node, --as and \
              --detach, and load it into the database"
         )));
+    }
+    // The dashboard would keep all of it in memory.
+    if is_captured() {
+        return Err(Failure::Invalid(format!("{what} goes to a file; run this in a terminal")));
     }
     warn_if_shrunk(&dump.volume, dump);
     if options.dry_run {

@@ -1,0 +1,99 @@
+//! The CPU, memory and disk in use, added up here so that a browser gets no row for each node.
+
+use serde::Serialize;
+use skep_client::channel::Channel;
+use skep_proto::{
+    roles::Permission,
+    skep::{GetUsageRequest, UsageGroup, UsageRow, stats_client::StatsClient},
+};
+
+use super::{Live, listing, tables::Kind};
+use crate::user::grants;
+
+#[derive(Serialize)]
+struct Row<'u> {
+    /// Whether any node reports its usage.
+    is_known: bool,
+    /// What tasks use, and what the nodes that report have. The latter is 0 for a user who may not
+    /// see the usage of nodes.
+    cpu: [u64; 2],
+    memory: [u64; 2],
+    /// The fullest disk. A sum would hide it.
+    disk: Option<Disk<'u>>,
+}
+
+#[derive(Serialize)]
+struct Disk<'u> {
+    node: &'u str,
+    used: u64,
+    total: u64,
+}
+
+/// Never returns.
+pub async fn run(live: Live, channel: Channel) {
+    let client =
+        StatsClient::new(channel.clone()).max_decoding_message_size(listing::REPLY_BYTES_MAX);
+    let list = || async {
+        // The usage of nodes is refused to a user of some stacks, and the audit log records that.
+        let grants = grants(channel.clone()).await.ok()?;
+        let sees_nodes = grants.iter().any(|grant| grant.gives(Permission::View, None));
+        let group = if sees_nodes { UsageGroup::Node } else { UsageGroup::Stack };
+        let request = GetUsageRequest { group: group.into(), ..Default::default() };
+        let reply = client.clone().get_usage(request).await.ok()?;
+        serde_json::to_value(row(&reply.get_ref().rows, sees_nodes)).ok()
+    };
+    listing::follow(live, Kind::Load, list).await;
+}
+
+fn row(groups: &[UsageRow], are_nodes: bool) -> Row<'_> {
+    let disks = groups.iter().filter_map(|node| {
+        let disk = node.disk.as_ref().filter(|disk| disk.total_bytes > 0)?;
+        let used = disk.total_bytes.saturating_sub(disk.free_bytes);
+        Some(Disk { node: &node.name, used, total: disk.total_bytes })
+    });
+    let disk = disks.max_by_key(|disk| u128::from(disk.used) * 1000 / u128::from(disk.total));
+    let mut row = Row { is_known: false, cpu: [0; 2], memory: [0; 2], disk };
+    let add = |sum: &mut [u64; 2], used: u64, limit: u64| {
+        let capacity = if are_nodes { limit } else { 0 };
+        *sum = [sum[0].saturating_add(used), sum[1].saturating_add(capacity)];
+    };
+    for group in groups {
+        let Some(usage) = group.usage else { continue };
+        row.is_known = true;
+        add(&mut row.cpu, usage.nano_cpus, group.limit_nano_cpus);
+        add(&mut row.memory, usage.memory_bytes, group.limit_memory_bytes);
+    }
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skep_proto::skep::{DiskSpace, ResourceUsage};
+
+    use super::*;
+
+    #[test]
+    fn only_nodes_that_report_count_and_the_fullest_disk_is_shown() {
+        let node = |name: &str, total_bytes, free_bytes| UsageRow {
+            name: name.into(),
+            usage: Some(ResourceUsage { nano_cpus: 1, memory_bytes: 10, ..Default::default() }),
+            limit_nano_cpus: 4,
+            limit_memory_bytes: 100,
+            disk: Some(DiskSpace { total_bytes, free_bytes, ..Default::default() }),
+            ..Default::default()
+        };
+        let silent = UsageRow { usage: None, ..node("silent", 0, 0) };
+        let nodes = [node("large", 1000, 500), node("small", 10, 1), silent];
+        assert_eq!(
+            json!(row(&nodes, true)),
+            json!({
+                "is_known": true,
+                "cpu": [2, 8],
+                "memory": [20, 200],
+                "disk": { "node": "small", "used": 9, "total": 10 },
+            })
+        );
+        assert_eq!(row(&nodes, false).cpu, [2, 0], "the limits of stacks are no capacity");
+    }
+}

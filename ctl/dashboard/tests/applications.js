@@ -1,0 +1,106 @@
+// Looks after an application as an administrator does: deploys it, names it, edits it, and is told of problems.
+// WEBHOOK is a server that accepts every request.
+
+import assert from 'node:assert/strict';
+
+import { confirm, review, skep, visit } from './browser.js';
+
+/** @import {Page} from 'playwright-core' */
+
+const FILE = `# <img src=x onerror=alert(1)>
+services:
+  web:
+    image: nginx:1.27
+    environment:
+      PASSWORD: \${PASSWORD}
+    deploy: {update_config: {monitor: 100ms}}
+`;
+const PASSWORD = 'a "b" $c \\ #d';
+
+const web = () => JSON.parse(skep('service', 'inspect', '--format=json', 'shop_web')).Spec;
+
+/** @param {Page} page @param {number} number */
+const deployed = (page, number) => page.getByRole('row', { name: new RegExp(`^${number} .* complete root`) }).waitFor();
+
+/** @param {Page} page */
+async function deploy(page) {
+  await visit(page, '/');
+  await page.getByRole('button', { name: 'Deploy' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Stack').fill('shop');
+  await dialog.getByLabel(/^Compose file/).fill(FILE);
+  await dialog.getByText('Variables and other files').click();
+  await dialog.getByLabel(/^Variables/).fill('PASSWORD=hunter2');
+  await dialog.getByRole('button', { name: 'Review' }).click();
+  await confirm(dialog);
+  await deployed(page, 1);
+}
+
+/** This swarm has no proxy, so the site fails although its task runs. @param {Page} page */
+async function addName(page) {
+  await confirm(await review(page, /^Add host name/, { 'Host name': 'https://Shop.example.org/', Port: '8080' }));
+  await page.getByRole('table', { name: 'Sites' }).locator('.status.bad', { hasText: 'has no route' }).waitFor();
+  await page.getByRole('table', { name: 'Services' }).locator('.status.bad').waitFor();
+  await page.locator('.problems li', { hasText: 'skep proxy enable' }).waitFor();
+  await visit(page, '/certificates');
+  await page.locator('td .status.bad', { hasText: 'failed' }).waitFor();
+  await visit(page, '/');
+  const site = page.locator('.application', { hasText: 'in trouble' }).getByRole('link', { name: 'shop.example.org' });
+  assert.equal(await site.getAttribute('href'), 'https://shop.example.org');
+}
+
+/** The file comes back as it was written, and keeps the new name. @param {Page} page */
+async function edit(page) {
+  await visit(page, '/stacks/shop');
+  await page.getByRole('button', { name: 'Edit', exact: true }).click();
+  const dialog = page.getByRole('dialog');
+  const file = dialog.getByLabel(/^compose.yaml/);
+  const text = await file.inputValue();
+  assert.ok(text.startsWith(FILE) && text.includes('skep.https: Shop.example.org:8080'), text);
+  assert.equal(await dialog.getByLabel(/^PASSWORD/).inputValue(), '');
+  await file.fill(text.replace('1.27', '1.28'));
+  await dialog.getByRole('button', { name: 'Review' }).click();
+  await dialog.locator('.failure', { hasText: 'PASSWORD' }).waitFor();
+  await dialog.getByLabel(/^PASSWORD/).fill(PASSWORD);
+  await dialog.getByRole('button', { name: 'Review' }).click();
+  await dialog.locator('.output', { hasText: 'nginx:1.28' }).waitFor();
+  assert.match(await dialog.locator('.changes del').innerText(), /^4- +image: nginx:1.27$/);
+  await confirm(dialog);
+  await deployed(page, 2);
+  const { Labels: labels, TaskTemplate: task } = web();
+  assert.deepEqual(task.ContainerSpec.Env, [`PASSWORD=${PASSWORD}`]);
+  assert.match(labels['skep.https'], /^Shop.example.org:8080/);
+}
+
+/** @param {Page} page */
+async function undo(page) {
+  await confirm(await review(page, /^Remove: Remove shop.example.org/));
+  await page.getByText('It has no host name.').waitFor();
+  await confirm(await review(page, /^Roll back to it/));
+  await deployed(page, 3);
+  assert.match(web().TaskTemplate.ContainerSpec.Image, /^nginx:1.27/);
+}
+
+/** The URL reaches the managers, but neither the command line nor any page. @param {Page} page */
+async function notifications(page) {
+  await visit(page, '/notifications');
+  await page.getByRole('button', { name: 'Add receiver' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel(/^Name/).fill('hook');
+  await dialog.getByLabel(/^URL/).fill(`${process.env.WEBHOOK}/sesame`);
+  await dialog.getByText('skep notify add hook -', { exact: true }).waitFor();
+  await confirm(dialog);
+  await page.getByRole('button', { name: /^Test/ }).click();
+  await dialog.getByRole('button', { name: 'Test' }).click();
+  await dialog.getByText('accepted a test').waitFor();
+  assert.doesNotMatch(await page.content(), /sesame/);
+  await dialog.getByRole('button', { name: 'Close' }).click();
+  await page.getByRole('button', { name: /^Remove/ }).click();
+  await confirm(dialog);
+  await page.getByText('Nobody is told').waitFor();
+}
+
+/** Leaves the stack `shop`. @param {Page} page */
+export async function applicationLife(page) {
+  for (const step of [deploy, addName, edit, undo, notifications]) await step(page);
+}

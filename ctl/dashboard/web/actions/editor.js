@@ -1,0 +1,181 @@
+// Edits the files that a stack was last deployed with, and deploys them again.
+
+/** @import {Service} from '../types.js' */
+/** @import {Action, Field, Values} from './action.js' */
+
+import { run } from '../command.js';
+import { nameInFile, PROXY } from '../stacks.js';
+import { find, swarm } from '../swarm.js';
+import { textDifference } from '../text-difference.js';
+import { capitalized } from '../words.js';
+import { flag } from './action.js';
+import { LOGIN_FIELDS, PRUNE_FIELD, deployAction, loginFile } from './deploy.js';
+import { addressOf, entriesOf } from './sites.js';
+
+/**
+ * As `skep stack files` prints them.
+ * @typedef {{Deployment: number, Kind: string, Files: {Path: string, Content: string, IsCompose: boolean}[],
+ *   Variables: string[], Withheld: string[], Reused: string[], ChangedSince: boolean}} Kept
+ */
+
+/** The upload with the variables. A project may have a `.env` of its own. */
+const VARIABLES_FILE = 'variables.env';
+
+/** The variables of the last edit of each stack, so that a correction needs no second typing. They end with the page. */
+const typed = /** @type {Map<string, Values>} */ (new Map());
+
+/** A line of a `.env` file that gives exactly this value. @param {string} name @param {string} value */
+export const envLine = (name, value) => `${name}="${value.replace(/["\\]/g, '\\$&').replaceAll('$', '$$$$')}"`;
+
+/**
+ * A YAML document with the host names that these services have and the files lack. Compose merges it with the documents
+ * before it, so the user's text needs no parser here. Empty if no name is missing.
+ * @param {Kept} kept
+ * @param {Service[]} services
+ */
+export function missingNames(kept, services) {
+  const text = kept.Files.map(({ Content: content }) => content).join('\n');
+  // The names behind a variable are unknown.
+  if (/skep\.https["']?\s*[:=].*\$/.test(text)) return '';
+  const words = new Set(text.split(/[\s,="'[\]{}]+/).map(addressOf));
+  const named = services.filter(
+    (service) =>
+      text.includes(nameInFile(service)) &&
+      entriesOf(service).some((entry) => !words.has(addressOf(entry)) && !entry.endsWith('…')) &&
+      // Without its password or its other options, the name must not stay either.
+      Object.keys(service.labels).every((label) => !label.startsWith('skep.https-') || text.includes(label)),
+  );
+  /** `skep up` adds the proxy's network itself. A list of networks replaces the default one. @param {Service} service */
+  const networks = (service) => {
+    const isOn = (/** @type {string} */ name) => service.networks.includes(find(swarm.tables.network, name)?.id ?? '');
+    if (kept.Kind !== 'stack' || !isOn(PROXY)) return [];
+    return [`    networks: [${isOn(`${service.stack}_default`) ? 'default, ' : ''}${PROXY}]`];
+  };
+  if (!named.length) return '';
+  return [
+    '---',
+    '# Host names that were added after the last deployment.',
+    'services:',
+    ...named.flatMap((service) => [
+      `  ${nameInFile(service)}:`,
+      ...networks(service),
+      '    deploy:',
+      '      labels:',
+      `        skep.https: ${entriesOf(service).join(', ')}`,
+    ]),
+    ...(named.flatMap(networks).length ? ['networks:', `  ${PROXY}: {external: true}`] : []),
+    '',
+  ].join('\n');
+}
+
+/** @param {Kept} kept @param {string} addition to the last Compose file @param {Values} known @returns {Field[]} */
+function fieldsOf(kept, addition, known) {
+  const last = kept.Files.findLast((file) => file.IsCompose);
+  const more = { value: '', optional: true, group: 'More variables and files' };
+  return [
+    ...kept.Files.map((file) => ({
+      name: `file ${file.Path}`,
+      label: file.Path,
+      type: 'document',
+      value: file === last && addition ? `${file.Content.trimEnd()}\n${addition}` : file.Content,
+      rows: file === kept.Files[0] ? 18 : 9,
+      group: file.IsCompose ? '' : 'Included files',
+    })),
+    ...kept.Variables.map((name) => ({
+      name: `variable ${name}`,
+      label: name,
+      hint: 'variable',
+      type: 'text',
+      value: known[`variable ${name}`] ?? '',
+      optional: true,
+      isNarrow: true,
+    })),
+    ...kept.Withheld.map((path) => ({
+      name: `file ${path}`,
+      label: path,
+      hint: 'was not kept; paste or upload it',
+      type: 'document',
+      value: known[`file ${path}`] ?? '',
+      rows: 4,
+      optional: true,
+    })),
+    PRUNE_FIELD,
+    { ...more, name: 'env', label: 'Variables', hint: 'as in .env', type: 'document', value: known.env ?? '' },
+    { ...more, name: 'others', label: 'New or changed files', hint: 'configs, secrets, env_file', type: 'files' },
+    ...LOGIN_FIELDS,
+  ];
+}
+
+/**
+ * The files that differ from the kept ones, by their paths.
+ * @param {Kept} kept
+ * @param {Values} values
+ * @param {Record<string, Uint8Array>} uploads
+ */
+function changedFiles(kept, values, uploads) {
+  // A browser does not tell the folder of a file.
+  const pathOf = (/** @type {string} */ name) => {
+    const paths = [...kept.Reused, ...kept.Withheld].filter((path) => path.split('/').at(-1) === name);
+    return paths.length === 1 ? paths[0] : name;
+  };
+  const texts = [...kept.Files, ...kept.Withheld.map((path) => ({ Path: path, Content: '' }))];
+  return Object.fromEntries([
+    ...Object.entries(uploads).map(([name, content]) => [pathOf(name), content]),
+    ...texts
+      .filter((file) => values[`file ${file.Path}`] !== file.Content)
+      .map((file) => [file.Path, values[`file ${file.Path}`]]),
+  ]);
+}
+
+/** An empty field gives no value, so that the command asks for it. @param {Kept} kept @param {Values} values */
+function variablesOf(kept, values) {
+  const given = kept.Variables.filter((name) => values[`variable ${name}`]);
+  return [values.env, ...given.map((name) => envLine(name, values[`variable ${name}`]))].join('\n').trim();
+}
+
+/** @param {string} stack @param {Kept} kept @returns {Action} */
+function editAction(stack, kept) {
+  const services = [...swarm.tables.service.values()].filter((service) => service.stack === stack);
+  const addition = kept.ChangedSince ? missingNames(kept, services) : '';
+  return {
+    name: 'Deploy',
+    title: `Edit stack ${stack}`,
+    isWide: true,
+    note: [
+      `These are the files of deployment ${kept.Deployment}.`,
+      kept.Variables.length && 'The values of variables are not kept, so enter them again.',
+      kept.Reused.length && 'Its secrets and configs stay as they are.',
+      addition && 'Host names that were added since then are now at the end of the file.',
+      kept.ChangedSince && 'Deploying undoes changes of the services that are not in the files.',
+    ]
+      .filter(Boolean)
+      .join(' '),
+    fields: fieldsOf(kept, addition, typed.get(stack) ?? {}),
+    words: (values, uploads) => [
+      'stack',
+      'redeploy',
+      '--detach',
+      `--deployment=${kept.Deployment}`,
+      ...Object.keys(changedFiles(kept, values, uploads ?? {})).map((path) => `--file=${path}`),
+      ...(variablesOf(kept, values) ? [`--env-file=${VARIABLES_FILE}`] : []),
+      ...flag('prune', values.prune),
+      ...flag('with-registry-auth', values.password),
+      stack,
+    ],
+    files: (values, uploads) => ({
+      ...changedFiles(kept, values, uploads),
+      [VARIABLES_FILE]: variablesOf(kept, values),
+      ...loginFile(values),
+    }),
+    changes: (values) => kept.Files.map((file) => textDifference(file.Path, file.Content, values[`file ${file.Path}`])),
+    done: (values) => void typed.set(stack, values),
+  };
+}
+
+/** The editor; an empty one with the reason if the stack has no kept files. @param {string} stack */
+export async function openEditor(stack) {
+  const { code, out, err } = await run(['stack', 'files', '--format=json', stack]);
+  if (code === 0) return editAction(stack, JSON.parse(out));
+  const why = capitalized(err.trim().replace(/^error: /i, '')).replace(/\.?$/, '.');
+  return { ...deployAction(stack), note: `${why} Paste or upload the Compose file.` };
+}

@@ -1,0 +1,50 @@
+// The volumes of an application, with their backups.
+
+/** @import {Service, Volume} from '../types.js' */
+
+import { hasRepository, volumeBackupActions } from '../actions/backups.js';
+import { rowActions } from '../dialog.js';
+import { nothing, section, whole } from '../parts.js';
+import { may } from '../session.js';
+import { usedBy } from '../stacks.js';
+import { swarm } from '../swarm.js';
+import { table } from '../table.js';
+import { lastBackup } from './backups.js';
+import { runsOf } from './repository.js';
+import { SIZE_COLUMN, clusterVolumeTable } from './volumes.js';
+
+/** @type {import('../table.js').Column<Volume>[]} */
+const COLUMNS = [
+  { name: 'Volume', rank: 1, width: '30%', cell: ({ name }) => name },
+  { name: 'Last backup', rank: 1, width: '16%', cell: lastBackup },
+  { name: 'Node', rank: 2, cell: ({ node }) => whole(node) },
+  SIZE_COLUMN,
+  { name: 'Status', rank: 3, cell: ({ status }) => status },
+  { name: 'Actions', rank: 1, width: '190px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
+];
+
+/** What the table cannot offer. @param {Volume[]} volumes */
+function advice(volumes) {
+  if (volumes.some((volume) => volume.last_backup === null)) {
+    const repository = may('administer') && !hasRepository() ? ' The swarm also needs a repository; see Backups.' : '';
+    return `To back up a volume, give its service the label skep.volume-backup.${repository}`;
+  }
+  return may('administer') ? '' : 'An administrator can restore a backup.';
+}
+
+/** Nothing if the services have no volumes. @param {Service[]} services */
+export function dataSection(services) {
+  const local = usedBy(swarm.tables.volume.get('all'), services);
+  const cluster = usedBy(swarm.tables.clustervolume.get('all'), services);
+  if (!local.length && !cluster.length) return null;
+  return section(
+    'Data',
+    null,
+    local.length > 0 && [
+      table('Volumes', COLUMNS, local),
+      may('administer') && hasRepository() && runsOf(local.map(({ name }) => name)),
+      advice(local) && nothing(advice(local)),
+    ],
+    cluster.length > 0 && clusterVolumeTable(cluster),
+  );
+}

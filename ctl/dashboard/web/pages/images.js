@@ -1,0 +1,44 @@
+// The images that the managers keep, so that services need no registry.
+
+import { imageActions } from '../actions/resources.js';
+import { ask, jsonLines } from '../command.js';
+import { rowActions } from '../dialog.js';
+import { h } from '../dom.js';
+import { now } from '../live.js';
+import { filterField, heading, imageName, matcher, nothing } from '../parts.js';
+import { chosen } from '../route.js';
+import { count, table } from '../table.js';
+
+/** The fields of `skep image ls`. @typedef {Record<string, string>} Image */
+
+const REFRESH_INTERVAL = 5_000;
+
+/** @type {import('../table.js').Column<Image>[]} */
+const COLUMNS = [
+  { name: 'Name', rank: 1, width: '24%', cell: (row) => imageName(row.Name), sort: (row) => row.Name },
+  { name: 'Tags', rank: 1, cell: (row) => row.Tags },
+  { name: 'ID', rank: 3, width: '124px', cell: (row) => row.ID },
+  { name: 'Size', rank: 2, width: '90px', cell: (row) => row.Size },
+  { name: 'Pushed', rank: 3, cell: (row) => row.Pushed.toLowerCase() },
+  { name: 'Copies', rank: 3, width: '70px', cell: (row) => row.Copies },
+  { name: 'Used by', rank: 2, cell: (row) => row.UsedBy },
+  { name: 'Actions', rank: 1, width: '100px', cell: (row) => rowActions(imageActions(row)) },
+];
+
+export function imagesPage() {
+  const { value, error } = ask(['image', 'ls', '--format=json'], Math.floor(now() / REFRESH_INTERVAL), jsonLines);
+  const matches = matcher(chosen('q'));
+  /** @type {Image[]} */
+  const all = value ?? [];
+  const rows = all
+    .filter((row) => matches(`${row.Name} ${row.Tags} ${row.ID} ${row.UsedBy}`))
+    .map((row) => ({ ...row, id: `${row.Name}@${row.Digest}` }));
+  const none = all.length
+    ? 'No image matches the filter.'
+    : "The managers keep no images. 'skep up' and 'skep image push' send them images that you have built.";
+  return [
+    heading('Images', value && count(rows.length, all.length, 'images')),
+    h('div.filters', null, filterField('Name, tag or service')),
+    error ? nothing(error) : value && table('Images', COLUMNS, rows, none),
+  ];
+}

@@ -1,0 +1,39 @@
+// The host names of services, with what their visitors get.
+
+/** @import {ServedSite} from '../stacks.js' */
+/** @import {Service, Site} from '../types.js' */
+
+import { newSiteActions, siteActions } from '../actions/sites.js';
+import { rowActions } from '../dialog.js';
+import { h } from '../dom.js';
+import { linkTo, section, status } from '../parts.js';
+import { sitesOf } from '../stacks.js';
+import { swarm } from '../swarm.js';
+import { table } from '../table.js';
+import { certificateState } from './certificates.js';
+
+/** @param {Site} site */
+export const siteLink = ({ name, path }) =>
+  h('a.site', { href: `https://${name}${path}`, target: '_blank', rel: 'noopener noreferrer' }, name + path);
+
+/** @param {ServedSite} site */
+function certificate({ name }) {
+  const found = swarm.tables.certificate.get('all')?.find(({ id }) => id === name);
+  return found && certificateState(found);
+}
+
+/** @type {import('../table.js').Column<ServedSite>[]} */
+const COLUMNS = [
+  { name: 'Address', rank: 1, width: '30%', cell: siteLink },
+  { name: 'For visitors', rank: 1, width: '22%', cell: ({ level, text }) => status(level, text) },
+  { name: 'Certificate', rank: 3, cell: certificate },
+  { name: 'Service', rank: 3, cell: ({ service }) => linkTo('service', service.id) },
+  { name: 'Actions', rank: 2, width: '100px', cell: (site) => rowActions(siteActions(site)) },
+];
+
+/** Nothing if there is no site and none can be added. @param {Service[]} services */
+export function sitesSection(services) {
+  const [sites, actions] = [sitesOf(services), newSiteActions(services)];
+  if (!sites.length && !actions.length) return null;
+  return section('Sites', rowActions(actions), table('Sites', COLUMNS, sites, 'It has no host name.'));
+}

@@ -1,0 +1,37 @@
+// How problems are shown: a short title, a remedy, and the details on request.
+
+/** @import {Problem} from './problems.js' */
+
+import { actionButton } from './dialog.js';
+import { h } from './dom.js';
+import { glyph } from './icons.js';
+
+/** @param {import('./remedies.js').Remedy} remedy */
+function remedyView({ name, href, action }) {
+  if (action) return actionButton(action, true);
+  return href ? h('a.button.small', { href }, name) : h('code', null, name);
+}
+
+/** Sentences that are folded away. @param {string[]} texts */
+export const details = (texts) =>
+  texts.length > 0 &&
+  h(
+    'details.details',
+    null,
+    h('summary', null, 'Details'),
+    texts.map((text) => h('p', null, text)),
+  );
+
+/** @param {Problem} problem */
+const problemLine = ({ key, level, href, title, advice, details: texts = [], remedies }) =>
+  h(
+    `li.${level}`,
+    { key },
+    glyph(level),
+    h('div', null, h('a', { href }, h('bdi', null, title)), advice && h('p', null, advice), details(texts)),
+    h('div.remedies', null, remedies?.filter((remedy) => remedy.href !== location.pathname).map(remedyView)),
+  );
+
+/** @param {Problem[]} list @param {string} [name] */
+export const problemList = (list, name = 'Problems') =>
+  list.length > 0 && h('ul.problems', { key: name, 'aria-label': name }, list.map(problemLine));

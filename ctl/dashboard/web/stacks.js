@@ -1,0 +1,65 @@
+// What belongs to each stack, and how it is doing.
+
+/** @import {Deployment, Service, Site} from './types.js' */
+
+import { serviceHealth } from './health.js';
+import { computed, grouped, swarm } from './swarm.js';
+import { byName } from './table.js';
+
+/**
+ * Its deployments are in order, the oldest first.
+ * @typedef {{id: string, name: string, services: Service[], deployments: Deployment[]}} Stack
+ * @typedef {Site & {id: string, service: Service}} ServedSite
+ */
+
+/** The stack of `skep proxy enable`, and its network. */
+export const PROXY = 'skep-proxy';
+
+export const stacks = computed((tables) => {
+  const groups = grouped(tables.service.values(), (service) => service.stack);
+  groups.delete('');
+  const deployments = grouped(tables.deployment.values(), (deployment) => deployment.stack);
+  /** @param {string} name @returns {Stack} */
+  const stack = (name) => ({
+    id: name,
+    name,
+    services: (groups.get(name) ?? []).sort(byName),
+    deployments: (deployments.get(name) ?? []).sort((a, b) => a.number - b.number),
+  });
+  return [...new Set([...groups.keys(), ...deployments.keys()])].map(stack).sort(byName);
+});
+
+export const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued' || state === 'started';
+
+/** The worst state of its services, or else that of its last deployment. @param {Stack} stack */
+export function stackHealth({ services, deployments }) {
+  const levels = services.map((service) => serviceHealth(service).level);
+  const running = deployments.find(isUnfinished);
+  if (levels.includes('bad')) return { level: 'bad', text: 'in trouble' };
+  if (running) return { level: 'busy', text: `deploying ${running.converged}/${running.services}` };
+  if (!swarm.tables.health.size) return { level: 'off', text: 'not checked' };
+  if (levels.includes('busy')) return { level: 'busy', text: 'changing' };
+  if (deployments.at(-1)?.state === 'failed') return { level: 'warn', text: 'deployment failed' };
+  return levels.includes('ok') ? { level: 'ok', text: 'running' } : { level: 'off', text: 'off' };
+}
+
+/** @param {Service[]} services @returns {ServedSite[]} */
+export const sitesOf = (services) =>
+  services.flatMap((service) =>
+    serviceHealth(service).sites.map((site) => ({ ...site, id: `${service.id} ${site.name}${site.path}`, service })),
+  );
+
+/**
+ * The volumes that these services use.
+ * @template {{services: string[]}} T
+ * @param {T[] | undefined} volumes
+ * @param {Service[]} services
+ */
+export function usedBy(volumes, services) {
+  const names = new Set(services.map(({ name }) => name));
+  return (volumes ?? []).filter((volume) => volume.services.some((name) => names.has(name)));
+}
+
+/** The name that a service has in its Compose file. @param {Service} service */
+export const nameInFile = ({ name, stack }) =>
+  stack && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;

@@ -1,0 +1,156 @@
+//! What visitors get for the host names of each service, in a few words.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_https::{listing, site_checks::planned};
+use skep_objects::{https, https_route::Claim};
+use skep_proto::{
+    skep::{
+        CertificateSummary, ServiceHealth, SiteFailure, SiteHealth, certificate_summary::Status,
+        service_health::Level, site_failure::Fault,
+    },
+    swarmkit::{Node, Service},
+};
+
+use crate::{Facts, service_health, sites::current_failures};
+
+/// How each service is doing, with its sites. `None` without the stored objects.
+pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
+    let (tables, now) = (facts.tables?, skep_https::seconds(facts.now));
+    let plan = planned(tables, now);
+    let failures = facts.samples.map(|samples| current_failures(tables, samples, &plan));
+    let failures = BTreeMap::from_iter(
+        failures.iter().flatten().map(|(_, at)| ((at.name.as_str(), at.service_id.as_str()), *at)),
+    );
+    // Without a daemon beside a proxy, the lack of failures says nothing.
+    let mut proxy_nodes = plan.node_ids.iter().filter_map(|id| tables.get_text::<Node>(id));
+    let is_reported =
+        proxy_nodes.any(|node| facts.samples.and_then(|samples| samples.of_node(node)).is_some());
+    let checks = plan.checks.iter().filter(|_| is_reported);
+    let checked = BTreeSet::from_iter(checks.map(|at| (at.name.as_str(), at.service_id.as_str())));
+    let certificates = listing::list(tables, &Default::default(), now);
+    let certificates = BTreeMap::from_iter(certificates.iter().map(|at| (at.name.as_str(), at)));
+
+    let all = tables.all::<Service>().map(|service| {
+        let health = service_health(tables, service, facts.now);
+        let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
+            let key = (name.as_str(), service.id.as_str());
+            let evidence = Evidence {
+                failure: failures.get(&key).copied(),
+                certificate: certificates.get(name.as_str()).copied(),
+                is_checked: checked.contains(&key),
+            };
+            let (level, summary) = evidence.verdict(&health);
+            SiteHealth { name, path, level: level.into(), summary }
+        }));
+        with_sites(health, sites)
+    });
+    Some(all.collect())
+}
+
+/// The entries of the service's label, and then the names of its own Traefik routers.
+fn claims(service: &Service) -> Vec<Claim> {
+    let Some(spec) = &service.spec else { return Vec::new() };
+    let mut claims = Vec::from_iter(https::sites(spec).into_iter().map(Claim::from));
+    for name in https::plain_router_names(spec) {
+        if claims.iter().all(|claim| claim.name != name) {
+            claims.push(Claim { name, path: String::new() });
+        }
+    }
+    claims
+}
+
+/// A service whose tasks run does not work while its visitors get an error.
+fn with_sites(mut health: ServiceHealth, sites: Vec<SiteHealth>) -> ServiceHealth {
+    let failing = sites.iter().find(|site| site.level() == Level::Problem);
+    if let Some(site) = failing.filter(|_| health.level() == Level::Running) {
+        health.set_level(Level::Problem);
+        health.summary = format!("site {}", site.summary);
+    }
+    ServiceHealth { sites, ..health }
+}
+
+/// What is known about one name of a service.
+#[derive(Clone, Copy, Default)]
+struct Evidence<'e> {
+    failure: Option<&'e SiteFailure>,
+    /// Absent for a name whose certificate Skep does not manage.
+    certificate: Option<&'e CertificateSummary>,
+    /// Whether a daemon requests the name.
+    is_checked: bool,
+}
+
+impl Evidence<'_> {
+    fn verdict(&self, service: &ServiceHealth) -> (Level, String) {
+        let status = self.certificate.map(CertificateSummary::status);
+        // These problems are about the name's owner. Another service may have a path of it.
+        let lacks_route = self.certificate.is_some_and(|summary| {
+            summary.service_id == service.service_id && !summary.route_problems.is_empty()
+        });
+        let (level, summary) = match (self.failure, service.level()) {
+            (_, Level::Idle) if service.running_tasks == 0 => (Level::Idle, "stopped"),
+            (_, Level::Problem) if service.running_tasks == 0 => (Level::Problem, "is down"),
+            (Some(failure), _) => match failure.fault() {
+                Fault::Status => return (Level::Problem, format!("answers {}", failure.status)),
+                Fault::NoAnswer => (Level::Problem, "does not answer"),
+                _ => (Level::Problem, "has a bad certificate"),
+            },
+            _ if lacks_route => (Level::Problem, "has no route"),
+            _ if status == Some(Status::Failed) => (Level::Problem, "has no certificate"),
+            _ if status == Some(Status::Expired) => (Level::Problem, "has a bad certificate"),
+            _ if service.running_tasks == 0 => (Level::Changing, "starting"),
+            _ if status == Some(Status::Pending) => (Level::Changing, "waits for its certificate"),
+            _ if self.is_checked => (Level::Running, "online"),
+            _ => (Level::Idle, "not checked"),
+        };
+        (level, summary.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn service(level: Level, running_tasks: u64) -> ServiceHealth {
+        ServiceHealth { level: level.into(), running_tasks, ..Default::default() }
+    }
+
+    #[test]
+    fn a_site_is_online_only_if_it_is_requested_and_nothing_is_wrong() {
+        let bad_gateway =
+            SiteFailure { fault: Fault::Status.into(), status: 502, ..Default::default() };
+        let [failed, pending, expiring] = [Status::Failed, Status::Pending, Status::Expiring]
+            .map(|status| CertificateSummary { status: status.into(), ..Default::default() });
+        let checked = Evidence { is_checked: true, ..Default::default() };
+        let running = service(Level::Running, 1);
+        for (evidence, health, expected) in [
+            (checked, &running, "online"),
+            (Evidence::default(), &running, "not checked"),
+            (Evidence { failure: Some(&bad_gateway), ..checked }, &running, "answers 502"),
+            (Evidence { certificate: Some(&failed), ..checked }, &running, "has no certificate"),
+            (
+                Evidence { certificate: Some(&pending), ..checked },
+                &running,
+                "waits for its certificate",
+            ),
+            (Evidence { certificate: Some(&expiring), ..checked }, &running, "online"),
+            (Evidence::default(), &service(Level::Problem, 0), "is down"),
+            (Evidence::default(), &service(Level::Changing, 0), "starting"),
+            (Evidence::default(), &service(Level::Idle, 0), "stopped"),
+        ] {
+            assert_eq!(evidence.verdict(health).1, expected);
+        }
+    }
+
+    #[test]
+    fn a_failing_site_is_a_problem_of_a_service_that_has_no_other() {
+        let site = SiteHealth {
+            level: Level::Problem.into(),
+            summary: "answers 502".into(),
+            ..Default::default()
+        };
+        let health = with_sites(service(Level::Running, 1), vec![site.clone()]);
+        assert_eq!((health.level(), health.summary.as_str()), (Level::Problem, "site answers 502"));
+        assert_eq!(with_sites(service(Level::Problem, 1), vec![site]).summary, "");
+    }
+}

@@ -150,6 +150,12 @@ impl Guest<'_> {
         run(self.ssh().arg(format!("cat > {name}")).stdin(File::open(file).unwrap())).unwrap();
     }
 
+    /// A command for a program that reaches this port of the guest's loopback address on its own.
+    pub fn with_port(&self, port: u16, program: &str) -> Command {
+        run(self.ssh().args(["-O", "forward", "-L", &format!("{port}:127.0.0.1:{port}")])).unwrap();
+        self.lab.host.command(program)
+    }
+
     fn retry(&self, timeout: Duration, script: &str, expected: &str) {
         let result = until_blocking(script, timeout, || {
             let found = self.try_run(script);

@@ -1,15 +1,18 @@
 //! The Debian package in virtual machines with systemd, Docker Engine 26, IPVS and IPsec:
 //! `cargo vm-test`.
 
+mod application;
 mod guest;
 #[path = "../support/mod.rs"]
 mod support;
 mod takeover;
 mod upgrade;
 
-use skep_testkit::requirements::missing;
+use std::{env, fs, path::Path, process::Command};
 
-use crate::guest::Guest;
+use skep_testkit::{command::run, requirements::missing};
+
+use crate::{guest::Guest, support::packages};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vm");
 /// A slow engine repeats its request for a certificate, which leaves nodes without a name, also
@@ -29,4 +32,17 @@ fn check_requirements() {
 fn prepare(guest: &Guest) {
     guest.wait_for_boot();
     guest.run("tar -C /opt/image -c . | docker import - 127.0.0.1:1/test");
+}
+
+/// Gives a guest this version as `skep.deb`, and the release of a commit as `released.deb`.
+fn upload_packages(guest: &Guest, commit: &str) {
+    let releases = env::var_os("SKEP_TEST_RELEASED")
+        .expect("set SKEP_TEST_RELEASED; see docs/contributing/testing.md");
+    let release = fs::canonicalize(releases).unwrap().join(commit);
+    let (folder, [package]) = packages(["deb"]);
+    let script = Path::new(SOURCES).join("scripts/released-package.sh");
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    run(Command::new("sh").current_dir(&folder).args([script, repository, release])).unwrap();
+    guest.upload(&package, "skep.deb");
+    guest.upload(&folder.path().join("released.deb"), "released.deb");
 }

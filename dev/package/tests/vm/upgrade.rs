@@ -1,14 +1,9 @@
 //! One machine: upgrades from the released package, a new swarm, and the behaviour of the units.
 
-use std::{env, fs, path::Path, process::Command};
-
-use skep_testkit::command::run;
-
 use crate::{
-    NODES, SOCKET_INODE, SOURCES, check_requirements,
+    NODES, SOCKET_INODE, check_requirements,
     guest::{Guest, Lab},
-    prepare,
-    support::packages,
+    prepare, upload_packages,
 };
 
 /// The release whose unit had no socket activation.
@@ -20,18 +15,10 @@ const PING: &str = "curl -s -m 120 --unix-socket /run/skep/docker.sock http://do
 #[ignore = "boots a virtual machine, which takes minutes: cargo vm-test"]
 fn the_released_package_is_upgraded() {
     check_requirements();
-    let releases = env::var_os("SKEP_TEST_RELEASED")
-        .expect("set SKEP_TEST_RELEASED; see docs/contributing/testing.md");
-    let release = fs::canonicalize(releases).unwrap().join(RELEASE);
     let lab = Lab::new("upgrade");
     let guest = lab.start("one", 1);
     prepare(&guest);
-    let (folder, [package]) = packages(["deb"]);
-    let script = Path::new(SOURCES).join("scripts/released-package.sh");
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    run(Command::new("sh").current_dir(&folder).args([script, repository, release])).unwrap();
-    guest.upload(&package, "skep.deb");
-    guest.upload(&folder.path().join("released.deb"), "released.deb");
+    upload_packages(&guest, RELEASE);
 
     lab.step("upgrade of a dedicated manager");
     upgrade_dedicated_manager(&guest);

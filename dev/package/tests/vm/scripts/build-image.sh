@@ -4,14 +4,16 @@ set -eu
 
 packages=systemd-sysv,dbus,udev,kmod,docker.io,docker-cli,iproute2,iptables,busybox-static,curl,sudo
 packages=$packages,openssh-server,openssh-client,initramfs-tools,linux-image-cloud-amd64
-if [ ! -d root ]; then
+packages=$packages,docker-buildx,docker-compose,restic
+if [ "$(cat packages 2> /dev/null)" != "$packages" ]; then
     # shellcheck disable=SC2016 # apt expands it.
     mirror=${SKEP_TEST_DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)}
     : "${mirror:?apt knows no Debian mirror; set SKEP_TEST_DEBIAN_MIRROR}"
-    rm -rf root.new
+    rm -rf packages root root.new
     # Its mounts end with it, also if it is interrupted.
     unshare --mount debootstrap --variant=minbase --include="$packages" trixie root.new "$mirror"
     mv root.new root
+    echo "$packages" > packages
 fi
 
 [ -f key ] || ssh-keygen -q -t ed25519 -N '' -C guest -f key

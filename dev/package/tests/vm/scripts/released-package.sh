@@ -14,6 +14,7 @@ for unit in skepd skep-dashboard; do
     install -D -m 0600 "deploy/systemd/$unit.default" "tree/etc/default/$unit"
     echo "/etc/default/$unit" >> tree/DEBIAN/conffiles
 done
+find deploy/systemd -name '*.socket' -exec cp {} tree/usr/lib/systemd/system/ \;
 install -m 0755 deploy/debian/* tree/DEBIAN/
 cat > tree/DEBIAN/control << END
 Package: skep

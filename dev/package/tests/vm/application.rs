@@ -1,0 +1,99 @@
+//! One machine under the units: the upgrade from 0.4.0, and the life of an application.
+
+use std::path::Path;
+
+use skep_testkit::{
+    command::run,
+    dashboard_process::{PACKAGES, SCRIPTS},
+    packages::node_packages,
+};
+
+use crate::{
+    NODES, SOURCES, check_requirements,
+    guest::{Guest, Lab},
+    prepare, upload_packages,
+};
+
+const RELEASE: &str = "dbdec68";
+const READY: &str = "one:Ready:Leader";
+const CONTAINERS: &str = "docker --context default ps -q | sort";
+const SHOP: &str = "curl -s -m 5 192.0.2.1:8080";
+const DASHBOARD_PORT: u16 = 8377;
+
+#[test]
+#[ignore = "boots a virtual machine, which takes minutes: cargo vm-test"]
+fn an_application_is_built_saved_and_restored() {
+    check_requirements();
+    let lab = Lab::new("application");
+    let guest = lab.start("one", 1);
+    prepare(&guest);
+    upload_packages(&guest, RELEASE);
+
+    lab.step("upgrade");
+    upgrade(&guest);
+    lab.step("build");
+    build(&guest);
+    lab.step("backup and restore");
+    back_up_and_restore(&guest);
+    lab.step("dashboard");
+    use_dashboard(&guest);
+    lab.finish();
+}
+
+fn upgrade(guest: &Guest) {
+    guest.run("dpkg -i released.deb");
+    guest.wait_for("skep status --format '{{.LocalNodeState}}'", "inactive");
+    guest.run("skep swarm init --dispatcher-heartbeat 60s; skep docker-context enable");
+    guest.wait_for(NODES, READY);
+    guest.run(
+        "skep service create --no-resolve-image --name old --sticky --stop-signal KILL \
+         --mount type=volume,src=old,dst=/data 127.0.0.1:1/test sh -c 'echo row >> /data/rows; sleep 9999'",
+    );
+    let containers = guest.run(CONTAINERS);
+    guest.run("dpkg -i skep.deb; systemctl restart skepd");
+    guest.wait_for(NODES, READY);
+    guest.wait_for("skep exec old cat /data/rows", "row");
+    guest.expect(CONTAINERS, &containers);
+}
+
+/// No registry has the image, and the engine must pull it from `skepd`.
+fn build(guest: &Guest) {
+    guest.run("mkdir shop; cp /opt/image/bin/busybox shop/");
+    for name in ["compose.yaml", "Dockerfile"] {
+        guest.upload(&Path::new(SOURCES).join("shop").join(name), &format!("shop/{name}"));
+    }
+    for release in ["first", "second"] {
+        guest.run(&format!("cd shop; echo {release} > release; skep up --quiet"));
+        guest.wait_for(&format!("{SHOP}/release"), release);
+    }
+}
+
+fn back_up_and_restore(guest: &Guest) {
+    let order = |text: &str| {
+        guest.run(&format!("skep exec shop_web /busybox sh -c 'echo {text} > /www/data/order'"));
+    };
+    order("saved");
+    guest.run(
+        "echo secret > password; mkdir /mnt/backups
+         skep backup repository add --password-file password /mnt/backups
+         skep backup run --quiet",
+    );
+    order("later");
+    guest.run("skep volume restore --quiet --stop shop_data");
+    guest.wait_for(&format!("{SHOP}/data/order"), "saved");
+}
+
+fn use_dashboard(guest: &Guest) {
+    let packages = node_packages(env!("CARGO_TARGET_TMPDIR").as_ref(), "browser", &PACKAGES);
+    guest.run(
+        "systemctl start skep-dashboard; skep stack allow blog host=blog.example.org
+         skep user create ci; skep user grant ci deployer --stack blog",
+    );
+    let token = guest.run("skep user token ci");
+    let links = "journalctl -u skep-dashboard -o cat | grep -o 'http://.*#.*'";
+    guest.wait_for(&format!("{links} | wc -l"), "1");
+    let mut browser = guest.with_port(DASHBOARD_PORT, "node");
+    browser.arg(Path::new(SCRIPTS).join("installed.js")).arg(guest.run(links));
+    run(browser.arg(packages.unwrap()).env("TOKEN", token)).unwrap();
+    guest.wait_for("skep volume ls --kept | grep -c blog_data", "1");
+}

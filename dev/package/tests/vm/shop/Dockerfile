@@ -1,0 +1,4 @@
+FROM scratch
+COPY busybox /
+COPY release /www/
+CMD ["/busybox", "httpd", "-f", "-h", "/www"]

@@ -11,8 +11,11 @@ use skep_testkit::{
 use super::{
     https::lab::{Lab, TRAEFIK},
     machine::{IMAGE, Machine, eventually},
-    volumes::repository::{
-        BUCKET, LOGIN, database_service, is_skipped, postgres_programs, start_storage, write,
+    volumes::{
+        host_paths,
+        repository::{
+            BUCKET, LOGIN, database_service, is_skipped, postgres_programs, start_storage, write,
+        },
     },
 };
 
@@ -25,10 +28,12 @@ const REPEATED: [&str; 4] = ["curl ", " ls", "psql ", "doctor"];
 /// The page with the names and addresses of the lab.
 fn adapted(lab: &Lab, storage: &Minio, receiver_url: &str) -> String {
     let psql = format!("{}/psql {LOGIN} -d postgres", postgres_programs(&lab.machines[0]));
+    let binds = String::from_iter(host_paths().map(|path| format!(" bind={path}:ro")));
     let mut page = PAGE
         .replace("--email you@example.org", &format!("--image {TRAEFIK} {}", lab.account()))
         .replace("curl -s", "curl --cacert root.pem -s")
         .replace("psql -U postgres", &psql)
+        .replace("stack allow shop", &format!("stack allow shop{binds}"))
         .replace("s3:s3.example.org/backups", &storage.restic_url(BUCKET))
         .replace("https://ntfy.example.org/swarm", receiver_url);
     for (number, machine) in (1..).zip(&lab.machines) {

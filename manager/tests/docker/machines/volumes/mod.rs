@@ -12,7 +12,7 @@ use super::machine::Machine;
 /// With these, the busybox image runs the programs of this machine.
 const HOST_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
 
-fn host_paths() -> impl Iterator<Item = &'static str> {
+pub fn host_paths() -> impl Iterator<Item = &'static str> {
     HOST_PATHS.into_iter().filter(|path| std::path::Path::new(path).exists())
 }
 

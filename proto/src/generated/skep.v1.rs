@@ -5034,8 +5034,9 @@ pub struct ReusedPayloads {
 /// variables and no data of secrets. Relative paths start at `folder`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProjectFiles {
-    #[prost(enumeration = "project_files::Omission", tag = "1")]
-    pub omission: i32,
+    /// Whether they were not kept for their size. No other field is set then.
+    #[prost(bool, tag = "1")]
+    pub is_too_large: bool,
     /// Whether they have the meaning that 'skep up' gives them.
     #[prost(bool, tag = "2")]
     pub is_compose: bool,
@@ -5074,50 +5075,6 @@ pub struct ProjectFiles {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-}
-/// Nested message and enum types in `ProjectFiles`.
-pub mod project_files {
-    /// Why the files were not kept. No other field is set then.
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Omission {
-        None = 0,
-        TooLarge = 1,
-        /// The content of a secret could not be taken out of a file.
-        SecretContent = 2,
-    }
-    impl Omission {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::None => "OMISSION_NONE",
-                Self::TooLarge => "OMISSION_TOO_LARGE",
-                Self::SecretContent => "OMISSION_SECRET_CONTENT",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "OMISSION_NONE" => Some(Self::None),
-                "OMISSION_TOO_LARGE" => Some(Self::TooLarge),
-                "OMISSION_SECRET_CONTENT" => Some(Self::SecretContent),
-                _ => None,
-            }
-        }
-    }
 }
 /// Where the data of a declared secret or config came from: a file, a variable, or else the Compose file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

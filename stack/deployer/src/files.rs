@@ -8,7 +8,6 @@ use skep_proto::{
     prost_types::Timestamp,
     skep::{
         Deployment, DeploymentFiles, DeploymentState, GetDeploymentFilesResponse, ProjectFiles,
-        project_files::Omission,
     },
 };
 use skep_resources::{ReadError, Typed as _};
@@ -24,20 +23,12 @@ pub fn within_limit(files: ProjectFiles) -> ProjectFiles {
     if files.encoded_len() <= FILES_BYTES_MAX {
         return files;
     }
-    ProjectFiles { omission: Omission::TooLarge.into(), ..ProjectFiles::default() }
+    ProjectFiles { is_too_large: true, ..ProjectFiles::default() }
 }
 
 /// Why files were not kept; `None` if they were.
 pub fn omission(files: &ProjectFiles) -> Option<String> {
-    match files.omission() {
-        Omission::None => None,
-        Omission::TooLarge => Some(format!("they have more than {} KiB", FILES_BYTES_MAX >> 10)),
-        Omission::SecretContent => Some(
-            "the 'content' of a secret cannot be taken out of them; write it without an anchor \
-             or alias, or use 'file'"
-                .to_owned(),
-        ),
-    }
+    files.is_too_large.then(|| format!("they have more than {} KiB", FILES_BYTES_MAX >> 10))
 }
 
 /// The files of the deployment with this number, or of the newest one for 0.

@@ -9,7 +9,7 @@ use std::{
 use prost::bytes::Bytes;
 use skep_proto::skep::{BoundPath, ProjectFiles};
 
-use super::{Trace, redact};
+use super::Trace;
 use crate::{
     ComposeProject, Error, Project, Search, Source,
     source::{
@@ -63,7 +63,7 @@ impl Edit {
     }
 
     fn source(&self) -> Source {
-        let mut env = BTreeMap::from([(redact::VARIABLE.to_owned(), redact::MARK.to_owned())]);
+        let mut env = BTreeMap::new();
         if !self.kept.working_folder.is_empty() {
             env.insert(WORKING_FOLDER_VARIABLE.to_owned(), self.kept.working_folder.clone());
         }

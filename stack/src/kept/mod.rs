@@ -1,11 +1,10 @@
 //! What a swarm keeps of a project's files, so that they can be edited and deployed again without
 //! the project's folder.
 //!
-//! `trace` notes what a project reads, `redact` takes the content of secrets out of a file, and
-//! `edit` loads the kept files.
+//! `trace` notes what a project reads, and `edit` loads the kept files. A Compose file cannot hold
+//! the content of a secret, so its text is kept whole.
 
 mod edit;
-mod redact;
 mod trace;
 
 use std::{
@@ -13,11 +12,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_proto::skep::{ProjectFiles, ReusedPayloads, project_files::Omission};
+use skep_proto::skep::{ProjectFiles, ReusedPayloads};
 
 pub use self::{
     edit::{Edit, Edited},
-    redact::is_redacted,
     trace::Trace,
 };
 use crate::{
@@ -56,17 +54,11 @@ impl Project {
     /// the objects were built, which reads further files.
     pub fn kept_files(&self) -> ProjectFiles {
         let (layout, noted) = (&self.layout, self.trace.lock());
-        let texts = noted
-            .texts
-            .iter()
-            .map(|(path, text)| Some((layout.kept_path(path), redact::without_secrets(text)?)));
-        let Some(texts) = texts.collect() else {
-            return ProjectFiles { omission: Omission::SecretContent.into(), ..Default::default() };
-        };
+        let texts =
+            noted.texts.iter().map(|(path, text)| (layout.kept_path(path), text.to_string()));
         // An edit gets these without the user.
         let is_supplied = |name: &&String| {
-            [WORKING_FOLDER_VARIABLE, redact::VARIABLE].contains(&name.as_str())
-                || self.is_compose && *name == NAME_VARIABLE
+            *name == WORKING_FOLDER_VARIABLE || self.is_compose && *name == NAME_VARIABLE
         };
         let read = unkept_files(&self.tree).into_iter().filter(|path| self.file_system.has(path));
         let withheld = BTreeSet::from_iter(read.map(|path| layout.kept_path(&path)));
@@ -75,7 +67,7 @@ impl Project {
             folder: layout.folder.display().to_string(),
             working_folder: self.variables.peek(WORKING_FOLDER_VARIABLE).unwrap_or_default().into(),
             main_paths: layout.main_files.iter().map(|path| layout.kept_path(path)).collect(),
-            texts,
+            texts: texts.collect(),
             profiles: layout.profiles.clone(),
             variables: noted.set.iter().filter(|name| !is_supplied(name)).cloned().collect(),
             withheld_paths: Vec::from_iter(withheld),

@@ -10,7 +10,7 @@ use super::{
     Declared,
     stack::{Name, Stack},
 };
-use crate::{Error, budget::Budget, forms::Entry, kept::is_redacted};
+use crate::{Error, budget::Budget, forms::Entry};
 
 /// Maximum size of a file, which is more than a swarm accepts.
 const BYTES_MAX: u64 = 4 << 20;
@@ -109,9 +109,6 @@ fn data(
             let is_lacking = value.is_none();
             let missing = || variable.refuse(format_args!("the variable {name} has no value"));
             (value.ok_or_else(missing), is_lacking)
-        }
-        [None, None, Some(content)] if is_redacted(content.text()?) => {
-            (Err(content.refuse("it was not kept: write it here")), true)
         }
         [None, None, Some(content)] => {
             (Ok(Bytes::copy_from_slice(content.text()?.as_bytes())), false)

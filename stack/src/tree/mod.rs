@@ -12,5 +12,5 @@ mod write;
 
 pub use node::{File, Map, Node, SourceLocation, Tag, Text, Value};
 pub use number::canonical;
-pub use parse::{events, parse};
+pub use parse::parse;
 pub use write::to_yaml;

@@ -16,7 +16,6 @@ services:
 secrets:
   file: {file: key.txt}
   variable: {environment: KEY}
-  inline: {content: hunter4}
 ";
 
 fn files() -> Files {
@@ -53,12 +52,9 @@ fn no_value_of_a_variable_or_a_secret_is_kept() {
     assert!(!format!("{kept:?}").contains("hunter"), "{kept:?}");
     let paths = Vec::from_iter(kept.texts.keys());
     assert_eq!(paths, ["compose.yaml", "db/base.yaml", "db/compose.yaml"]);
-    assert!(kept.texts["compose.yaml"].starts_with(COMPOSE.split("hunter4").next().unwrap()));
+    assert_eq!(kept.texts["compose.yaml"], COMPOSE);
     assert_eq!(kept.variables, ["INHERITED", "TAG"]);
     assert_eq!(kept.withheld_paths, ["app.env"]);
-
-    let copy = Files::new(&[("compose.yaml", kept.texts["compose.yaml"].as_str())]);
-    assert!(copy.error().contains("write the content of the secret here"), "{}", copy.error());
 }
 
 #[test]
@@ -77,12 +73,12 @@ fn an_edit_names_what_it_lacks_and_reads_nothing_of_this_machine() {
     let project = edited(&kept, &[env_file, ("compose.yml", "")], values).unwrap();
     assert!(project.objects("shop").unwrap().services == objects.services);
     let reused = project.reused_payloads().unwrap().secrets;
-    assert_eq!(reused, ["shop_file", "shop_inline", "shop_variable"]);
+    assert_eq!(reused, ["shop_file", "shop_variable"]);
     assert_eq!(project.unread_files(), ["compose.yml"]);
     assert_eq!(project.kept_files(), kept);
 
     let project = edited(&kept, &[env_file, ("key.txt", "new")], values).unwrap();
-    assert_eq!(project.reused_payloads().unwrap().secrets, ["shop_inline", "shop_variable"]);
+    assert_eq!(project.reused_payloads().unwrap().secrets, ["shop_variable"]);
     let without_needs = "services: {web: {image: app}}";
     edited(&kept, &[("compose.yaml", without_needs)], "").unwrap();
 }

@@ -24,13 +24,14 @@ async fn only_the_proxies_reach_the_dashboard_and_no_service_gets_its_name() {
         wait_for(machine, "/api/live", "sign in first");
     }
     let curl = "curl -sk --noproxy '*' -o /dev/null -w '%{http_code}'";
-    let token = first.sh("skep user create ann > /dev/null; skep user token ann 2> /dev/null");
+    first.sh("skep user create ann && skep user grant ann viewer");
+    let token = first.sh("skep user token ann 2> /dev/null");
     let sign_in = format!(
         "{curl} --connect-to ::{}: -H 'Origin: https://{NAME}' -H 'Content-Type: application/json' \
          -d '{{\"secret\": \"{token}\"}}' https://{NAME}/api/session",
         first.host().addr()
     );
-    assert!(first.sh(&sign_in).starts_with("20"));
+    assert_eq!(first.sh(&sign_in), "204");
     for scheme in ["http", "https"] {
         let direct = format!("{curl} {scheme}://{}:8377/; true", second.host().addr());
         assert_eq!(first.sh(&direct), "000");

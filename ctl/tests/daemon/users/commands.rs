@@ -208,7 +208,7 @@ fn a_pipeline_takes_over_a_stack_with_canaries_and_a_sticky_volume() {
             ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "Deployment 2 waits"),
             ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
             ("skep stack status shop", "!cancelled"),
-            ("operator: skep stack promote shop", "!holds"),
+            ("operator: skep stack promote shop", "!your decision"),
             ("deployer: skep stack rm shop && skep service release shop_web", "exit 0"),
         ],
     );

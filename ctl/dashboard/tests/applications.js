@@ -66,7 +66,8 @@ async function edit(page) {
   await dialog.locator('.output', { hasText: 'nginx:1.28' }).waitFor();
   assert.match(await dialog.locator('.changes del').innerText(), /^4- +image: nginx:1.27$/);
   await confirm(dialog);
-  await deployed(page, 2);
+  // The change of the form has become deployment 2.
+  await deployed(page, 3);
   const { Labels: labels, TaskTemplate: task } = web();
   assert.deepEqual(task.ContainerSpec.Env, [`PASSWORD=${PASSWORD}`]);
   assert.match(labels['skep.https'], /^Shop.example.org:8080/);
@@ -76,9 +77,12 @@ async function edit(page) {
 async function undo(page) {
   await confirm(await review(page, /^Remove: Remove shop.example.org/));
   await page.getByText('It has no host name.').waitFor();
-  await confirm(await review(page, /^Roll back to it/));
-  await deployed(page, 3);
+  await confirm(await review(page, /^Roll back to it.* 2$/));
+  await deployed(page, 5);
   assert.match(web().TaskTemplate.ContainerSpec.Image, /^nginx:1.27/);
+  // Deployment 2 has no files of its own.
+  await page.getByRole('button', { name: 'Edit', exact: true }).click();
+  await page.getByText('the files of deployment 3').waitFor();
 }
 
 /** The URL reaches the managers, but neither the command line nor any page. @param {Page} page */

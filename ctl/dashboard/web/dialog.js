@@ -160,6 +160,19 @@ export const rowActions = (actions) =>
     actions.map((action) => actionButton(action, true)),
   );
 
+/**
+ * The last column of a short table; none if no row has an action.
+ * @template T
+ * @param {T[]} rows
+ * @param {(row: T) => Action[]} actionsOf
+ * @param {string} width
+ * @returns {import('./table.js').Column<T>[]}
+ */
+export const actionsColumn = (rows, actionsOf, width) =>
+  rows.some((row) => actionsOf(row).length)
+    ? [{ name: 'Actions', rank: 1, width, cell: (row) => rowActions(actionsOf(row)) }]
+    : [];
+
 /** A command with a button that copies it. @param {string[]} words */
 export const commandLine = (words) =>
   h(

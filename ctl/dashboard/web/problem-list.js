@@ -13,7 +13,7 @@ function remedyView({ name, href, action }) {
 }
 
 /** Sentences that are folded away. @param {string[]} texts */
-export const details = (texts) =>
+const details = (texts) =>
   texts.length > 0 &&
   h(
     'details.details',
@@ -29,7 +29,7 @@ const problemLine = ({ key, level, href, title, advice, details: texts = [], rem
     { key },
     glyph(level),
     h('div', null, h('a', { href }, h('bdi', null, title)), advice && h('p', null, advice), details(texts)),
-    h('div.remedies', null, remedies?.filter((remedy) => remedy.href !== location.pathname).map(remedyView)),
+    h('div.remedies', null, remedies?.map(remedyView)),
   );
 
 /** @param {Problem[]} list @param {string} [name] */

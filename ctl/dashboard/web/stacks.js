@@ -31,9 +31,9 @@ export const stacks = computed((tables) => {
 
 export const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued' || state === 'started';
 
-/** The worst state of its services, or else that of its last deployment. @param {Stack} stack */
+/** The worst state of its services and sites, or else that of its last deployment. @param {Stack} stack */
 export function stackHealth({ services, deployments }) {
-  const levels = services.map((service) => serviceHealth(service).level);
+  const levels = [...services.map(serviceHealth), ...sitesOf(services)].map(({ level }) => level);
   const running = deployments.find(isUnfinished);
   if (levels.includes('bad')) return { level: 'bad', text: 'in trouble' };
   if (running) return { level: 'busy', text: `deploying ${running.converged}/${running.services}` };

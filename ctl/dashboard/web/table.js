@@ -62,7 +62,8 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
     `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}${column.width?.endsWith('px') ? ' fixed' : ''}`;
   return h(
     'table',
-    { key: name, 'aria-label': name, 'aria-rowcount': rows.length + 1 },
+    // All rows of a short table are always drawn, so they may be of any height.
+    { key: name, class: rows.length <= MARGIN ? 'short' : null, 'aria-label': name, 'aria-rowcount': rows.length + 1 },
     h(
       'thead',
       null,

@@ -3,8 +3,9 @@
 import { h } from './dom.js';
 
 /**
- * `number` is that of the line in the new text, or for a removed line in the old one.
- * @typedef {{sign: ' ' | '-' | '+', number: number, text: string}} Line
+ * `number` is that of the line in the new text, or for a removed line in the old one. `followsGap` if
+ * unchanged lines before it are left out.
+ * @typedef {{sign: ' ' | '-' | '+', number: number, text: string, followsGap?: boolean}} Line
  */
 
 /** Unchanged lines that are shown around a change. */
@@ -64,7 +65,9 @@ export function changedLines(before, after) {
   }
   const isNearChange = (/** @type {number} */ at) =>
     lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some(({ sign }) => sign !== ' ');
-  return lines.filter((_, at) => isNearChange(at));
+  return lines.flatMap((line, at) =>
+    isNearChange(at) ? [{ ...line, followsGap: at > 0 && !isNearChange(at - 1) }] : [],
+  );
 }
 
 const TAGS = { ' ': 'span', '-': 'del', '+': 'ins' };
@@ -81,7 +84,9 @@ export function textDifference(name, before, after) {
       h(
         'pre',
         { tabindex: '0' },
-        lines.map(({ sign, number, text }) => h(TAGS[sign], null, h('i', null, number), `${sign} ${text}`)),
+        lines.map(({ sign, number, text, followsGap }) =>
+          h(TAGS[sign], { class: followsGap ? 'gap' : null }, h('i', null, number), `${sign} ${text}`),
+        ),
       ),
     )
   );

@@ -4,13 +4,13 @@
 /** @import {Action, Field, Values} from './action.js' */
 
 import { run } from '../command.js';
-import { nameInFile, PROXY } from '../stacks.js';
+import { PROXY, nameInFile, stacks } from '../stacks.js';
 import { find, swarm } from '../swarm.js';
 import { textDifference } from '../text-difference.js';
 import { capitalized } from '../words.js';
 import { flag } from './action.js';
 import { LOGIN_FIELDS, PRUNE_FIELD, deployAction, loginFile } from './deploy.js';
-import { addressOf, entriesOf } from './sites.js';
+import { entriesOf } from './sites.js';
 
 /**
  * As `skep stack files` prints them.
@@ -37,11 +37,12 @@ export function missingNames(kept, services) {
   const text = kept.Files.map(({ Content: content }) => content).join('\n');
   // The names behind a variable are unknown.
   if (/skep\.https["']?\s*[:=].*\$/.test(text)) return '';
-  const words = new Set(text.split(/[\s,="'[\]{}]+/).map(addressOf));
+  const plain = (/** @type {string} */ entry) => entry.toLowerCase().replace(/\/$/, '');
+  const words = new Set(text.split(/[\s,="'[\]{}]+/).map(plain));
   const named = services.filter(
     (service) =>
       text.includes(nameInFile(service)) &&
-      entriesOf(service).some((entry) => !words.has(addressOf(entry)) && !entry.endsWith('…')) &&
+      entriesOf(service).some((entry) => !words.has(plain(entry)) && !entry.endsWith('…')) &&
       // Without its password or its other options, the name must not stay either.
       Object.keys(service.labels).every((label) => !label.startsWith('skep.https-') || text.includes(label)),
   );
@@ -54,7 +55,7 @@ export function missingNames(kept, services) {
   if (!named.length) return '';
   return [
     '---',
-    '# Host names that were added after the last deployment.',
+    '# Host names that were set outside of this file.',
     'services:',
     ...named.flatMap((service) => [
       `  ${nameInFile(service)}:`,
@@ -145,8 +146,8 @@ function editAction(stack, kept) {
       `These are the files of deployment ${kept.Deployment}.`,
       kept.Variables.length && 'The values of variables are not kept, so enter them again.',
       kept.Reused.length && 'Its secrets and configs stay as they are.',
-      addition && 'Host names that were added since then are now at the end of the file.',
-      kept.ChangedSince && 'Deploying undoes changes of the services that are not in the files.',
+      addition && 'Host names that were set in another way are now at the end of the file.',
+      kept.ChangedSince && 'The services have changed since then, and deploying undoes what the files do not have.',
     ]
       .filter(Boolean)
       .join(' '),
@@ -168,14 +169,21 @@ function editAction(stack, kept) {
       ...loginFile(values),
     }),
     changes: (values) => kept.Files.map((file) => textDifference(file.Path, file.Content, values[`file ${file.Path}`])),
-    done: (values) => void typed.set(stack, values),
+    done: (values) => void typed.set(stack, { ...values, password: '' }),
   };
 }
 
 /** The editor; an empty one with the reason if the stack has no kept files. @param {string} stack */
 export async function openEditor(stack) {
-  const { code, out, err } = await run(['stack', 'files', '--format=json', stack]);
+  const read = (/** @type {string[]} */ ...options) => run(['stack', 'files', '--format=json', ...options, stack]);
+  const { code, out, err } = await read();
   if (code === 0) return editAction(stack, JSON.parse(out));
+  // A rollback to changes that were made in a form has no files, but the deployment before them has.
+  const deployments = stacks().find(({ name }) => name === stack)?.deployments ?? [];
+  for (const { number, state } of deployments.slice(0, -1).reverse()) {
+    const earlier = state === 'complete' && (await read(`--deployment=${number}`));
+    if (earlier && earlier.code === 0) return editAction(stack, JSON.parse(earlier.out));
+  }
   const why = capitalized(err.trim().replace(/^error: /i, '')).replace(/\.?$/, '.');
   return { ...deployAction(stack), note: `${why} Paste or upload the Compose file.` };
 }

@@ -12,11 +12,28 @@ import { serviceCalled } from './services.js';
 
 const LABEL = 'skep.https';
 
+/** @type {Field} */
+const PORT_FIELD = {
+  name: 'port',
+  label: 'Port of the container',
+  hint: 'empty for its only published port, or 80',
+  type: 'number',
+  value: '',
+  optional: true,
+};
+
+/** @param {Service} service */
+const stackNote = ({ stack }) =>
+  stack && "The next deployment undoes this unless the stack's file has it too. Edit adds it there.";
+
+/** @param {string} address @param {string} port */
+const withPort = (address, port) => address.replace(/^[^/]*/, (host) => (port ? `${host}:${port}` : host));
+
 /** Each is `NAME[:PORT][/PATH]`. @param {Service} service */
 export const entriesOf = (service) => (service.labels[LABEL] ?? '').split(/[,\s]+/).filter(Boolean);
 
 /** The name and the path, as the managers list a site. @param {string} entry */
-export const addressOf = (entry) =>
+const addressOf = (entry) =>
   entry.replace(/\/$/, '').replace(/^([^:/]*?)\.?(:\d+)?(?=\/|$)/, (_, name) => name.toLowerCase());
 
 /**
@@ -58,21 +75,19 @@ export function newSiteActions(all) {
   /** @type {Field[]} */
   const choice =
     all.length > 1 ? [{ name: 'service', label: 'Service', type: 'select', value: likely.name, options }] : [];
-  const forStack = ' The next deployment removes the name unless the file has it; Edit adds it to the file.';
   return [
     {
       name: 'Add host name',
       title: all.length > 1 ? 'Add a host name' : `Add a host name to ${likely.name}`,
-      note: `Point the name at the proxies first. Skep then gets its certificate.${likely.stack && forStack}`,
+      note: `Point the name at the proxies first. Skep then gets its certificate. ${stackNote(likely)}`,
       fields: [
         ...choice,
         { name: 'name', label: 'Host name', hint: 'such as shop.example.org', type: 'text', value: '' },
-        { name: 'port', label: 'Port of the container', hint: 'usually 80', type: 'number', value: '', optional: true },
+        PORT_FIELD,
       ],
       words({ service: chosen, name, port }) {
         const service = services.find((one) => one.name === chosen) ?? likely;
-        const entry = name.replace(/^https?:\/\//i, '').replace(/^[^/]*/, (host) => (port ? `${host}:${port}` : host));
-        // The same name again changes its port.
+        const entry = withPort(name.replace(/^https?:\/\//i, ''), port);
         const others = entriesOf(service).filter((other) => addressOf(other) !== addressOf(entry));
         return update(service, [...others, entry], ...proxyNetwork(service));
       },
@@ -84,7 +99,15 @@ export function newSiteActions(all) {
 export function siteActions({ service, name, path }) {
   if (!isEditable(service)) return [];
   const others = entriesOf(service).filter((entry) => addressOf(entry) !== name + path);
+  const own = entriesOf(service).find((entry) => !others.includes(entry));
   return [
+    {
+      name: 'Edit port',
+      title: `Edit the port of ${name}${path}`,
+      note: stackNote(service),
+      fields: [{ ...PORT_FIELD, value: own?.match(/:(\d+)/)?.[1] ?? '' }],
+      words: ({ port }) => update(service, [...others, withPort(name + path, port)]),
+    },
     {
       name: 'Remove',
       title: `Remove ${name}${path} from ${service.name}`,

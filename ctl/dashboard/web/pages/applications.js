@@ -16,7 +16,7 @@ import { siteLink } from './sites.js';
 /** @typedef {Stack & {href: string, level: string, text: string, isStack: boolean}} Application */
 
 /** More would push the problems off the screen. */
-const SHOWN_MAX = 8;
+const SHOWN_MAX = 9;
 const SITES_MAX = 3;
 
 /** Those in trouble come first. The others keep their places while they change. */

@@ -58,7 +58,7 @@ const VOLUME_COLUMNS = [
         .map(serviceHealth)
         .map(({ level, text }) => status(level, text)),
   },
-  { name: 'Actions', rank: 1, width: '190px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
+  { name: 'Actions', rank: 1, width: '200px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
 ];
 
 export function backupsPage() {

@@ -30,7 +30,7 @@ const COLUMNS = [
     cell: ({ expires }) => (expires ? new Date(expires).toISOString().slice(0, 10) : ''),
     sort: ({ expires }) => expires,
   },
-  { name: 'Actions', rank: 1, width: '100px', cell: (row) => rowActions(certificateActions(row)) },
+  { name: 'Actions', rank: 2, width: '100px', cell: (row) => rowActions(certificateActions(row)) },
 ];
 
 export function certificatesPage() {

@@ -3,7 +3,7 @@
 /** @import {Service, Volume} from '../types.js' */
 
 import { hasRepository, volumeBackupActions } from '../actions/backups.js';
-import { rowActions } from '../dialog.js';
+import { actionsColumn } from '../dialog.js';
 import { nothing, section, whole } from '../parts.js';
 import { may } from '../session.js';
 import { usedBy } from '../stacks.js';
@@ -20,7 +20,6 @@ const COLUMNS = [
   { name: 'Node', rank: 2, cell: ({ node }) => whole(node) },
   SIZE_COLUMN,
   { name: 'Status', rank: 3, cell: ({ status }) => status },
-  { name: 'Actions', rank: 1, width: '190px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
 ];
 
 /** What the table cannot offer. @param {Volume[]} volumes */
@@ -29,7 +28,7 @@ function advice(volumes) {
     const repository = may('administer') && !hasRepository() ? ' The swarm also needs a repository; see Backups.' : '';
     return `To back up a volume, give its service the label skep.volume-backup.${repository}`;
   }
-  return may('administer') ? '' : 'An administrator can restore a backup.';
+  return may('administer') ? '' : 'To restore a backup, ask an administrator.';
 }
 
 /** Nothing if the services have no volumes. @param {Service[]} services */
@@ -41,7 +40,7 @@ export function dataSection(services) {
     'Data',
     null,
     local.length > 0 && [
-      table('Volumes', COLUMNS, local),
+      table('Volumes', [...COLUMNS, ...actionsColumn(local, volumeBackupActions, '200px')], local),
       may('administer') && hasRepository() && runsOf(local.map(({ name }) => name)),
       advice(local) && nothing(advice(local)),
     ],

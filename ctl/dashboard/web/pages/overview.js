@@ -14,7 +14,7 @@ import { chosen, path } from '../route.js';
 import { swarm } from '../swarm.js';
 import { plural } from '../words.js';
 import { applicationsSection } from './applications.js';
-import { numbers, tiles } from './tiles.js';
+import { loadTiles, numbers, tiles } from './tiles.js';
 
 /** Advice that is shown; problems are all shown. */
 const HINTS_MAX = 6;
@@ -66,7 +66,7 @@ export function overviewPage() {
     ),
     applicationsSection(),
     now.length > 0 && section('Needs attention', null, problemList(now)),
-    section('Swarm', null, tiles()),
+    section('Swarm', null, loadTiles(), tiles()),
     h(
       'div.columns',
       null,

@@ -74,7 +74,8 @@ const RUN_COLUMNS = [
 /** @type {Column<Backup & {id: string}>[]} */
 const BACKUP_COLUMNS = [
   { name: 'Name', rank: 1, width: '20%', cell: (row) => whole(row.Name) },
-  { name: 'Created', rank: 1, width: '20%', cell: (row) => time(moment(row.Created)) },
+  { name: 'Created', rank: 1, width: '13%', cell: (row) => when(moment(row.Created)) },
+  { name: 'Time', rank: 2, width: '20%', cell: (row) => time(moment(row.Created)) },
   { name: 'Size', rank: 2, width: '96px', cell: (row) => bytes(row.SizeBytes) },
   { name: 'Kind', rank: 3, width: '80px', cell: (row) => row.Kind },
   { name: 'ID', rank: 3, width: '100px', cell: (row) => row.ID },

@@ -76,6 +76,12 @@ function versions(service, health) {
   );
 }
 
+/** @param {string} href @param {import('../problems.js').Problem} problem */
+const withoutLinkTo = (href, problem) => ({
+  ...problem,
+  remedies: problem.remedies?.filter((one) => one.href !== href),
+});
+
 /** @param {string} given its ID or name */
 export function servicePage(given) {
   const service = find(swarm.tables.service, given);
@@ -90,7 +96,9 @@ export function servicePage(given) {
     count(current.length, tasks.length, 'tasks'),
     table('Tasks', taskColumns(id), tasks, 'It has no tasks.'),
   );
-  const failure = failuresByService().get(id)?.last;
+  // An earlier failure of a task does not explain a site that fails while all tasks run.
+  const isOnlySite = health.running >= health.wanted && health.sites.some(({ level }) => level === 'bad');
+  const failure = !isOnlySite && failuresByService().get(id)?.last;
   const named = (/** @type {'secret' | 'config'} */ kind) =>
     service[/** @type {'secrets'} */ (`${kind}s`)].map((one) => swarm.tables[kind].get(one)?.name ?? one).join(', ');
   return [
@@ -102,8 +110,9 @@ export function servicePage(given) {
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     health.level === 'bad' && failure && h('p.lead', null, 'A task failed ', when(failure.at), `: ${failure.error}`),
-    problemList(problemsOf([service])),
+    problemList(problemsOf([service]).map((problem) => withoutLinkTo(path('services', id), problem))),
     versions(service, health),
+    sitesSection([service]),
     (health.level === 'bad' ||
       isScheduled(service) ||
       Object.keys(service.labels).some((key) => key.startsWith('skep.'))) &&
@@ -134,7 +143,6 @@ export function servicePage(given) {
       ['ID', h('code', null, id)],
       ['Labels', labelList(service.labels)],
     ]),
-    sitesSection([service]),
     tasks.length <= TASKS_FIRST_MAX && taskList,
     h('div.sections', { key: 'spec' }, specSections(service)),
     usagePlots(id),

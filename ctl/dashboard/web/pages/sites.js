@@ -4,7 +4,7 @@
 /** @import {Service, Site} from '../types.js' */
 
 import { newSiteActions, siteActions } from '../actions/sites.js';
-import { rowActions } from '../dialog.js';
+import { actionsColumn, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { linkTo, section, status } from '../parts.js';
 import { sitesOf } from '../stacks.js';
@@ -28,12 +28,13 @@ const COLUMNS = [
   { name: 'For visitors', rank: 1, width: '22%', cell: ({ level, text }) => status(level, text) },
   { name: 'Certificate', rank: 3, cell: certificate },
   { name: 'Service', rank: 3, cell: ({ service }) => linkTo('service', service.id) },
-  { name: 'Actions', rank: 2, width: '100px', cell: (site) => rowActions(siteActions(site)) },
 ];
 
 /** Nothing if there is no site and none can be added. @param {Service[]} services */
 export function sitesSection(services) {
   const [sites, actions] = [sitesOf(services), newSiteActions(services)];
   if (!sites.length && !actions.length) return null;
-  return section('Sites', rowActions(actions), table('Sites', COLUMNS, sites, 'It has no host name.'));
+  // A narrow screen needs its room for the address and the state.
+  const last = actionsColumn(sites, siteActions, '180px').map((column) => ({ ...column, rank: /** @type {2} */ (2) }));
+  return section('Sites', rowActions(actions), table('Sites', [...COLUMNS, ...last], sites, 'It has no host name.'));
 }

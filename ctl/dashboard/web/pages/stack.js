@@ -6,7 +6,7 @@
 
 import { deploymentActions, runningDeploymentActions, stackActions } from '../actions/stacks.js';
 import { ask, jsonLines } from '../command.js';
-import { actionButton, rowActions } from '../dialog.js';
+import { actionButton, actionsColumn, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { now } from '../live.js';
 import { heading, nothing, section, status, whole } from '../parts.js';
@@ -31,6 +31,9 @@ import { usageColumns } from './usage.js';
 /** @type {Record<string, string>} */
 const LEVELS = { complete: 'ok', failed: 'bad', queued: 'busy', started: 'busy' };
 
+/** @type {Record<string, string>} */
+const ORIGINS = { file: '', found: 'changes that were made without a deployment' };
+
 /** Root has no user, and the author of what was found is unknown. @param {HistoryRow} row */
 const author = (row) => row.Author || (row.Origin === 'found' ? '' : 'root');
 
@@ -51,13 +54,8 @@ function history({ name, services, deployments }) {
     { name: 'Deployed', rank: 1, width: '20%', cell: (row) => row.CreatedAt.toLowerCase() },
     { name: 'State', rank: 1, width: '14%', cell: (row) => status(LEVELS[row.Status] ?? 'off', row.Status) },
     { name: 'By', rank: 2, width: '14%', cell: (row) => whole(author(row)) },
-    { name: 'Note', rank: 3, cell: (row) => row.Error || (row.Origin === 'file' ? '' : row.Origin) },
-    {
-      name: 'Actions',
-      rank: 1,
-      width: '130px',
-      cell: (row) => row !== rows[0] && rowActions(deploymentActions(name, row.ID)),
-    },
+    { name: 'Note', rank: 3, cell: (row) => row.Error || (ORIGINS[row.Origin] ?? row.Origin) },
+    ...actionsColumn(rows, (row) => (row === rows[0] ? [] : deploymentActions(name, row.ID)), '130px'),
   ];
   return section(
     'Deployments',
@@ -101,7 +99,7 @@ function failedDeployment({ name, deployments }) {
       title: `Deployment ${last.number} ${hasFailed ? 'has failed' : 'was cancelled'}`,
       advice: `Some services may not have its settings. Deploy again${last.number > 1 ? ', or roll back' : ''}.`,
       details: [capitalized(last.error)],
-      href: location.pathname,
+      href: path('stacks', name),
       remedies: remedies.map((action) => ({ name: action.name, action })),
     },
   ];

@@ -53,36 +53,40 @@ const counted = (pairs) =>
 /**
  * @param {string} name
  * @param {string} href
- * @param {[number, number]} amounts what is used, and what there is; 0 if that is unknown
- * @param {(value: number) => string} written
- * @param {string} note
+ * @param {[number, number]} amounts what is used, and what there is
+ * @param {string} detail
  */
-function loadTile(name, href, [used, total], written, note) {
-  if (!total) return tile(name, href, written(used), 'in your stacks');
-  const bar = shares([{ level: used > 0.9 * total ? 'warn' : 'plain', count: used }], total);
+function shareTile(name, href, [used, total], detail) {
   const percent = (100 * used) / total;
-  const value = used && percent < 1 ? '< 1 %' : `${Math.round(percent)} %`;
-  return tile(name, href, value, `${written(used)} of ${written(total)}${note}`, bar);
+  const bar = shares([{ level: percent > 90 ? 'warn' : 'plain', count: used }], total);
+  return tile(name, href, used && percent < 1 ? '< 1 %' : `${Math.round(percent)} %`, detail, bar);
+}
+
+/** A user of some stacks does not learn what the nodes have. @param {'CPU' | 'Memory'} name @param {[number, number]} amounts */
+function usageTile(name, amounts) {
+  const [used, total] = amounts.map((amount) => (name === 'CPU' ? cpus(amount) : bytes(amount)));
+  const unit = name === 'CPU' ? ' CPUs' : '';
+  if (!amounts[1]) return tile(`${name} in use`, path('tasks'), used + unit, 'by the tasks of your stacks');
+  return shareTile(
+    `${name} in use`,
+    path('nodes', '', { sort: `-${name} used` }),
+    amounts,
+    `tasks use ${used} of ${total}${unit}`,
+  );
+}
+
+/** @param {NonNullable<import('../types.js').Load['disk']>} disk */
+function diskTile({ node, used, total }) {
+  const name = swarm.tables.node.size > 1 ? `Disk in use on ${node}, the fullest` : 'Disk in use';
+  return shareTile(name, path('nodes', node), [used, total], `${bytes(total - used)} of ${bytes(total)} are free`);
 }
 
 /** Nothing until a node reports its usage. */
-function loadTiles() {
+export function loadTiles() {
   const load = swarm.tables.load.get('all');
   if (!load?.is_known) return null;
-  const byNode = (/** @type {string} */ column) => path('nodes', '', { sort: `-${column}` });
   const { cpu, memory, disk } = load;
-  return [
-    loadTile('CPU used by tasks', byNode('CPU used'), cpu, cpus, ' CPUs'),
-    loadTile('Memory used by tasks', byNode('Memory used'), memory, bytes, ''),
-    disk &&
-      loadTile(
-        swarm.tables.node.size > 1 ? `Fullest disk: ${disk.node}` : 'Disk used',
-        path('nodes', disk.node),
-        [disk.used, disk.total],
-        bytes,
-        '',
-      ),
-  ];
+  return h('div.tiles', { key: 'load' }, usageTile('CPU', cpu), usageTile('Memory', memory), disk && diskTile(disk));
 }
 
 export function tiles() {
@@ -145,6 +149,5 @@ export function tiles() {
         { level: 'warn', count: tasks.waiting },
       ]),
     ),
-    loadTiles(),
   );
 }

@@ -20,7 +20,7 @@ use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};
 
 use crate::{
     docker::{self, LocalImage},
-    no_temporary_file,
+    engine, no_temporary_file,
     platforms::{self, Platforms},
     send::{Sending, Source},
 };
@@ -67,7 +67,8 @@ impl Builds<'_> {
         let nodes = platforms::nodes(self.connection).await?;
         let needs = Vec::from_iter(self.services.iter().map(|it| (it, it.platforms(&nodes))));
         let mut tags = Vec::new();
-        let built = self.build_and_send(&needs, &mut tags).await;
+        // The answer of `is_local` is then ready when the first image is sent.
+        let (built, _) = tokio::join!(self.build_and_send(&needs, &mut tags), engine::is_local());
         futures::future::join_all(tags.iter().map(|tag| docker::untag(tag))).await;
         built
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, net::Ipv4Addr, sync::Arc, 
 
 use skep_ctl_base::errors::Failure;
 use skep_oci::{Config, manifest};
-use tokio::{net::TcpListener, time::sleep};
+use tokio::{net::TcpListener, sync::OnceCell, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
@@ -47,8 +47,14 @@ pub async fn send_image(
     send_archive(uploader, &blocking(|| Archive::open(file)).await?, platforms).await
 }
 
-/// A remote engine would push to whatever listens on its own loopback address.
-async fn is_local() -> bool {
+/// A remote engine would push to whatever listens on its own loopback address. Docker is asked
+/// once, because `docker info` starts each of its plugins.
+pub async fn is_local() -> bool {
+    static IS_LOCAL: OnceCell<bool> = OnceCell::const_new();
+    *IS_LOCAL.get_or_init(runs_on_this_machine).await
+}
+
+async fn runs_on_this_machine() -> bool {
     let host = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
     let (host, name) = tokio::join!(docker::output(&host), engine_hostname());
     host.is_ok_and(|host| host.starts_with("unix://"))

@@ -172,7 +172,7 @@ test('the editor adds the host names that the files lack', () => {
   assert.match(added('{}', 'stack'), /web:\n +networks: \[default, skep-proxy\][^]*a.org:81[^]*external: true/);
   assert.doesNotMatch(added('{}', 'project'), /networks/);
   assert.match(added('skep.https: www.a.org', 'stack'), /a.org:81/);
-  for (const text of ['skep.https: A.org:81', '[skep.https=a.org]', 'skep.https: ${NAME}'])
+  for (const text of ['skep.https: A.org:81', '[skep.https=a.org:81/]', 'skep.https: ${NAME}'])
     assert.equal(added(text, 'stack'), '', text);
   assert.equal(added('{}', 'stack', { 'skep.https-password': 'users' }), '', 'the site would be open');
 });

@@ -34,7 +34,7 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
         Ok(issued) => {
             info!(name = record.name, serial = issued.serial, "a certificate was issued");
             let has_service = record.source() == Source::Uploaded
-                && Sites::of(&https.store.view()).owners.contains_key(&record.name);
+                && Sites::of(&https.store.view()).has_name(&record.name);
             let store = |current: &mut SiteCertificate| {
                 schedule::note_certificate(current, issued);
                 if current.source() == Source::Uploaded {

@@ -28,11 +28,12 @@ async function deployBreakAndRollBack(page) {
   await confirm(await review(page, /^Add host name/, { 'Host name': 'blog.example.org' }));
   await page.getByRole('table', { name: 'Sites' }).getByRole('link', { name: 'blog.example.org' }).waitFor();
 
+  // The history has the added name as deployment 2.
   await confirm(await review(page, 'Edit', { 'compose.yaml': FILE.replace('MODE=right', 'MODE=wrong') }));
-  await page.locator('.problems li', { hasText: 'Deployment 2 has failed' }).waitFor();
+  await page.locator('.problems li', { hasText: 'Deployment 3 has failed' }).waitFor();
   await page.getByRole('log').getByText('bad MODE').first().waitFor();
   await confirm(await review(page, 'Roll back'));
-  await deployment(page, 3, 'complete').waitFor();
+  await deployment(page, 4, 'complete').waitFor();
 }
 
 /** @param {Page} page */

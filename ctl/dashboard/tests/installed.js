@@ -10,7 +10,7 @@ import { complaints, confirm, inBrowser, link, open, review, visit } from './bro
 const FILE = `services:
   web:
     image: 127.0.0.1:1/test
-    command: [sh, -c, 'test $$MODE = right && exec sleep 9999; echo bad MODE; exit 3']
+    command: [sh, -c, 'echo row > /data/row; test $$MODE = right && exec sleep 9999; echo bad MODE; exit 3']
     environment: [MODE=right]
     stop_signal: KILL
     volumes: [data:/data]

@@ -49,6 +49,8 @@ fn upgrade(guest: &Guest) {
         "skep service create --no-resolve-image --name old --sticky --stop-signal KILL \
          --mount type=volume,src=old,dst=/data 127.0.0.1:1/test sh -c 'echo row >> /data/rows; sleep 9999'",
     );
+    // If this version changed one of these files too, dpkg would stop at a question.
+    guest.run("echo '# edited' | tee -a /etc/default/skepd /etc/default/skep-dashboard");
     let containers = guest.run(CONTAINERS);
     guest.run("dpkg -i skep.deb; systemctl restart skepd");
     guest.wait_for(NODES, READY);

@@ -6,7 +6,8 @@ use crate::{
     prepare, upload_packages,
 };
 
-/// The release whose unit had no socket activation.
+/// The release whose unit had no socket activation. Its files in `/etc/default` had other comments,
+/// so dpkg would ask about an edited one.
 const RELEASE: &str = "2c7079a";
 const ACCESS: &str = "stat -c '%G %a' /run/skep/docker.sock";
 const PING: &str = "curl -s -m 120 --unix-socket /run/skep/docker.sock http://docker/_ping";
@@ -38,7 +39,7 @@ fn upgrade_dedicated_manager(guest: &Guest) {
     guest.run("skep swarm init");
     let process = "systemctl show -P MainPID skepd";
     let before = guest.run(process);
-    guest.run("dpkg -i skep.deb; grep ^SKEP_LISTEN /etc/default/skepd");
+    guest.run("dpkg -i --force-confold skep.deb; grep ^SKEP_LISTEN /etc/default/skepd");
     guest.expect(process, &before);
     guest.expect(PING, "OK");
 
@@ -97,7 +98,7 @@ fn upgrade_one_socket_for_both(guest: &Guest) {
         systemctl daemon-reload; systemctl restart docker skepd",
     );
     guest.wait_for("docker node ls | grep -c Ready", "2");
-    guest.run("dpkg -i skep.deb; docker node ls; systemctl restart skepd");
+    guest.run("dpkg -i --force-confold skep.deb; docker node ls; systemctl restart skepd");
     guest.wait_for(NODES, "one:Ready:Leader");
 
     // The set-up that docs/guides/docker-clients.md describes.

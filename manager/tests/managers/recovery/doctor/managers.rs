@@ -37,7 +37,7 @@ async fn managers_that_are_set_up_badly() {
     let faults = [
         Fault {
             inject: &[Skep("node demote manager-2")],
-            finding: ("quorum-margin", "neither of the 2"),
+            finding: ("quorum-margin", "the swarm has 2 managers"),
             heal: &[Skep("node promote manager-2")],
         },
         Fault {

@@ -182,6 +182,10 @@
 //! [`Transport::is_gone`], they do not wait that long for a leader whose process or machine has
 //! died. A leader that stops transfers its leadership first.
 //!
+//! A group with pre-votes becomes quiet after five election timeouts without a new entry: its
+//! leader sends one heartbeat in an election timeout. A member that falls silent then is noticed up
+//! to one election timeout later. A closed connection is still noticed at once.
+//!
 //! # How the membership changes
 //!
 //! The leader proposes changes through the log, one member at a time.

@@ -6,7 +6,7 @@ use std::{
     sync::{
         Arc,
         atomic::{
-            AtomicBool, AtomicU64,
+            AtomicBool, AtomicU32, AtomicU64,
             Ordering::{Acquire, Relaxed, Release},
         },
     },
@@ -17,7 +17,7 @@ use std::{
 use futures::{Stream, task::AtomicWaker};
 use parking_lot::Mutex;
 use skep_proto::skep::RaftFrame;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 use super::outbox::Outbox;
 
@@ -27,6 +27,10 @@ const FRAME_MESSAGES_MAX: usize = 512;
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 /// Delay between acknowledgement requests, which only show that the peer is alive.
 const ACK_INTERVAL: Duration = Duration::from_millis(500);
+/// Fewer frames than this share one request for longer, so that the rare heartbeats of a quiet
+/// group do not cost an acknowledgement each.
+const ACK_FRAMES: u32 = 5;
+const ACK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// State shared by the sender's task and the frames of its stream.
 pub(super) struct Link {
@@ -35,6 +39,10 @@ pub(super) struct Link {
     asked: AtomicU64,
     acknowledged: AtomicU64,
     asked_at: Mutex<Instant>,
+    /// The frames since the last request.
+    frames: AtomicU32,
+    /// Notified at each request.
+    pub on_ask: Notify,
 }
 
 impl Link {
@@ -45,6 +53,8 @@ impl Link {
             asked: AtomicU64::new(0),
             acknowledged: AtomicU64::new(0),
             asked_at: Mutex::new(Instant::now()),
+            frames: AtomicU32::new(0),
+            on_ask: Notify::new(),
         })
     }
 
@@ -58,9 +68,14 @@ impl Link {
         self.acknowledged.fetch_max(ack, Relaxed);
     }
 
+    /// Whether an acknowledgement is missing.
+    pub fn is_owed(&self) -> bool {
+        self.asked.load(Relaxed) > self.acknowledged.load(Relaxed)
+    }
+
     /// How long an acknowledgement has been overdue.
     pub fn owed_for(&self, now: Instant) -> Duration {
-        if self.asked.load(Relaxed) <= self.acknowledged.load(Relaxed) {
+        if !self.is_owed() {
             return Duration::ZERO;
         }
         now.saturating_duration_since(*self.asked_at.lock())
@@ -68,16 +83,20 @@ impl Link {
 
     /// The acknowledgement number to request with the next frame; 0 for none.
     fn ask(&self, now: Instant) -> u64 {
-        let asked = self.asked.load(Relaxed);
-        if asked > self.acknowledged.load(Relaxed) {
+        let (asked, earlier_frames) = (self.asked.load(Relaxed), self.frames.fetch_add(1, Relaxed));
+        if self.is_owed() {
             return 0;
         }
         let mut asked_at = self.asked_at.lock();
-        if asked > 0 && now.saturating_duration_since(*asked_at) < ACK_INTERVAL {
+        let interval =
+            if earlier_frames < ACK_FRAMES - 1 { ACK_INTERVAL_MAX } else { ACK_INTERVAL };
+        if asked > 0 && now.saturating_duration_since(*asked_at) < interval {
             return 0;
         }
         *asked_at = now;
+        self.frames.store(0, Relaxed);
         self.asked.store(asked + 1, Relaxed);
+        self.on_ask.notify_one();
         asked + 1
     }
 }

@@ -37,7 +37,8 @@ pub const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for asking another member for the peer's address. The wait ends early if the peer is
 /// heard from.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval of checks for a stalled stream. They do not delay messages.
+/// Interval of checks for a stalled stream, while an acknowledgement is missing. They do not delay
+/// messages.
 const STALL_CHECK: Duration = Duration::from_secs(1);
 /// Time for sending the last messages to a removed member; the same as SwarmKit's.
 const DRAIN: Duration = Duration::from_secs(16);
@@ -320,7 +321,7 @@ impl Peer {
         self.arrived(reports);
         let mut check = tokio::time::interval(STALL_CHECK);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut drained_by = None;
+        let (mut drained_by, mut is_dormant) = (None, false);
         loop {
             tokio::select! {
                 ack = acks.message() => match ack {
@@ -333,12 +334,20 @@ impl Peer {
                     Err(status) if status.code() == Code::Unimplemented => return SendEnd::OtherKind,
                     Err(status) => return SendEnd::Failed(status),
                 },
+                () = link.on_ask.notified(), if is_dormant => {
+                    is_dormant = false;
+                    check.reset();
+                }
                 now = check.tick() => {
                     if link.owed_for(now) > SEND_TIMEOUT {
                         return SendEnd::Failed(Status::unavailable("the peer acknowledges nothing"));
                     }
                     if self.outbox.is_closed() && now > *drained_by.get_or_insert(now + DRAIN) {
                         return SendEnd::Drained;
+                    }
+                    is_dormant = !link.is_owed() && drained_by.is_none();
+                    if is_dormant {
+                        check.reset_after(DRAIN);
                     }
                 },
                 () = self.moved.notified() => return SendEnd::Moved,

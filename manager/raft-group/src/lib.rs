@@ -7,7 +7,9 @@
 pub mod testing;
 
 use std::{
+    future::poll_fn,
     net::{IpAddr, SocketAddr},
+    task::Poll,
     time::Duration,
 };
 
@@ -102,6 +104,9 @@ pub trait RaftGroup: Send + Sync + 'static {
     /// Whether the group would keep its quorum without this member. (SwarmKit: this manager and
     /// reachable peers, without that member, must be at least (n-1)/2 + 1.)
     fn check_removal(&self, raft_id: u64) -> Result<(), RaftGroupError>;
+    /// Returns when the leader counts no member whose disk hangs. The members of an idle group
+    /// check their disks only every few minutes.
+    async fn check_disks(&self);
     /// Removes a member for good. When the future is dropped the removal may still happen.
     async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError>;
     /// Transfers the leadership, by default to the member with the most recent log.
@@ -116,4 +121,19 @@ pub trait RaftGroup: Send + Sync + 'static {
     async fn announce_restore(&self, addr: &str) -> FormerManager;
     /// Resolves at each change of membership or reachability.
     async fn changed(&self);
+
+    /// Resolves as soon as some member is unreachable.
+    async fn until_one_is_unreachable(&self) {
+        loop {
+            let mut changed = self.changed();
+            // Register before reading, so that no change is missed.
+            let has_changed = poll_fn(|cx| Poll::Ready(changed.as_mut().poll(cx).is_ready())).await;
+            if self.members().iter().any(|member| !member.reachable) {
+                return;
+            }
+            if !has_changed {
+                changed.await;
+            }
+        }
+    }
 }

@@ -125,6 +125,8 @@ impl RaftGroup for TestGroup {
         }
     }
 
+    async fn check_disks(&self) {}
+
     async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError> {
         self.check_removal(raft_id)?;
         let mut state = self.state.lock();

@@ -77,7 +77,11 @@ impl Core {
         self.leader_check.punctual_ticks = 0;
     }
 
-    pub(super) fn tick_leader_check(&mut self) {
+    pub(super) fn tick_leader_check(&mut self, is_paused: bool) {
+        // The election timer, which shows whether the leader was heard, has not counted this tick.
+        if let Some(check) = self.leader_check.running.as_mut().filter(|_| is_paused) {
+            check.since_tick += 1;
+        }
         self.leader_check.punctual_ticks = self.leader_check.punctual_ticks.saturating_add(1);
         let silence = MISSING_HEARTBEATS * self.config.timing.heartbeat_ticks;
         let is_silent = self.raw.raft.election_elapsed >= silence as usize;

@@ -100,6 +100,7 @@ impl Core {
         } else if self.changes.waiting.len() >= WAITING_MAX {
             self.refuse(&change, MembershipError::ChangeInProgress);
         } else {
+            self.check_disks();
             self.changes.waiting.push_back(change);
         }
     }
@@ -130,6 +131,11 @@ impl Core {
         }
         while self.changes.current.is_none() {
             let Some(change) = self.changes.waiting.pop_front() else { return };
+            // The rules count on the members that are reachable.
+            if self.has_unchecked_disks() {
+                self.wake();
+                return self.changes.waiting.push_front(change);
+            }
             if self.leadership.epoch().is_none() {
                 self.refuse(&change, MembershipError::NotLeader);
                 continue;

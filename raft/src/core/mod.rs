@@ -30,6 +30,7 @@ mod membership_change;
 mod membership_probe;
 mod output;
 mod peers;
+mod quiet;
 mod read;
 mod ready;
 mod recover;
@@ -85,6 +86,7 @@ pub struct Core {
     transfer: Option<transfer::Transfer>,
     snapshots: snapshot::Snapshots,
     peers: peers::Peers,
+    quiet: quiet::Quiet,
     leader_check: leader_check::LeaderCheck,
     campaign: Campaign,
     /// Consecutive heartbeats with a commit index beyond the log.
@@ -184,6 +186,7 @@ impl Core {
             transfer: None,
             snapshots: snapshot::Snapshots::new(applied, restored.snapshot_bytes),
             peers: peers::Peers::default(),
+            quiet: quiet::Quiet::default(),
             leader_check: leader_check::LeaderCheck::default(),
             campaign: Campaign::IfAlone,
             missed_heartbeats: 0,
@@ -203,13 +206,15 @@ impl Core {
         if self.ended {
             return;
         }
+        let is_paused = self.paused_ticks() > 0;
         self.ticks += 1;
-        self.tick_peers();
-        if self.may_campaign() || self.raw.raft.state == StateRole::Leader {
+        self.tick_peers(is_paused);
+        self.tick_quiet();
+        if !is_paused && (self.may_campaign() || self.raw.raft.state == StateRole::Leader) {
             self.raw.tick();
         }
         self.override_election_timeout();
-        self.tick_leader_check();
+        self.tick_leader_check(is_paused);
         self.tick_membership_probe();
         self.tick_writes();
         self.tick_reads();
@@ -244,6 +249,7 @@ impl Core {
     /// Reports that a message to a member was lost.
     pub fn report_unreachable(&mut self, to: RaftId) {
         self.peers.unreachable(to);
+        self.wake();
         self.raw.report_unreachable(to.0);
         self.override_election_timeout();
     }
@@ -370,6 +376,7 @@ impl Core {
         }
         let member = self.destination(to);
         self.attach_own_address(&mut message);
+        self.attach_quiet(&mut message);
         self.commit_notify.record(&message);
         let snapshot = message.get_msg_type() == eraftpb::MessageType::MsgSnapshot;
         let envelope = Envelope { to: member, message: wire::message_to_wire(message) };

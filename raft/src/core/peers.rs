@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Core, writes::STALL_ELECTIONS};
+use super::{Core, quiet::Mode, writes::STALL_ELECTIONS};
 use crate::RaftId;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,6 +21,7 @@ struct Peer {
     progress_tick: u64,
     /// See [`PeerStatus::silent_for`](crate::PeerStatus::silent_for).
     silent_for: Duration,
+    mode: Mode,
 }
 
 /// See the module.
@@ -73,6 +74,21 @@ impl Peers {
         }
     }
 
+    /// Records what the peer has said in an answer to this leader.
+    pub fn set_mode(&mut self, raft_id: RaftId, mode: Mode) {
+        if let Some(peer) = self.peers.get_mut(&raft_id) {
+            peer.mode = mode;
+        }
+    }
+
+    pub fn mode(&self, raft_id: RaftId) -> Mode {
+        self.peers.get(&raft_id).map_or(Mode::Unsupported, |peer| peer.mode)
+    }
+
+    pub fn was_heard_since(&self, raft_id: RaftId, tick: u64) -> bool {
+        self.peers.get(&raft_id).is_some_and(|peer| peer.heard_tick >= tick)
+    }
+
     /// How long a leader could not count on the peer.
     pub fn silent_for(&self, raft_id: RaftId) -> Duration {
         self.peers.get(&raft_id).map_or(Duration::ZERO, |peer| peer.silent_for)
@@ -92,8 +108,8 @@ impl Peers {
 
 impl Core {
     /// A leader hears from every member with each heartbeat, so one that is silent for an election
-    /// timeout is unreachable. The others expect nothing.
-    pub(super) fn tick_peers(&mut self) {
+    /// timeout is unreachable. A pause does not count. The others expect nothing.
+    pub(super) fn tick_peers(&mut self, is_paused: bool) {
         self.peers.now += 1;
         let (now, leads, timing) = (self.peers.now, self.is_leader(), self.config.timing);
         let election = u64::from(timing.election_ticks);
@@ -111,6 +127,7 @@ impl Core {
                 peer.progress_tick = now;
             }
             peer.is_stalled = now - peer.progress_tick > STALL_ELECTIONS * election;
+            peer.heard_tick += u64::from(is_paused);
             peer.answers &= now - peer.heard_tick <= election;
             // A large snapshot takes long, and its receiver is not dead.
             if !(peer.answers && progress.state == raft::ProgressState::Snapshot) {

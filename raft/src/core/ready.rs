@@ -2,7 +2,7 @@
 
 use raft::{StateRole, eraftpb::MessageType};
 
-use super::{Campaign, Core, Output, address};
+use super::{Campaign, Core, Output, address, quiet::Received};
 use crate::{Batch, RaftId, message_check::PeerMessage, wire};
 
 impl Core {
@@ -49,9 +49,11 @@ impl Core {
         let asks_for_vote = message.get_msg_type() == MessageType::MsgRequestVote;
         let waited =
             (self.raw.raft.state != StateRole::Leader).then_some(self.raw.raft.election_elapsed);
+        let received = Received::of(&message);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft did not take a message: {error}");
         }
+        self.note_quiet(&received);
         // Raft restarts the election timer at each new term, the paper only at a granted vote
         // (figure 2). Otherwise a candidate whose log is behind could keep this member from
         // campaigning.

@@ -21,6 +21,10 @@ pub(super) const STALL_ELECTIONS: u64 = 3;
 /// its writes, so a disk that hangs shows in an idle group too.
 const IDLE_ELECTIONS: u64 = 10;
 
+/// The same in a [quiet](super::quiet) group: five minutes. Each write costs the disk tens of
+/// kilobytes, and whoever depends on the result wakes the group.
+const QUIET_ELECTIONS: u64 = 300;
+
 /// Answers to heartbeats are dropped while so many messages wait for one write.
 const WAITING_MESSAGES_MAX: usize = 1024;
 
@@ -40,6 +44,8 @@ struct InFlightWrite {
 pub struct Writes {
     in_flight: VecDeque<InFlightWrite>,
     last_number: u64,
+    /// The number of the last empty write.
+    check_number: u64,
     /// When the last write ended.
     busy_tick: u64,
     /// A hard state in which only the commit index changed. Written with the next write, at the
@@ -50,6 +56,11 @@ pub struct Writes {
 impl Writes {
     pub fn has_room(&self) -> bool {
         self.in_flight.len() < WRITES_IN_FLIGHT_MAX
+    }
+
+    /// Whether an empty write has not ended yet.
+    pub fn is_checking_disk(&self) -> bool {
+        self.in_flight.front().is_some_and(|write| write.number == self.check_number)
     }
 
     /// Whether a snapshot is being written.
@@ -147,17 +158,24 @@ impl Core {
         self.out.persist.push(super::Persist { number, batch });
     }
 
-    pub(super) fn tick_writes(&mut self) {
-        if self.writes.has_room() {
-            self.flush_commit();
-        }
-        let idle_ticks = IDLE_ELECTIONS * u64::from(self.config.timing.election_ticks);
+    /// Makes an empty write if there has been none for long.
+    pub(super) fn check_disk_if_due(&mut self) {
+        let elections = if self.is_quiet() { QUIET_ELECTIONS } else { IDLE_ELECTIONS };
+        let idle_ticks = elections * u64::from(self.config.timing.election_ticks);
         if self.writes.in_flight.is_empty()
             && self.ticks - self.writes.busy_tick > idle_ticks
             && self.membership.len() > 1
         {
             self.write_without_ready(Batch::default());
+            self.writes.check_number = self.writes.last_number;
         }
+    }
+
+    pub(super) fn tick_writes(&mut self) {
+        if self.writes.has_room() {
+            self.flush_commit();
+        }
+        self.check_disk_if_due();
         let limit = STALL_ELECTIONS * u64::from(self.config.timing.election_ticks);
         let stalled = |write: &InFlightWrite| self.ticks - write.since_tick > limit;
         if self.is_leader()

@@ -35,6 +35,9 @@ pub enum Command {
         keys: Keyring,
         reply: oneshot::Sender<Result<(), RotateError>>,
     },
+    CheckDisks {
+        reply: oneshot::Sender<()>,
+    },
     Configure(Settings),
     TakeSnapshot,
     Stop {

@@ -147,6 +147,14 @@ impl NodeHandle {
         crate::membership::check_removal(&self.status.borrow(), raft_id)
     }
 
+    /// On the leader, waits until the [status](Self::status) counts no member whose disk hangs. The
+    /// members of an idle group check their disks only every five minutes; this makes them do so
+    /// now. It takes a write, or an election timeout if a follower's disk hangs, or three if the
+    /// leader's does. On other members it returns at once.
+    pub async fn check_disks(&self) {
+        self.ask(|reply| Command::CheckDisks { reply }).await;
+    }
+
     /// Transfers leadership to a member, or to the reachable member with the most complete log.
     /// Returns the new leader. Proposals are refused during the transfer.
     pub async fn transfer(&self, to: Option<RaftId>) -> Result<RaftId, TransferError> {

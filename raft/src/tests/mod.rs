@@ -14,6 +14,7 @@ mod members;
 mod node;
 mod pipeline;
 mod progress;
+mod quiet;
 mod reads;
 mod restart;
 mod snapshots;

@@ -24,8 +24,8 @@ fn a_delivered_message_does_not_prove_that_a_member_is_alive() {
 }
 
 #[test]
-fn a_hung_disk_shows_in_an_idle_group() {
-    let mut group = Group::new(3);
+fn a_hung_disk_shows_in_an_idle_group_that_cannot_be_quiet() {
+    let mut group = Group::with(3, |config| config.timing.pre_vote = false);
     group.tick(2);
     group.members[2].slow_disk = true;
     group.tick(120);

@@ -10,8 +10,8 @@ use crate::{
 
 /// The time to notice a member that does not answer: two of SwarmKit's election timeouts.
 const SILENCE_NOTICED: Duration = Duration::from_secs(21);
-/// The time to notice a hung disk: an idle group writes every ten election timeouts.
-const HUNG_DISK_NOTICED: Duration = Duration::from_secs(35);
+/// The time to notice a hung disk: the members of a quiet group write every five minutes.
+const HUNG_DISK_NOTICED: Duration = Duration::from_secs(335);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]

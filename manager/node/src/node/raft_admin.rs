@@ -21,7 +21,9 @@ use super::NodeError;
 
 /// How long a follower waits for what only the leader knows. Its own view of the group must not
 /// wait for long.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A follower whose disk hangs is unreachable after an election timeout.
+const DISK_CHECK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Serves `skep.v1.RaftAdmin` on one manager.
 #[derive(Clone)]
@@ -47,6 +49,13 @@ impl RaftAdminService {
     /// The group as this manager sees it.
     pub fn status(&self) -> GetRaftStatusResponse {
         describe(&self.raft.status(), &self.store.view())
+    }
+
+    /// Call it before [`status`](Self::status) if an operator asks, so that the leader of an idle
+    /// group counts no member whose disk hangs.
+    pub async fn check_disks(&self) {
+        // A leader whose own disk hangs steps down a little later.
+        let _ = tokio::time::timeout(DISK_CHECK_TIMEOUT, self.raft.check_disks()).await;
     }
 
     /// Adds what only the leader knows: who is silent, and how many managers may fail. Without an
@@ -204,6 +213,7 @@ impl raft_admin_server::RaftAdmin for RaftAdminService {
         &self,
         _: Request<GetRaftStatusRequest>,
     ) -> Result<Response<GetRaftStatusResponse>, Status> {
+        self.check_disks().await;
         let mut status = self.status();
         if self.asks_leader && !status.serving_writes {
             self.ask_leader(&mut status).await;

@@ -72,6 +72,10 @@ impl RaftGroup for RaftGroupHandle {
         self.raft.check_removal(RaftId(raft_id)).map_err(refusal)
     }
 
+    async fn check_disks(&self) {
+        self.raft.check_disks().await;
+    }
+
     async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError> {
         self.raft.remove(RaftId(raft_id)).await.map_err(refusal)
     }

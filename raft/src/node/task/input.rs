@@ -1,11 +1,11 @@
 //! Passes ticks, commands and the results of other tasks to the core.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use skep_work::Activity;
 use tokio::time::Instant;
 
-use super::{Finished, HAND_OVER, Task};
+use super::{Finished, HAND_OVER, Task, Ticks};
 use crate::{
     RotateError, StageError, StateMachine, StopReason, StorageError, Timing,
     core::RequestId,
@@ -16,8 +16,8 @@ use crate::{
     wire,
 };
 
-/// A tick is late after this many tick lengths.
-const LATE_TICK: u32 = 2;
+/// A tick is late this many tick lengths after it was due.
+const LATE_TICK: u32 = 1;
 
 impl<S: StateMachine> Task<S> {
     pub(super) fn done(&mut self, done: LogEvent) {
@@ -132,6 +132,11 @@ impl<S: StateMachine> Task<S> {
                     self.state.new_tick = Some(tick);
                 }
             }
+            Command::CheckDisks { reply } => {
+                self.core.check_disks();
+                self.state.disk_checks.retain(|earlier| !earlier.is_closed());
+                self.state.disk_checks.push(reply);
+            }
             Command::TakeSnapshot => self.core.force_snapshot(),
             Command::Stop { hand_over } => {
                 if !hand_over {
@@ -156,14 +161,16 @@ impl<S: StateMachine> Task<S> {
         request
     }
 
-    pub(super) fn tick(&mut self, length: Duration) {
-        let now = Instant::now();
-        if self.state.last_tick.replace(now).is_some_and(|last| now - last > LATE_TICK * length) {
+    pub(super) fn tick(&mut self, ticks: &Ticks) {
+        let (now, expected) = (Instant::now(), (ticks.count + LATE_TICK) * ticks.length);
+        if self.state.last_tick.replace(now).is_some_and(|last| now - last > expected) {
             self.core.tick_is_late();
         }
-        self.core.tick();
+        for _ in 0..ticks.count {
+            self.core.tick();
+        }
         if let Some(left) = &mut self.state.stopping {
-            *left = left.saturating_sub(1);
+            *left = left.saturating_sub(ticks.count);
             if *left == 0 {
                 self.stop(StopReason::Asked);
             }

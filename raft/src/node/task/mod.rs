@@ -16,7 +16,7 @@ use std::{
 
 use futures::FutureExt as _;
 use tokio::{
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
 
@@ -86,6 +86,8 @@ pub struct NodeState {
     replies: BTreeMap<RequestId, Reply>,
     last_request: u64,
     answers: Vec<(RequestId, Answer)>,
+    /// Those who wait for a check of the disks.
+    disk_checks: Vec<oneshot::Sender<()>>,
     sizes: Sizes,
     keys_in_use: Arc<BTreeSet<KeyId>>,
     leading: bool,
@@ -117,6 +119,23 @@ async fn due(at: Option<Instant>) {
     }
 }
 
+/// Ticks that are due together.
+struct Ticks {
+    count: u32,
+    length: Duration,
+}
+
+/// Waits for a tick, and takes those of a pause that are due too. Safe to drop.
+async fn next_ticks(clock: &mut impl Clock, length: Duration, paused: u32) -> Ticks {
+    clock.allow_delay(paused);
+    poll_fn(|cx| clock.poll_tick(cx, length)).await;
+    let mut count = 1;
+    while count <= paused && poll_fn(|cx| clock.poll_tick(cx, length)).now_or_never().is_some() {
+        count += 1;
+    }
+    Ticks { count, length }
+}
+
 impl<S: StateMachine> Task<S> {
     /// Runs until the node stops. Returns the reason.
     pub async fn run(
@@ -132,8 +151,9 @@ impl<S: StateMachine> Task<S> {
             if let Some(reason) = self.state.stop.take() {
                 return self.finish(reason);
             }
-            let next_tick = poll_fn(|cx| clock.poll_tick(cx, tick)).map(|()| tick);
-            self.wait(&mut inbox, next_tick, &mut messages, timing).await;
+            let paused = u32::try_from(self.core.paused_ticks()).unwrap_or(0);
+            let next_ticks = next_ticks(&mut clock, tick, paused);
+            self.wait(&mut inbox, next_ticks, &mut messages, timing).await;
             tick = self.state.new_tick.take().unwrap_or(tick);
         }
     }
@@ -142,7 +162,7 @@ impl<S: StateMachine> Task<S> {
     async fn wait(
         &mut self,
         inbox: &mut Inbox,
-        next_tick: impl Future<Output = Duration>,
+        next_ticks: impl Future<Output = Ticks>,
         messages: &mut Vec<PeerMessage>,
         timing: Timing,
     ) {
@@ -150,7 +170,7 @@ impl<S: StateMachine> Task<S> {
             (due(self.state.notify_commits_at), due(self.state.next_batch_at));
         tokio::select! {
             biased;
-            length = next_tick => self.tick(length),
+            ticks = next_ticks => self.tick(&ticks),
             done = inbox.done.recv() => match done {
                 Some(done) => self.done(done),
                 None => self.stop(StopReason::Fault("the log writer has ended".to_owned())),
@@ -229,6 +249,12 @@ impl<S: StateMachine> Task<S> {
             self.state.notify_commits_at = Some(Instant::now() + COMMIT_NOTIFY_DELAY);
         }
         self.publish();
+        if !self.state.disk_checks.is_empty() && !self.core.has_unchecked_disks() {
+            for reply in self.state.disk_checks.drain(..) {
+                // The requester may be gone.
+                let _ = reply.send(());
+            }
+        }
         for (request, answer) in std::mem::take(&mut self.state.answers) {
             if request == HAND_OVER {
                 self.state.handing_over = false;

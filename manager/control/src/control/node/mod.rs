@@ -72,6 +72,11 @@ pub(super) async fn update(
     request: UpdateNodeRequest,
 ) -> Result<UpdateNodeResponse, ControlError> {
     let spec = validate::node_spec(&request.spec)?;
+    let group = &control.shared.group;
+    let is_member = group.members().iter().any(|member| member.node_id == request.node_id);
+    if is_member && spec.desired_role() == NodeRole::Worker {
+        group.check_disks().await;
+    }
     let node = control
         .write(|tx| {
             let mut node: Node = at_version(tx, &request.node_id, request.node_version)?;

@@ -192,6 +192,16 @@ impl Store {
         (writer.view(), writer.watches.watch(selector))
     }
 
+    /// Resolves when the store has a commit after `version`. Safe to drop.
+    pub async fn changed_since(&self, version: u64) {
+        let (view, mut watcher) = self.watch(Selector::all());
+        if view.version() == version {
+            drop(view);
+            // A watcher that has lagged has missed a commit too.
+            let _ = watcher.next().await;
+        }
+    }
+
     /// Returns a watcher for every commit after `version`, if they are still in the history.
     pub fn watch_from(&self, version: u64, selector: Selector) -> Result<Watcher, ResumeError> {
         let mut writer = self.inner.writer.lock();

@@ -24,6 +24,9 @@ pub(super) async fn run(leadership: &Leadership) {
     // Until when each manager counts as unreliable.
     let mut unreliable: HashMap<String, Duration> = HashMap::new();
     loop {
+        if unreliable.is_empty() {
+            leadership.group.until_one_is_unreachable().await;
+        }
         sleep(SWEEP_INTERVAL).await;
         let now = leadership.listened();
         let unreachable = leadership.group.members().into_iter().filter(|member| !member.reachable);

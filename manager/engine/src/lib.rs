@@ -2,7 +2,8 @@
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
 //! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
 //! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
-//! `overlays` probes other nodes through its overlay networks.
+//! `overlays` probes other nodes through its overlay networks. `pace` slows all polling down
+//! while nothing happens.
 
 #![forbid(unsafe_code)]
 
@@ -12,6 +13,7 @@ mod images;
 pub mod local_engine;
 mod net_namespace;
 mod overlays;
+mod pace;
 mod plugins;
 mod proxy;
 mod registry;

@@ -197,6 +197,8 @@ fn register_manager(
     raft(registry, status);
     objects(registry, tables);
     skep_services::workloads::register_metrics(registry, tables);
+    // For the next scrape.
+    services.reports.request_samples();
     skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
     skep_services::volumes::register_metrics(registry, tables, &services.reports.samples());
     skep_services::https::register_metrics(registry, tables, services.https.now());

@@ -16,6 +16,7 @@ use skep_proto::{
 use skep_raft_group::RaftGroup;
 use skep_store::{Store, Tables};
 use tokio::{
+    sync::Notify,
     task::coop::consume_budget,
     time::{Instant, sleep, timeout},
 };
@@ -98,7 +99,10 @@ impl Reports {
 
 /// The sessions that have reports. Idle ones cost nothing.
 #[derive(Default)]
-pub struct Unchecked(Mutex<Vec<Weak<Mutex<Reports>>>>);
+pub struct Unchecked {
+    sessions: Mutex<Vec<Weak<Mutex<Reports>>>>,
+    added: Notify,
+}
 
 impl Unchecked {
     /// Adds to a session's reports. `None` is a report that could not be read.
@@ -108,7 +112,8 @@ impl Unchecked {
         let was_empty = kept.by_task.is_empty();
         updates.into_iter().for_each(|update| kept.add(update, now));
         if was_empty && !kept.by_task.is_empty() {
-            self.0.lock().push(Arc::downgrade(reports));
+            self.sessions.lock().push(Arc::downgrade(reports));
+            self.added.notify_one();
         }
     }
 
@@ -116,15 +121,18 @@ impl Unchecked {
     pub async fn run(&self, store: &Store, group: &dyn RaftGroup) {
         let mut caught_up = Instant::now();
         loop {
+            if self.sessions.lock().is_empty() {
+                self.added.notified().await;
+            }
             sleep(CHECK_INTERVAL).await;
             let mut has_unknown = false;
-            let unchecked = std::mem::take(&mut *self.0.lock());
+            let unchecked = std::mem::take(&mut *self.sessions.lock());
             for reports in unchecked.iter().filter_map(Weak::upgrade) {
                 consume_budget().await;
                 let mut kept = reports.lock();
                 has_unknown |= kept.forget_stored(&store.view(), caught_up);
                 if !kept.by_task.is_empty() {
-                    self.0.lock().push(Arc::downgrade(&reports));
+                    self.sessions.lock().push(Arc::downgrade(&reports));
                 }
             }
             let asked = Instant::now();

@@ -35,6 +35,7 @@ struct Voter {
 pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
     loop {
         sleep(CHECK_INTERVAL).await;
+        group.until_one_is_unreachable().await;
         let voters = voters(&*group);
         if voters.iter().all(|voter| voter.silent_for < DEAD_MANAGER_AFTER_MIN) {
             continue;

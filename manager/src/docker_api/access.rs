@@ -2,15 +2,25 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown},
+    os::{
+        fd::OwnedFd,
+        unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown},
+    },
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use tokio::{
+    io::unix::AsyncFd,
+    time::{sleep, timeout},
+};
 use tracing::warn;
 
 /// An engine takes longer than this from creating its socket to starting a container.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval while the socket's folder is watched. A mount over it causes no event.
+const WATCHED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Who may open a socket.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,10 +71,29 @@ impl EngineAccess {
 
     /// Copies it whenever it changes. Never returns; safe to drop.
     pub async fn follow(mut self) {
+        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC);
+        let events = events.ok().and_then(|events| AsyncFd::new(events).ok());
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let watched = events.as_ref().filter(|events| self.watch_folder(events.get_ref()));
             self.copy();
+            if let Some(events) = watched
+                && let Ok(Ok(mut ready)) = timeout(WATCHED_INTERVAL, events.readable()).await
+            {
+                while rustix::io::read(events.get_ref(), &mut [0; 4096]).is_ok() {}
+                ready.clear_ready();
+                self.copy();
+            }
+            sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether each change of the socket causes an event from now on.
+    fn watch_folder(&self, events: &OwnedFd) -> bool {
+        let changes = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB;
+        let Some(folder) = self.engine.parent().filter(|_| !self.engine.is_symlink()) else {
+            return false;
+        };
+        inotify::add_watch(events, folder, changes).is_ok()
     }
 
     fn copy(&mut self) {

@@ -10,10 +10,16 @@ use skep_proto::{
     swarmkit::{Node, Task},
 };
 use skep_store::Tables;
-use tokio::time::Instant;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
-/// A node that has missed three reports has no data.
+/// A node that has missed three reports, or an idle one that has missed one, has no data.
 const AGE_MAX: Duration = Duration::from_secs(20);
+/// How long a reader waits for the nodes that sample slowly. Old engines need over a second.
+const CURRENT_TIMEOUT: Duration = Duration::from_secs(2);
+const CURRENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// More containers than an engine runs.
 const TASKS_MAX: usize = 2_000;
 /// The volumes that are kept of a report.
@@ -34,7 +40,10 @@ type Received = (Instant, Arc<NodeReport>);
 
 /// The reports that a manager has received. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Reports(Arc<Mutex<ByNode<Received>>>);
+pub struct Reports {
+    by_node: Arc<Mutex<ByNode<Received>>>,
+    requested: Arc<Notify>,
+}
 
 impl Reports {
     /// Replaces the report of a node.
@@ -81,20 +90,59 @@ impl Reports {
         for text in disks.map(|disk| &mut disk.path).chain(paths).chain([&mut report.problem]) {
             *text = text.chars().take(TEXT_CHARS_MAX).collect();
         }
-        self.0.lock().insert(node_id, (Instant::now(), Arc::new(report)));
+        self.by_node.lock().insert(node_id, (Instant::now(), Arc::new(report)));
     }
 
     /// Forgets a node.
     pub fn remove(&self, node_id: &str) {
-        self.0.lock().remove(node_id);
+        self.by_node.lock().remove(node_id);
     }
 
-    /// The reports that are recent.
+    /// Asks the nodes that sample slowly to do so every few seconds, for the next minute.
+    pub fn request_samples(&self) {
+        self.requested.notify_one();
+    }
+
+    /// Resolves after [`request_samples`](Self::request_samples). For one caller at a time.
+    pub async fn samples_requested(&self) {
+        self.requested.notified().await;
+    }
+
+    /// The nodes that sample slowly.
+    pub fn slow_nodes(&self) -> Vec<Arc<str>> {
+        let reports = self.by_node.lock();
+        let slow = reports.iter().filter(|(_, received)| is_slow(received));
+        slow.map(|(node_id, _)| node_id.clone()).collect()
+    }
+
+    /// Whether a node samples slowly.
+    pub fn is_slow(&self, node_id: &str) -> bool {
+        self.by_node.lock().get(node_id).is_some_and(is_slow)
+    }
+
+    /// Like [`samples`](Self::samples), but first has idle nodes take new samples.
+    pub async fn current_samples(&self) -> Samples {
+        let (mut slow, deadline) = (self.slow_nodes(), Instant::now() + CURRENT_TIMEOUT);
+        if !slow.is_empty() {
+            self.request_samples();
+        }
+        while !slow.is_empty() && Instant::now() < deadline {
+            sleep(CURRENT_POLL_INTERVAL).await;
+            slow.retain(|node_id| self.is_slow(node_id));
+        }
+        self.samples()
+    }
+
+    /// The reports that are recent. The usage in those of idle nodes is up to a minute old.
     pub fn samples(&self) -> Samples {
-        let (reports, now) = (self.0.lock(), Instant::now());
+        let (reports, now) = (self.by_node.lock(), Instant::now());
         let recent = reports.iter().filter(|(_, (received, _))| now - *received <= AGE_MAX);
         Samples(recent.map(|(node_id, (_, report))| (node_id.clone(), report.clone())).collect())
     }
+}
+
+fn is_slow((received, report): &Received) -> bool {
+    report.samples_slowly && received.elapsed() <= AGE_MAX
 }
 
 fn bound_kept(all: &mut Vec<KeptData>) {
@@ -155,5 +203,32 @@ pub fn why_unlinked(node: &Node) -> &'static str {
         "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"
     } else {
         "there is no skepd beside the engine; install it, and run the command from 'skep swarm join-token worker' there"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_waits_for_the_samples_of_idle_nodes_but_not_for_long() {
+        let reports = Reports::default();
+        let put = |samples_slowly| {
+            reports.put("idle".into(), NodeReport { samples_slowly, ..Default::default() });
+        };
+        let waited = async || {
+            let started = Instant::now();
+            reports.current_samples().await;
+            started.elapsed()
+        };
+        put(true);
+        let node = async {
+            reports.samples_requested().await;
+            put(false);
+        };
+        assert_eq!(tokio::join!(waited(), node).0, CURRENT_POLL_INTERVAL);
+        assert_eq!(waited().await, Duration::ZERO);
+        put(true);
+        assert_eq!(waited().await, CURRENT_TIMEOUT);
     }
 }

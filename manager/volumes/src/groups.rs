@@ -24,6 +24,9 @@ pub async fn run(store: &Store) {
         let pending = view.find::<Task>(By::TaskState(TaskState::Pending));
         let members: Vec<Arc<Task>> = pending.filter(|task| is_of_member(task)).cloned().collect();
         if members.is_empty() {
+            let version = view.version();
+            drop(view);
+            store.changed_since(version).await;
             continue;
         }
         let outdated = skep_host::spawn_blocking(move || {

@@ -3960,6 +3960,9 @@ pub struct NodeReport {
     /// Whether the node's engine can pull the swarm's images from it.
     #[prost(bool, tag = "30")]
     pub serves_images: bool,
+    /// Set while nothing happens on the node: the samples are up to a minute old.
+    #[prost(bool, tag = "31")]
+    pub samples_slowly: bool,
 }
 /// The one address that all visitors over IPv6 have at a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4596,6 +4599,9 @@ pub struct NodeCommand {
     /// It gets no answer: the results are in the next reports.
     #[prost(message, optional, tag = "7")]
     pub overlays: ::core::option::Option<OverlayPlan>,
+    /// For a node whose report has `samples_slowly`: somebody needs current samples. It gets no answer.
+    #[prost(bool, tag = "8")]
+    pub wants_samples: bool,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -37,6 +37,7 @@ use crate::{
     images::Images,
     local_engine::EngineConfig,
     overlays,
+    pace::Pace,
     proxy::Proxy,
     registry::{self, Connections},
     volumes::Volumes,
@@ -44,21 +45,22 @@ use crate::{
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
-pub async fn run(daemon: &Daemon, config: &EngineConfig) {
+pub async fn run(daemon: &Daemon, config: &EngineConfig, pace: &Pace) {
     let proxy = Arc::new(Proxy::new(Engine::new(&config.socket), &daemon.config().state_dir));
     tokio::select! {
         () = proxy.run() => {}
-        () = follow(daemon, config, &proxy) => {}
+        () = follow(daemon, config, &proxy, pace) => {}
     }
 }
 
-async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>) {
+async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>, pace: &Pace) {
     let mut states = daemon.watch_state();
 
     loop {
         let serving = match &*states.borrow_and_update() {
             State::Active(node) => {
-                serve(node, config, &daemon.config().state_dir, proxy.clone()).boxed()
+                pace.activate();
+                serve(node, config, &daemon.config().state_dir, proxy.clone(), pace.clone()).boxed()
             }
             _ => pending().boxed(),
         };
@@ -76,6 +78,7 @@ fn serve(
     config: &EngineConfig,
     state_dir: &Path,
     proxy: Arc<Proxy>,
+    pace: Pace,
 ) -> impl Future<Output = ()> + use<> {
     let (engine, access) = (Engine::new(&config.socket), config.access);
     let images = Arc::new(Images::new(engine.clone(), NodeFiles::new(state_dir).task_images()));
@@ -102,7 +105,15 @@ fn serve(
     let dial = Arc::new(LinkDial { node: Arc::downgrade(node), is_bulk: true });
     let registry = registry::run(Connections::new(Arc::downgrade(node), dial), report.clone());
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
+    let requested = pace.clone();
     let answer = move |mut command: NodeCommand, addr: &str, channel: Channel| {
+        // The next reports must show what a command has changed in a volume.
+        if command.wants_samples || command.volume.is_some() {
+            requested.activate();
+        }
+        if command.wants_samples {
+            return async {}.boxed();
+        }
         if let Some(next) = command.overlays.take() {
             if can_probe {
                 plan.send_replace(next);
@@ -132,9 +143,9 @@ fn serve(
             probes,
             site_checks,
             registry,
-            sampler::run(engine, report),
-            images.observe(),
-            volumes.observe()
+            sampler::run(engine, report, &pace),
+            images.observe(&pace),
+            volumes.observe(&pace)
         );
     }
 }

@@ -14,7 +14,7 @@ use skep_proto::skep::{ContainerAccess, NodeReport, TaskUsage};
 use tokio::{
     net::UnixStream,
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
@@ -25,6 +25,7 @@ use super::{
 use crate::{
     disks::{Folders, space},
     local_engine::unit,
+    pace::Pace,
     socket_mounts::TASK_LABEL,
     volumes::anonymous,
 };
@@ -33,10 +34,16 @@ use crate::{
 pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
 /// Engines before version 25 answer all waiting requests for counters once a second.
 const REQUESTS_MAX: usize = 64;
+/// The interval between the reports of an idle node. Managers discard a report after 20 s.
+const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The machine counts CPU time in steps of 10 ms.
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The interval between the samples of an idle node. The reports in between repeat them.
+const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Replaces the report at each interval, and keeps what other loops put into it. Never returns;
 /// safe to drop.
-pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
+pub async fn run(engine: Engine, report: watch::Sender<NodeReport>, pace: &Pace) {
     let access = report.borrow().access();
     let mut sampler = Sampler {
         engine,
@@ -45,10 +52,8 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
         silent_since: None,
         broken: Default::default(),
     };
-    let mut ticks = interval(REPORT_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        let started = Instant::now();
         let problem = |problem: String| NodeReport { problem, ..Default::default() };
         let next = if access == ContainerAccess::None {
             NodeReport::default()
@@ -58,6 +63,9 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
         } else {
             sampler.report(&report).await.unwrap_or_else(|error| problem(error.to_string()))
         };
+        if !next.problem.is_empty() {
+            pace.activate();
+        }
         let engine_silent_seconds = sampler.silent_since.map_or(0, |at| at.elapsed().as_secs());
         report.send_modify(|old| {
             *old = NodeReport {
@@ -68,9 +76,16 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
                 site_failures: std::mem::take(&mut old.site_failures),
                 proxy_shared_address: old.proxy_shared_address.take(),
                 serves_images: old.serves_images,
+                samples_slowly: !pace.is_active(),
                 ..next
             }
         });
+        pace.wait(REPORT_INTERVAL.saturating_sub(started.elapsed()), IDLE_REPORT_INTERVAL).await;
+        while !pace.is_active() && started.elapsed() < IDLE_SAMPLE_INTERVAL {
+            sampler.repeat(&report).await;
+            pace.wait(Duration::ZERO, IDLE_REPORT_INTERVAL).await;
+        }
+        sleep_until(started + SAMPLE_INTERVAL_MIN).await;
     }
 }
 
@@ -86,6 +101,17 @@ struct Sampler {
 }
 
 impl Sampler {
+    /// Sends the last samples again, without a request to the engine.
+    async fn repeat(&self, report: &watch::Sender<NodeReport>) {
+        let (disk, image_disk) = match &self.folders {
+            Some(folders) => (space(&folders.data).await, space(&folders.images).await),
+            None => (None, None),
+        };
+        report.send_modify(|report| {
+            (report.disk, report.image_disk, report.samples_slowly) = (disk, image_disk, true);
+        });
+    }
+
     /// Lists the containers. While the engine is silent, the reports continue and say for how long:
     /// without them, the machine would look as if it were down.
     async fn list(&mut self, report: &watch::Sender<NodeReport>) -> Result<Value, ApiError> {

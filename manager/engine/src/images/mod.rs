@@ -17,17 +17,20 @@ use skep_docker::server::{
     error::ApiError,
 };
 use skep_proto::skep::{ImageCommand, NodeImages};
-use tokio::{fs, time::sleep};
+use tokio::fs;
 use tracing::debug;
 
 use self::record::{Container, Image, Record};
 use crate::{
     disks::{self, Folders},
     local_engine::unit,
+    pace::Pace,
 };
 
 /// The containers of tasks stay for some updates, and the engine remembers 256 events.
 const OBSERVE_INTERVAL: Duration = Duration::from_secs(10);
+/// Everything that the record needs is an event, which makes the node active.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// A slow disk needs this long to remove a large image, or to list thousands.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The filter `{"event":["pull","push"]}`.
@@ -48,10 +51,10 @@ impl Images {
     }
 
     /// Keeps the record current. Never returns; safe to drop.
-    pub async fn observe(&self) {
+    pub async fn observe(&self, pace: &Pace) {
         let (mut since, mut saved) = (now_seconds(), self.record.lock().clone());
         loop {
-            sleep(OBSERVE_INTERVAL).await;
+            pace.wait(OBSERVE_INTERVAL, IDLE_INTERVAL).await;
             let until = now_seconds();
             if !unit::is_stopped(self.engine.socket()).await
                 && let Err(error) = self.update(since.min(until), until, &mut saved).await

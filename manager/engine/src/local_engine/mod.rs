@@ -25,19 +25,18 @@ use skep_node::{
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
 };
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
-use crate::{containers, plugins::EnginePlugins};
+use crate::{containers, pace::Pace, plugins::EnginePlugins};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// The same while the engine has no events. It has some for both: it removes or creates networks.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Delay after the first failed pass. It doubles up to [`CHECK_INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval for noticing a leader that knows pairs. A takeover waits for that.
@@ -77,13 +76,14 @@ pub fn start(
     Box::pin(async move {
         match engine {
             Some(engine) => {
-                let both = async {
-                    tokio::join!(engine.run(&daemon), containers::run(&daemon, &engine.config))
-                };
-                let cleanup = stale_vxlan::run(|| engine.outcome.borrow().node_id.is_some());
+                let (pace, socket) = (Pace::new(), Engine::new(&engine.config.socket));
+                let calls = containers::run(&daemon, &engine.config, &pace);
+                let both = async { tokio::join!(engine.run(&daemon, &pace), calls) };
+                let cleanup = stale_vxlan::run(&pace, || engine.outcome.borrow().node_id.is_some());
                 tokio::select! {
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
+                    () = pace.follow(&socket) => None,
                 }
             }
             None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,
@@ -117,7 +117,7 @@ impl PairedEngine {
     }
 
     /// Makes the engine follow the daemon. Returns when the daemon has ended; safe to drop.
-    async fn run(&self, daemon: &Daemon) {
+    async fn run(&self, daemon: &Daemon, pace: &Pace) {
         let mut follower = Follower::new(daemon.clone(), self.config.clone());
         let (mut state, mut requested) = (daemon.watch_state(), self.requests.subscribe());
         let mut retry_delay = RETRY_DELAY;
@@ -131,6 +131,7 @@ impl PairedEngine {
                 Err(_) => (retry_delay, CHECK_INTERVAL.min(retry_delay * 2)),
             };
             retry_delay = next;
+            let idle_delay = if result.is_ok() { IDLE_CHECK_INTERVAL } else { delay };
             let problem = result.err().and_then(|problem| match daemon.state() {
                 State::Active(_) => Some(problem.to_string()),
                 State::Inactive { reason: None } if self.config.follows => {
@@ -144,7 +145,7 @@ impl PairedEngine {
             }
             self.outcome.send_replace(Outcome { requests, node_id: follower.node_id(), problem });
             tokio::select! {
-                () = sleep(delay) => {}
+                () = pace.wait(delay, idle_delay) => {}
                 _ = requested.changed() => {}
                 changed = state.changed() => if changed.is_err() {
                     return;

@@ -14,8 +14,12 @@ use skep_work::Activity;
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::warn;
 
+use crate::pace::Pace;
+
 /// Short, so that the interface is usually gone before a restarted engine needs its ID.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// An engine that exits makes the node active.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// An interface is stale if it is still there after this time. The engine moves one that it uses
 /// within milliseconds.
 const CONFIRM_DELAY: Duration = Duration::from_secs(2);
@@ -47,9 +51,9 @@ impl Interface {
 }
 
 /// Deletes stale interfaces while the engine is in the daemon's swarm. Never returns; safe to drop.
-pub async fn run(is_engine_in_swarm: impl Fn() -> bool) {
+pub async fn run(pace: &Pace, is_engine_in_swarm: impl Fn() -> bool) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        pace.wait(CHECK_INTERVAL, IDLE_INTERVAL).await;
         if !is_engine_in_swarm() {
             continue;
         }

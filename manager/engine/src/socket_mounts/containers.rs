@@ -2,13 +2,9 @@
 
 use std::{collections::HashMap, path::PathBuf};
 
-use futures::{Stream, StreamExt as _};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use skep_docker::server::engine::{Engine, get};
-
-/// The filter is `{"event":["start"]}`.
-const START_EVENTS: &str = "/events?filters=%7B%22event%22%3A%5B%22start%22%5D%7D";
 
 /// A running container.
 #[derive(Debug, Deserialize)]
@@ -73,14 +69,6 @@ pub async fn running(engine: &Engine) -> anyhow::Result<Vec<Container>> {
 pub async fn engine_node(engine: &Engine) -> anyhow::Result<EngineNode> {
     let info: Value = read(engine, "/info").await?;
     Ok(EngineNode::deserialize(&info["Swarm"])?)
-}
-
-/// Yields when containers have started, and ends with the connection.
-pub async fn starts(engine: &Engine) -> anyhow::Result<impl Stream<Item = ()> + use<>> {
-    let response = engine.pass(get(START_EVENTS)).await?;
-    anyhow::ensure!(response.status().is_success(), "status {}", response.status());
-    let data = response.into_body().into_data_stream();
-    Ok(data.take_while(|data| std::future::ready(data.is_ok())).map(drop))
 }
 
 /// Whether any client is sending standard input, as `docker exec -i` and `docker run -i` do.

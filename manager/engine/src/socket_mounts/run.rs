@@ -31,12 +31,14 @@ use super::{
     side::SwarmApi,
     sockets::Sockets,
 };
-use crate::local_engine::unit;
+use crate::{local_engine::unit, pace};
 
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
-const INTERVAL_MAX: Duration = Duration::from_secs(30);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The longest interval while no container mounts a socket. Only a start can change that.
+const UNUSED_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Limits the passes while many containers start.
 const PASS_DELAY: Duration = Duration::from_millis(100);
 /// Delay before subscribing to the engine's events again.
@@ -70,7 +72,7 @@ pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) 
 async fn follow_engine(engine: &Engine, started: &Notify, changed: &Notify) {
     loop {
         if !unit::is_stopped(engine.socket()).await
-            && let Ok(starts) = containers::starts(engine).await
+            && let Ok(starts) = pace::events(engine, &["start"]).await
         {
             changed.notify_one();
             let mut starts = pin!(starts);
@@ -122,11 +124,13 @@ impl Passes {
             let probe = !reports.is_answered(request);
             let mounts = self.pass(probe).await;
             let mounts = mounts.inspect_err(|error| debug!(%error, "cannot list socket mounts"));
+            let is_unused = mounts.as_ref().is_ok_and(Vec::is_empty);
+            interval = interval.min(if is_unused { UNUSED_INTERVAL_MAX } else { INTERVAL_MAX });
             reports.publish(request, mounts.unwrap_or_default());
             reports.set_switched(!self.watched.is_empty());
             sleep(PASS_DELAY).await;
             tokio::select! {
-                () = sleep(interval) => interval = (interval * 2).min(INTERVAL_MAX),
+                () = sleep(interval) => interval *= 2,
                 () = changed.notified() => interval = INTERVAL_MIN,
                 () = started.notified() => {}
                 _ = requested.changed() => {}

@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use skep_folder_copy::measure;
 use skep_proto::skep::{ContainerAccess, ReportedVolume, VolumeReport};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
@@ -12,9 +12,11 @@ use super::{
     Volumes, anonymous::is_anonymous, docker::Volume, kept::Kept, streams::blocking,
     transfers::is_temporary,
 };
-use crate::local_engine::unit;
+use crate::{local_engine::unit, pace::Pace};
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Only sizes, and changes that somebody makes in the folders, have to wait this long.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A volume is measured again after this time, and after this multiple of the time that it took.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
 const MEASURE_PAUSE_FACTOR: u32 = 500;
@@ -29,18 +31,22 @@ pub(super) struct Inventory {
 
 impl Volumes {
     /// Never returns; safe to drop.
-    pub async fn observe(&self) {
+    pub async fn observe(&self, pace: &Pace) {
         if self.report.borrow().access() == ContainerAccess::None {
             return std::future::pending().await;
         }
-        tokio::join!(self.keep_reporting(), self.kept.watch_room());
+        tokio::join!(self.keep_reporting(pace), self.kept.watch_room());
     }
 
-    async fn keep_reporting(&self) {
+    async fn keep_reporting(&self, pace: &Pace) {
         let mut due = HashMap::new();
         loop {
             match self.refresh().await {
-                Ok(Inventory { volumes, kept, .. }) => {
+                Ok(Inventory { volumes, temporary, kept }) => {
+                    // Only a later pass removes them.
+                    if !temporary.is_empty() {
+                        pace.activate();
+                    }
                     due = self.measure_due(volumes, &due).await;
                     self.kept.measure(&kept).await;
                 }
@@ -49,7 +55,7 @@ impl Volumes {
                     self.report.send_if_modified(|report| report.volumes.take().is_some());
                 }
             }
-            sleep(INTERVAL).await;
+            pace.wait(INTERVAL, IDLE_INTERVAL).await;
         }
     }
 

@@ -25,12 +25,20 @@ impl DiagnosisService {
     pub async fn diagnose(&self, request: DiagnoseRequest) -> Result<DiagnoseResponse, Status> {
         let DiagnoseRequest { log_bytes_max, metrics } = request;
         let request = DiagnosisReportRequest { log_bytes_max, metrics };
+        self.refresh().await;
         let managers = collect(&self.reporter, &request).await;
         let answer = |facts: &Facts<'_>| DiagnoseResponse {
             findings: findings(facts).into_iter().map(Into::into).collect(),
             managers: facts.managers.to_vec(),
         };
         self.decide(managers, answer).await
+    }
+
+    /// Has the managers and nodes of an idle swarm look at their disks and engines now.
+    async fn refresh(&self) {
+        if let Some(manager) = &self.reporter.manager {
+            tokio::join!(manager.raft.check_disks(), manager.services.reports.current_samples());
+        }
     }
 
     /// Applies `rules` to these reports and the current objects.
@@ -72,6 +80,9 @@ impl Diagnosis for DiagnosisService {
         &self,
         request: Request<DiagnosisReportRequest>,
     ) -> Result<Response<DiagnosisReport>, Status> {
+        if let Some(manager) = &self.reporter.manager {
+            manager.raft.check_disks().await;
+        }
         Ok(Response::new(self.reporter.report(&request.into_inner()).await))
     }
 

@@ -12,10 +12,10 @@ use std::{
 use skep_raft_group::RaftGroup;
 use tokio::time::sleep;
 
-const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_secs(2);
 /// Checks without a sign of life, 10 s in all. An overloaded leader still gives some, and time in
 /// which the whole process was stopped does not count.
-const MISSED_CHECKS_MAX: u32 = 20;
+const MISSED_CHECKS_MAX: u32 = 5;
 
 /// Clones share the count of missed checks.
 #[derive(Clone, Default)]
@@ -66,7 +66,7 @@ mod tests {
             sleep(Duration::from_secs(9)).await;
         }
         assert_eq!(group.asked(), [""; 0]);
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_secs(4)).await;
         assert_eq!(group.asked()[0], "transfer");
     }
 }

@@ -29,8 +29,8 @@ impl Stats for StatsService {
         &self,
         request: Request<GetUsageRequest>,
     ) -> Result<Response<GetUsageResponse>, Status> {
-        let (request, view, samples) =
-            (request.into_inner(), self.store.view(), self.reports.samples());
+        let samples = self.reports.current_samples().await;
+        let (request, view) = (request.into_inner(), self.store.view());
         // It may read every task.
         let adding = skep_host::spawn_blocking(move || {
             let mut services: Vec<&Service> = request

@@ -73,12 +73,12 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
         if services.is_empty() {
             continue;
         }
-        let meter = Meter {
-            tables: &view,
-            samples: &reports.samples(),
-            queries: &queries,
-            now: clock.now(),
+        let samples = if services.iter().any(|scaled| scaled.policy.nano_cpus.is_some()) {
+            reports.current_samples().await
+        } else {
+            reports.samples()
         };
+        let meter = Meter { tables: &view, samples: &samples, queries: &queries, now: clock.now() };
         let measuring: Vec<_> = services
             .iter()
             .map(|seen| meter.measure(seen.service, &seen.policy, seen.current))

@@ -32,7 +32,7 @@ use skep_proto::{
 use skep_resources::{save, select, volumes::operations};
 use skep_store::{By, Selector, Tables, Tx};
 use skep_work::{Activity, Policy, Workers};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use self::{job::WaitingTask, runner::Runner, worker::OperationWorker};
 use crate::{
@@ -52,6 +52,7 @@ pub async fn run_all(volumes: &Volumes, mut rng: StdRng) {
         let (view, mut changes) =
             volumes.store.watch(Selector::any([select::<VolumeOperation>(&[""; 0])]));
         let waiting = job::waiting_tasks(&view);
+        let (is_idle, version) = (waiting.is_empty(), view.version());
         job_tasks.retain(|id| waiting.contains(id));
         for id in waiting {
             job_tasks.wake(id, |_| WaitingTask { store: volumes.store.clone(), id });
@@ -64,8 +65,15 @@ pub async fn run_all(volumes: &Volumes, mut rng: StdRng) {
             });
         }
         drop(view);
+        let jobs_due = async {
+            sleep(JOB_INTERVAL).await;
+            if is_idle {
+                volumes.store.changed_since(version).await;
+            }
+        };
         tokio::select! {
-            _ = timeout(JOB_INTERVAL, changes.next()) => {}
+            _ = changes.next() => {}
+            () = jobs_due => {}
             _ = workers.next_ended() => {}
             _ = job_tasks.next_ended() => {}
         }

@@ -51,7 +51,10 @@ impl KeptVolumes {
         loop {
             sleep(ROOM_INTERVAL).await;
             let disk = self.state.lock().disk.clone();
-            let Some(disk) = disk else { continue };
+            let Some(disk) = disk else {
+                self.has_data.notified().await;
+                continue;
+            };
             if blocking(move || is_full(&disk)).await.unwrap_or(false)
                 && !unit::is_stopped(self.docker.0.socket()).await
             {

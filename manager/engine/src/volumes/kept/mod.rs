@@ -92,11 +92,14 @@ pub struct KeptVolumes {
     state: Arc<Mutex<State>>,
     /// Keeps two callers from each deleting data for the same lack of room.
     making_room: Arc<tokio::sync::Mutex<()>>,
+    /// Notified while there are kept volumes.
+    has_data: Arc<tokio::sync::Notify>,
 }
 
 impl KeptVolumes {
     pub fn new(docker: Docker) -> KeptVolumes {
-        KeptVolumes { docker, state: Arc::default(), making_room: Arc::default() }
+        let (state, making_room, has_data) = Default::default();
+        KeptVolumes { docker, state, making_room, has_data }
     }
 
     /// All kept volumes: first the leftovers, and then the oldest.
@@ -123,6 +126,9 @@ impl KeptVolumes {
         state.sizes.retain(|id, _| ids.contains(id));
         state.expired_since.retain(|name, _| all.iter().any(|kept| kept.name == *name));
         state.disk = all.first().and_then(|kept| kept.folder.ancestors().nth(2)).map(PathBuf::from);
+        if state.disk.is_some() {
+            self.has_data.notify_one();
+        }
         Ok(all)
     }
 

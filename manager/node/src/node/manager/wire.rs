@@ -194,6 +194,9 @@ impl Frontend {
         let recording =
             history.clone().record(store.clone(), services.reports.clone(), clock.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(recording));
+        let (reports, links) = (services.reports.clone(), services.links.clone());
+        let requests = skep_services::usage::request_samples(store.clone(), reports, links);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(requests));
         let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
         let audit = AuditLog::new(&self.reporter.state_dir, clock.clone());
         let access =

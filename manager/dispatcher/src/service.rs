@@ -97,7 +97,9 @@ impl Dispatcher for DispatcherService {
                 continue;
             }
             let status = with_pull_advice(status, || containers::hostname(&view, task));
-            accepted.push((id, bounded(status)));
+            // A prepared task stays so until it is told to start, and its update waits for that.
+            let is_awaited = status.state == task.desired_state;
+            accepted.push((id, bounded(status), is_awaited));
         }
         drop(view);
         if foreign > 0 {
@@ -108,8 +110,11 @@ impl Dispatcher for DispatcherService {
         }
         leadership.metrics.statuses.inc_by(accepted.len() as u64);
         let mut reports = leadership.reports.lock();
-        for (task, status) in accepted {
+        for (task, status, is_awaited) in accepted {
             reports.task(task, status);
+            if is_awaited {
+                reports.flush(task);
+            }
         }
         drop(reports);
         leadership.reported.notify_one();

@@ -50,6 +50,11 @@ impl Reports {
         }
     }
 
+    /// Makes the queued state of a task ready to be written, because no other will follow soon.
+    pub fn flush(&mut self, task: TaskId) {
+        self.ready.extend(self.transient.remove_entry(&task));
+    }
+
     /// Adds that a node no longer uses a volume.
     pub fn unpublished(&mut self, volume: VolumeId, node: NodeId) {
         self.unpublished.insert((volume, node));

@@ -12,6 +12,9 @@ use skep_testkit::{
 /// The busybox image of a machine. A pull fails at once, so engines use their local copy.
 pub const IMAGE: &str = "127.0.0.1:1/busybox:latest";
 
+/// The label of the containers of tasks.
+pub const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
+
 /// A host, and the folder of the programs.
 #[derive(Clone, Copy)]
 pub struct Machine<'m>(pub &'m DockerHost, pub &'m Path);

@@ -13,6 +13,7 @@ mod docker_api;
 mod exec;
 mod failover;
 mod http;
+mod idle;
 mod images;
 mod kv;
 mod lists;
@@ -55,6 +56,8 @@ enum Command {
     All(all::All),
     /// Measure deploys, updates and recovery on three real engines, beside stock Docker; needs root
     Waits(waits::Waits),
+    /// Measure what small swarms on real engines cost at rest, beside stock Docker; needs root
+    Idle(idle::Idle),
     /// Measure the time and the memory of lists of all tasks
     Lists(lists::Lists),
     /// Measure creates per second, latency and CPU with concurrent writers
@@ -93,6 +96,7 @@ async fn main() -> ExitCode {
         match arguments.command {
             Command::All(all) => all.run().await,
             Command::Waits(waits) => tokio::task::spawn_blocking(|| waits.run()).await?,
+            Command::Idle(idle) => tokio::task::spawn_blocking(|| idle.run()).await?,
             Command::Lists(lists) => lists.run().await,
             Command::Writes(writes) => writes.run().await,
             Command::Failover(failover) => failover.run().await,

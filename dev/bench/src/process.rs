@@ -3,7 +3,7 @@
 use std::{fs, io, time::Duration};
 
 /// The unit of CPU time in `/proc`, the same on every architecture.
-const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 
 /// User and system time of a process, its threads included, since it started.
 pub fn cpu_time(pid: u32) -> io::Result<Duration> {

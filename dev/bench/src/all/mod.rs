@@ -34,7 +34,7 @@ const COMPARED: [(&str, &str); 6] = [
 ];
 
 /// The parts that measure only the new version.
-const OTHERS: [(&str, &str); 10] = [
+const OTHERS: [(&str, &str); 11] = [
     ("handover", "failover --graceful"),
     ("unplug", "failover --unplug --rounds 5"),
     ("docker-api", "docker-api --rounds 3 --window 1s"),
@@ -43,6 +43,7 @@ const OTHERS: [(&str, &str); 10] = [
     ("large", "scale --nodes 100,10000 --tasks 100000"),
     ("large-failover", "scale --nodes 10000 --tasks 100000 --kill-leader"),
     ("large-idle", "scale --nodes 10000 --idle 20"),
+    ("idle", "idle --no-features"),
     ("exec", "exec"),
     ("samples", "samples"),
 ];

@@ -15,6 +15,7 @@ use super::{
     record::Step,
     worker_process::WorkerProcesses,
 };
+use crate::statistics::Summary;
 
 /// How long workers freeze unless told otherwise.
 const FREEZE_SECONDS: u64 = 60;
@@ -74,6 +75,9 @@ pub struct FaultResult {
     pub assigned_seconds: Option<f64>,
     /// Workers that had to connect again for it.
     pub reconnected: usize,
+    /// The times from the kill until each worker had connected again, had a session, and had its
+    /// assignments.
+    pub steps: [Option<Summary>; 3],
     /// Workers that were frozen.
     pub frozen: usize,
     /// Of these, marked as unknown.

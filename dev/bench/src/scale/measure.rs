@@ -117,6 +117,12 @@ impl Aftermath<'_> {
                 step_since(Step::InSession, workers, killed_us, load).await?;
             let connected = workers.step_times(Step::Connected)?;
             faults.reconnected = connected.iter().filter(|time| **time >= killed_us).count();
+            let steps = [Step::Connected, Step::InSession, Step::Assigned];
+            for (step, summary) in steps.into_iter().zip(&mut faults.steps) {
+                let times = workers.step_times(step)?.into_iter();
+                let later = times.filter_map(|time| time.checked_sub(killed_us));
+                *summary = Summary::of(later.map(|micros| micros as f64 / 1e6));
+            }
         }
         if let Some(freeze) = load.faults.freeze {
             workers.set_frozen(true)?;

@@ -105,10 +105,15 @@ impl Report {
             "SETTLED S",
             "RECONNECTED",
             "ASSIGNED S",
+            "EACH CONNECTED",
+            "IN SESSION",
+            "ASSIGNED",
         ]);
         let seconds = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.1}"));
         for measured in &self.measured {
             let Some(faults) = &measured.faults else { continue };
+            let [connected, in_session, assigned] =
+                faults.steps.map(|step| step.map(|all| format!("{all:.1}")).unwrap_or_default());
             table.add_row([
                 measured.nodes.to_string(),
                 measured.tasks.to_string(),
@@ -121,6 +126,9 @@ impl Report {
                 seconds(faults.settled_seconds),
                 faults.reconnected.to_string(),
                 seconds(faults.assigned_seconds),
+                connected,
+                in_session,
+                assigned,
             ]);
         }
         align(&mut table, None);

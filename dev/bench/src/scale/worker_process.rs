@@ -16,10 +16,13 @@ use super::{
     workers::{Answer, JoinOptions, Request},
 };
 
+/// Each worker needs a file descriptor, and some systems allow a process no more than 20,000.
+const WORKERS_PER_PROCESS_MAX: usize = 10_000;
+
 /// All simulated workers. Those that will freeze have a process of their own. Dropping this kills
 /// the processes.
 pub struct WorkerProcesses {
-    steady: WorkerProcess,
+    steady: Vec<WorkerProcess>,
     freezing: Option<WorkerProcess>,
     joined: Duration,
 }
@@ -31,7 +34,16 @@ impl WorkerProcesses {
         let start = Instant::now();
         let nodes = options.nodes.checked_sub(freezing).filter(|steady| *steady > 0);
         let nodes = nodes.context("more workers are needed than those that freeze")?;
-        let steady = WorkerProcess::spawn(&JoinOptions { nodes, ..options.clone() })?;
+        let spawn = |first: usize| {
+            let hostname = match first {
+                0 => options.hostname.clone(),
+                _ => format!("{}{first}-", options.hostname),
+            };
+            let nodes = WORKERS_PER_PROCESS_MAX.min(nodes - first);
+            WorkerProcess::spawn(&JoinOptions { nodes, hostname, ..options.clone() })
+        };
+        let steady =
+            (0..nodes).step_by(WORKERS_PER_PROCESS_MAX).map(spawn).collect::<Result<_, _>>()?;
         let freezing = (freezing > 0).then(|| {
             let hostname = "freezing-".to_owned();
             WorkerProcess::spawn(&JoinOptions { nodes: freezing, hostname, ..options.clone() })
@@ -47,11 +59,7 @@ impl WorkerProcesses {
 
     /// Their process IDs.
     pub fn pids(&self) -> Vec<u32> {
-        [Some(&self.steady), self.freezing.as_ref()]
-            .into_iter()
-            .flatten()
-            .map(|p| p.pid())
-            .collect()
+        self.steady.iter().chain(&self.freezing).map(WorkerProcess::pid).collect()
     }
 
     /// Time until all workers had joined and had a session.
@@ -115,7 +123,7 @@ impl WorkerProcesses {
     }
 
     fn all(&mut self) -> impl Iterator<Item = &mut WorkerProcess> {
-        [Some(&mut self.steady), self.freezing.as_mut()].into_iter().flatten()
+        self.steady.iter_mut().chain(&mut self.freezing)
     }
 }
 

@@ -7,9 +7,9 @@ use jiff::Timestamp;
 
 use super::{
     registry::{BYTES_PER_SECOND, Registry},
-    swarm::{SERVICE_LABEL, Swarm},
+    swarm::Swarm,
 };
-use crate::machine::IMAGE;
+use crate::machine::{IMAGE, SERVICE_LABEL};
 
 const SERVICE: &str = "shop_s1";
 /// The time of the slow pull, and for which an update to a missing image is watched.

@@ -11,13 +11,12 @@ use skep_testkit::{
 };
 
 use super::engine_log::{self, Wait};
-use crate::machine::{IMAGE, Machine};
+use crate::machine::{IMAGE, Machine, SERVICE_LABEL};
 
 /// The first service has a replica for each machine, the others one.
 const SERVICES: usize = 10;
 const WEB: &str = "shop_s0";
 const WEB_REPLICAS: usize = 3;
-pub const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
 const WAIT_LIMIT: Duration = Duration::from_secs(180);
 /// The times come from the logs, so this adds no error.

@@ -44,6 +44,8 @@ pub struct DockerHost {
     cgroup: String,
     /// Additional arguments for the engine.
     arguments: Vec<String>,
+    /// Whether the engine has a debug log and a larger heap.
+    is_tuned: bool,
     processes: Mutex<Processes>,
 }
 
@@ -62,6 +64,7 @@ impl DockerHost {
         dir: &Path,
         cgroup: &str,
         arguments: &[&str],
+        is_tuned: bool,
     ) -> Result<DockerHost, HostsError> {
         let name = host.namespace.clone();
         let dir = dir.join(&name);
@@ -74,7 +77,7 @@ impl DockerHost {
         let cgroup = cgroup.to_owned();
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
         let processes = Mutex::default();
-        let created = DockerHost { host, name, dir, cgroup, arguments, processes };
+        let created = DockerHost { host, name, dir, cgroup, arguments, is_tuned, processes };
         created.start()?;
         Ok(created)
     }
@@ -150,11 +153,13 @@ impl DockerHost {
     pub fn start(&self) -> Result<(), HostsError> {
         self.boot()?;
         let mut command = self.command("dockerd");
-        command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
+        command.args(["--cgroup-parent", &format!("/{}", self.cgroup)]);
         command.args(std::env::var(ENGINE_OPTIONS).unwrap_or_default().split_whitespace());
         command.args(&self.arguments);
-        // Fewer garbage collections save CPU time in the engine's many short helper processes.
-        command.env("GOGC", "800");
+        if self.is_tuned {
+            // Fewer garbage collections save CPU time in the engine's many short helper processes.
+            command.arg("--debug").env("GOGC", "800");
+        }
         let mut processes = self.processes();
         if processes.engine.is_none() {
             processes.engine = Some(HostProcess::spawn(&mut command, &self.log_path())?);

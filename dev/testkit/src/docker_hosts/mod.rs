@@ -112,6 +112,15 @@ impl DockerHosts {
     /// Like [`start`](Self::start), with additional arguments for each `dockerd`, such as
     /// `--label zone=a`.
     pub fn start_with(arguments: &[&[&str]]) -> Result<DockerHosts, HostsError> {
+        DockerHosts::create(arguments, true)
+    }
+
+    /// Like [`start`](Self::start), without the debug log and the larger heap that tests use.
+    pub fn start_untuned(count: u8) -> Result<DockerHosts, HostsError> {
+        DockerHosts::create(&vec![&[] as &[&str]; count.into()], false)
+    }
+
+    fn create(arguments: &[&[&str]], is_tuned: bool) -> Result<DockerHosts, HostsError> {
         let path = std::env::temp_dir();
         let dir = tempfile::Builder::new().prefix("skep-hosts-").tempdir();
         let dir = dir.map_err(|source| HostsError::Prepare { path, source })?;
@@ -120,7 +129,7 @@ impl DockerHosts {
         for arguments in arguments {
             let host = set.subnet.add_host()?;
             let (dir, cgroup) = (set.dir.path(), set.subnet.name());
-            set.hosts.push(DockerHost::create(host, dir, cgroup, arguments)?);
+            set.hosts.push(DockerHost::create(host, dir, cgroup, arguments, is_tuned)?);
         }
         for host in &set.hosts {
             host.wait_until_up()?;

@@ -24,13 +24,35 @@ use crate::objects;
 /// Only so many slots of a service are searched for a volume.
 const SLOTS_MAX: usize = 100;
 
-/// One finding for all of them. It is only a note in a swarm that does not use a repository.
-pub fn without_backup(tables: &Tables, listed: &[LocalVolume]) -> Option<Finding> {
-    let volumes = Vec::from_iter(listed.iter().filter(|volume| lacks_backup(tables, volume)));
+/// One finding for the volumes whose backups have ended, and one for those that never had any.
+pub fn without_backup(tables: &Tables, listed: &[LocalVolume]) -> Vec<Finding> {
+    let volumes = listed.iter().filter(|volume| lacks_backup(tables, volume));
+    let (ended, others): (Vec<&LocalVolume>, Vec<&LocalVolume>) =
+        volumes.partition(|volume| volume.last_backup_at.is_some());
+    no_longer_saved(tables, &ended).into_iter().chain(never_saved(tables, &others)).collect()
+}
+
+/// Somebody relies on these backups, so their end is as bad as a failure.
+fn no_longer_saved(tables: &Tables, volumes: &[&LocalVolume]) -> Option<Finding> {
     if volumes.is_empty() {
         return None;
     }
-    let names = BTreeSet::from_iter(volumes.iter().map(|volume| volume.name.as_str()));
+    let finding = Finding::new(
+        Id::BackupMissing,
+        Severity::Problem,
+        title!("the backups have ended"),
+        format!("these volumes had backups, but no longer get any: {}", listed_names(volumes)),
+        "An update may have removed the label skep.volume-backup from their services. Set it \
+         again, with the value off if they need no backups.",
+    );
+    Some(with_objects(tables, finding, volumes))
+}
+
+/// It is only a note in a swarm that does not use a repository.
+fn never_saved(tables: &Tables, volumes: &[&LocalVolume]) -> Option<Finding> {
+    if volumes.is_empty() {
+        return None;
+    }
     let (severity, advice) = match repository(tables) {
         Ok(None) => (
             Severity::Note,
@@ -43,12 +65,23 @@ pub fn without_backup(tables: &Tables, listed: &[LocalVolume]) -> Option<Finding
              none. 'skep volume prune' removes the volumes of former services.",
         ),
     };
-    let listed_names = shortened(&Vec::from_iter(names.iter().copied()));
-    let what = format!("these volumes have data, but get no backups: {listed_names}");
+    let what = format!("these volumes have data, but get no backups: {}", listed_names(volumes));
     let finding =
         Finding::new(Id::BackupMissing, severity, title!("volumes get no backups"), what, advice);
+    Some(with_objects(tables, finding, volumes))
+}
+
+fn names<'v>(volumes: &[&'v LocalVolume]) -> BTreeSet<&'v str> {
+    volumes.iter().map(|&volume| volume.name.as_str()).collect()
+}
+
+fn listed_names(volumes: &[&LocalVolume]) -> String {
+    shortened(&Vec::from_iter(names(volumes)))
+}
+
+fn with_objects(tables: &Tables, finding: Finding, volumes: &[&LocalVolume]) -> Finding {
     let services = volumes.iter().flat_map(|volume| users(tables, volume));
-    Some(finding.objects(objects::volumes_and_services(names, services)))
+    finding.objects(objects::volumes_and_services(names(volumes), services))
 }
 
 fn lacks_backup(tables: &Tables, volume: &LocalVolume) -> bool {

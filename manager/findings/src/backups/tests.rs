@@ -210,11 +210,30 @@ async fn volumes_with_data_are_named_unless_a_label_has_decided() {
     ] {
         let (swarm, listed) = (Swarm::new().await, [volume]);
         swarm.create("db", label).await;
-        let severity =
-            || missing::without_backup(&swarm.store.view(), &listed).map(|found| found.severity);
+        let severity = || {
+            missing::without_backup(&swarm.store.view(), &listed).pop().map(|found| found.severity)
+        };
         assert_eq!(severity(), is_named.then_some(Severity::Note), "{label:?} {listed:?}");
         swarm.save(BackupRepository::default()).await;
         assert_eq!(severity(), is_named.then_some(Severity::Warning), "{label:?} {listed:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_label_is_a_problem_until_it_is_set_again_or_turned_off() {
+    for (label, expected) in [
+        (("team", "a"), &["backup-missing Problem"][..]),
+        ((VOLUME_BACKUP, "off"), &[]),
+        ((VOLUME_BACKUP, "files"), &[]),
+    ] {
+        let swarm = Swarm::with_backups(&[]).await;
+        swarm.create("db", label).await;
+        let data = Some(PinnedData { state: State::Matching.into(), ..Default::default() });
+        swarm.save(VolumePin { data, ..pin() }).await;
+        swarm.save(BackupStatus { schedule: String::new(), ..saved("db") }).await;
+        let view = swarm.store.view();
+        let listed = skep_volumes::listing::all(&view, &Reports::default().samples());
+        assert_eq!(brief(missing::without_backup(&view, &listed)), expected, "{label:?}");
     }
 }
 

@@ -44,13 +44,23 @@ async function backUpAndRestore(page) {
   await confirm(await review(page, /^Restore/));
 }
 
+/** The text of the list, once it has the backup of `blog`. @param {Page} page */
+async function storedBackups(page) {
+  await visit(page, '/backups');
+  const table = page.getByRole('table', { name: 'Stored backups' });
+  await table.getByText('blog_data').first().waitFor();
+  return table.innerText();
+}
+
 await inBrowser(async (administrator, browser) => {
   const deployer = await open(await browser.newContext());
   await deployer.goto(new URL('/stacks', link).href);
   await deployer.getByLabel('Token').fill(process.env.TOKEN ?? '');
   await deployer.keyboard.press('Enter');
   await deployBreakAndRollBack(deployer);
-  await deployer.close();
-  await backUpAndRestore(administrator);
+  await backUpAndRestore(deployer);
+  // The repository also has the backups of the stack `shop`.
+  assert.doesNotMatch(await storedBackups(deployer), /shop_data|swarm state/);
+  assert.match(await storedBackups(administrator), /shop_data/);
   assert.deepEqual(complaints, []);
 });

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backups;
 pub mod changes;
 mod containers;
 mod images;

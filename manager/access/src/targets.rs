@@ -15,6 +15,7 @@ use skep_store::{By, Object, Tables};
 use crate::{
     Principal, changes, images, redact,
     scope::{stack_in, stack_of_task},
+    spec::stack_of_volume,
 };
 
 /// Objects that are named of a list.
@@ -97,7 +98,8 @@ targets! {
     skep::AddRepositoryRequest: |request, _| named("repository").flag(request.replace, "replace");
     skep::RemoveRepositoryRequest: |_request, _| named("repository");
     skep::ReadBackupRequest: |request, _| named(&format!("backup {}", request.id));
-    skep::StartBackupRunsRequest: |request, _| started_runs(request);
+    skep::ListBackupsRequest: |request, tables| saved_volume(tables, &request.volume);
+    skep::StartBackupRunsRequest: |request, tables| started_runs(tables, request);
     skep::RestoreBackupsRequest: |request, tables| restored_volumes(tables, request);
     skep::CancelBackupRunsRequest: |request, _| named(if request.volume.is_empty() { "all runs" } else { &request.volume });
     skep::SetAcmeAccountRequest: |request, _| named("account").with(request.directory());
@@ -257,18 +259,27 @@ fn moved_volumes(tables: &Tables, request: &skep::MoveVolumesRequest) -> Target 
     moved.flag(!to_node_id.is_empty(), &format!("to {}", hostname(tables, to_node_id)))
 }
 
-fn started_runs(request: &skep::StartBackupRunsRequest) -> Target {
+fn saved_volume(tables: &Tables, name: &str) -> Target {
+    Target { stack: stack_of_volume(tables, name).unwrap_or_default().to_owned(), ..named(name) }
+}
+
+fn started_runs(tables: &Tables, request: &skep::StartBackupRunsRequest) -> Target {
     match request.kind() {
         skep::backup_run::Kind::Volumes if request.volumes.is_empty() => named("all backups"),
-        skep::backup_run::Kind::Volumes => list(&request.volumes, named),
+        skep::backup_run::Kind::Volumes => {
+            list(&request.volumes, |name| saved_volume(tables, name))
+        }
         kind => named(kind.word()),
     }
 }
 
 fn restored_volumes(tables: &Tables, request: &skep::RestoreBackupsRequest) -> Target {
     let skep::RestoreBackupsRequest { volumes, node_id, backup_id, slot, new_name, .. } = request;
-    let restored =
-        if volumes.is_empty() { named("all volumes without data") } else { list(volumes, named) };
+    let restored = if volumes.is_empty() {
+        named("all volumes without data")
+    } else {
+        list(volumes, |name| saved_volume(tables, name))
+    };
     restored
         .flag(!backup_id.is_empty(), &format!("backup {backup_id}"))
         .flag(*slot > 0, &format!("slot {slot}"))

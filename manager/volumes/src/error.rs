@@ -15,6 +15,9 @@ pub enum VolumeError {
     /// Another attempt would end in the same way.
     #[error("{0}")]
     Refused(String),
+    /// The user may not do this.
+    #[error("{0}")]
+    Denied(String),
     /// A node or the leader was away, so another attempt may succeed.
     #[error("{0}")]
     Interrupted(String),
@@ -80,6 +83,7 @@ impl From<VolumeError> for Status {
             VolumeError::NotFound(_) | VolumeError::NoRepository => {
                 Status::not_found(error.to_string())
             }
+            VolumeError::Denied(_) => Status::permission_denied(error.to_string()),
             VolumeError::Interrupted(_) => Status::aborted(error.to_string()),
             _ => Status::failed_precondition(error.to_string()),
         }

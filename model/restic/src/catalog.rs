@@ -64,10 +64,19 @@ pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
     ]
 }
 
-/// restic splits tags at commas.
+/// The further tag of a receipt, if the service that has made the backup is in a stack.
+pub fn stack_tag(stack: &str) -> Option<String> {
+    (!stack.is_empty()).then(|| tag("stack", stack))
+}
+
 fn tag(key: &str, value: impl ToString) -> String {
+    format!("{key}={}", plain(&value.to_string()))
+}
+
+/// restic splits tags at commas.
+fn plain(value: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-    format!("{key}={}", value.to_string().replace(|c| !is_plain(c), "_"))
+    value.replace(|c| !is_plain(c), "_")
 }
 
 /// The snapshots that Skep has saved, of all swarms.
@@ -79,6 +88,8 @@ pub struct Catalog {
     pub unconfirmed: Vec<Backup>,
     /// The ID of each backup's receipt.
     receipts: BTreeMap<String, String>,
+    /// The stack of each backup that has one.
+    stacks: BTreeMap<String, String>,
 }
 
 impl Catalog {
@@ -93,6 +104,9 @@ impl Catalog {
             match receipts.get(&attempt(snapshot)) {
                 Some(receipt) => {
                     catalog.receipts.insert(backup.id.clone(), receipt.id.clone());
+                    if let Some(stack) = value(receipt, "stack") {
+                        catalog.stacks.insert(backup.id.clone(), stack.to_owned());
+                    }
                     catalog.backups.push(confirmed(backup, receipt));
                 }
                 None => catalog.unconfirmed.push(backup),
@@ -117,6 +131,16 @@ impl Catalog {
     /// The ID of the receipt of a backup.
     pub fn receipt(&self, backup: &Backup) -> Option<&str> {
         self.receipts.get(&backup.id).map(String::as_str)
+    }
+
+    /// The stack whose service has made a backup; empty for none.
+    pub fn stack(&self, backup: &Backup) -> &str {
+        self.stacks.get(&backup.id).map_or("", String::as_str)
+    }
+
+    /// Whether a service of this stack has made a backup. An empty name stands for no stack.
+    pub fn is_of_stack(&self, backup: &Backup, stack: &str) -> bool {
+        self.stack(backup) == plain(stack)
     }
 
     /// The newest state of each swarm that no restore has succeeded. If there are several, only the

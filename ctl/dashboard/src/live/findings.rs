@@ -6,7 +6,8 @@ use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity};
 use skep_proto::skep::{
-    DiagnoseRequest, DiagnosisFinding, DiagnosisManager, diagnosis_client::DiagnosisClient,
+    DiagnoseRequest, DiagnoseResponse, DiagnosisFinding, DiagnosisManager, GetRepositoryRequest,
+    diagnosis_client::DiagnosisClient, repository_client::RepositoryClient,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,6 +24,8 @@ const DELAY_FACTOR: u32 = 20;
 const DELAY_MIN: Duration = Duration::from_secs(3);
 const DELAY_MAX: Duration = Duration::from_secs(15);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The findings wait for this call, which hangs while the swarm has no leader.
+const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The actions of a finding that a page offers.
 const ACTIONS_MAX: usize = 3;
 /// Enough objects to tell whether a finding is about a single one.
@@ -73,7 +76,7 @@ impl<'f> From<&'f Action> for ActionRow<'f> {
 
 /// Never returns. While no current findings are known, there is no row.
 pub async fn run(live: Live, channel: Channel) {
-    let mut client = DiagnosisClient::new(channel);
+    let mut client = DiagnosisClient::new(channel.clone());
     loop {
         if !live.has_browsers() {
             live.change(|tables| tables.remove(Kind::Finding, "all"));
@@ -84,7 +87,8 @@ pub async fn run(live: Live, channel: Channel) {
         match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
             Ok(Ok(answer)) => {
                 let answer = answer.into_inner();
-                set_protection(&live, &answer.findings);
+                let has_repository = has_repository(channel.clone(), &answer).await;
+                set_protection(&live, has_repository, &answer.findings);
                 set(&live, answer.findings);
                 set_backups(&live, &answer.managers);
             }
@@ -108,9 +112,22 @@ fn set_backups(live: &Live, managers: &[DiagnosisManager]) {
     live.change(|tables| tables.set(Kind::Backup, "all", 0, Phase::default(), &rows));
 }
 
+/// A user of some stacks gets no findings about the swarm's state, and so has to ask.
+async fn has_repository(channel: Channel, answer: &DiagnoseResponse) -> bool {
+    if answer.findings.iter().any(|finding| finding.id == Id::SwarmBackup.as_str()) {
+        return true;
+    }
+    // Only administrators get the reports of the managers.
+    if !answer.managers.is_empty() {
+        return false;
+    }
+    let mut client = RepositoryClient::new(channel);
+    let reply = timeout(REPOSITORY_TIMEOUT, client.get_repository(GetRepositoryRequest {})).await;
+    matches!(reply, Ok(Ok(_)))
+}
+
 /// These facts are also in findings that report nothing wrong, which pages do not get.
-fn set_protection(live: &Live, findings: &[DiagnosisFinding]) {
-    let has_repository = findings.iter().any(|finding| finding.id == Id::SwarmBackup.as_str());
+fn set_protection(live: &Live, has_repository: bool, findings: &[DiagnosisFinding]) {
     let missing = findings.iter().filter(|finding| finding.id == Id::BackupMissing.as_str());
     let objects = missing.flat_map(|finding| &finding.objects);
     let volumes = objects.filter(|object| object.kind == ObjectKind::Volume.as_str());

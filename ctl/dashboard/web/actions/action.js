@@ -98,6 +98,10 @@ const deployedStacks = () =>
 
 export const deploysSomewhere = () => deployedStacks().some((stack) => takesChanges('deploy', stack));
 
+/** Whether a volume is named after a stack that this session may deploy now. @param {string} volume */
+export const deploysVolume = (volume) =>
+  deployedStacks().some((stack) => (!stack || volume.startsWith(`${stack}_`)) && takesChanges('deploy', stack));
+
 /** The name of a stack in which this session may deploy. @returns {Field} */
 export function stackField() {
   const options = [...new Set(deployedStacks())];

@@ -1,12 +1,13 @@
-// Makes backups and restores them. The managers allow that only to administrators.
+// Makes backups and restores them. A deployer may do that for the volumes of its stack.
 
 /** @import {Volume} from '../types.js' */
 /** @import {Action} from './action.js' */
 
 import { jsonLines, line, run } from '../command.js';
+import { may } from '../session.js';
 import { find, swarm } from '../swarm.js';
 import { time } from '../words.js';
-import { takesChanges } from './action.js';
+import { deploysVolume, takesChanges } from './action.js';
 import { serviceActions } from './services.js';
 
 /**
@@ -33,7 +34,7 @@ const restore = (volume, id, ...more) => ['volume', 'restore', '--detach', '--st
 
 /** Only the user knows how to load a dump. @param {Backup} backup @returns {Action[]} */
 export function backupActions({ ID: id, Kind: kind, Volume: volume, Created: created }) {
-  if (kind !== 'files' || !takesChanges('administer')) return [];
+  if (kind !== 'files' || !deploysVolume(volume)) return [];
   const title = `Restore volume ${volume} from ${time(Date.parse(created))}`;
   return [{ name: 'Restore', title, destroys: REPLACES, words: () => restore(volume, id) }];
 }
@@ -54,9 +55,10 @@ async function chooseBackup(volume) {
   const options = all.filter((backup) => backup.Kind === 'files');
   if (!options.length) {
     const download = line(['volume', 'restore', '--output', 'dump', volume]);
+    const save = may('administer') ? 'Save' : 'Ask an administrator to save';
     throw new Error(
       all.length
-        ? `Its backups are dumps. Save one with '${download}', and load it into the database.`
+        ? `Its backups are dumps. ${save} one with '${download}', and load it into the database.`
         : 'The repository has no backup of this volume.',
     );
   }
@@ -90,7 +92,7 @@ export function volumeBackupActions(volume) {
   const { name, is_busy: isBusy, last_backup: lastBackup } = volume;
   const savers = saversOf(volume);
   const jobs = savers.flatMap(serviceActions).filter((action) => action.name === 'Run now');
-  const usesRepository = hasRepository() && takesChanges('administer') && !isBusy;
+  const usesRepository = hasRepository() && deploysVolume(name) && !isBusy;
   const hasLabel = savers.some((service) => 'skep.volume-backup' in service.labels);
   const actions = usesRepository && hasLabel ? [backUp(`Back up volume ${name}`, name)] : jobs.slice(0, 1);
   if (usesRepository && lastBackup) {

@@ -9,7 +9,7 @@ import { serviceHealth } from '../health.js';
 import { heading, linkTo, nothing, section, status, when } from '../parts.js';
 import { problemList } from '../problem-list.js';
 import { problems } from '../problems.js';
-import { may } from '../session.js';
+import { may, maySomewhere } from '../session.js';
 import { swarm } from '../swarm.js';
 import { table } from '../table.js';
 import { bytes, span } from '../words.js';
@@ -91,6 +91,6 @@ export function backupsPage() {
         managers.some(({ every }) => every === 0) &&
           nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
       ),
-    may('administer') && storedBackups(),
+    (may('administer') || (maySomewhere('deploy') && hasRepository())) && storedBackups(),
   ];
 }

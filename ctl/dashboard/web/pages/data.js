@@ -2,6 +2,7 @@
 
 /** @import {Service, Volume} from '../types.js' */
 
+import { mayDeploy } from '../actions/action.js';
 import { hasRepository, volumeBackupActions } from '../actions/backups.js';
 import { actionsColumn } from '../dialog.js';
 import { nothing, section, whole } from '../parts.js';
@@ -22,13 +23,13 @@ const COLUMNS = [
   { name: 'Status', rank: 3, cell: ({ status }) => status },
 ];
 
-/** What the table cannot offer. @param {Volume[]} volumes */
-function advice(volumes) {
+/** What the table cannot offer. @param {Volume[]} volumes @param {Service[]} services */
+function advice(volumes, services) {
   if (volumes.some((volume) => volume.last_backup === null)) {
     const repository = may('administer') && !hasRepository() ? ' The swarm also needs a repository; see Backups.' : '';
     return `To back up a volume, give its service the label skep.volume-backup.${repository}`;
   }
-  return may('administer') ? '' : 'To restore a backup, ask an administrator.';
+  return services.every(mayDeploy) ? '' : 'To restore a backup, ask a deployer or an administrator.';
 }
 
 /** Nothing if the services have no volumes. @param {Service[]} services */
@@ -36,13 +37,14 @@ export function dataSection(services) {
   const local = usedBy(swarm.tables.volume.get('all'), services);
   const cluster = usedBy(swarm.tables.clustervolume.get('all'), services);
   if (!local.length && !cluster.length) return null;
+  const hint = advice(local, services);
   return section(
     'Data',
     null,
     local.length > 0 && [
       table('Volumes', [...COLUMNS, ...actionsColumn(local, volumeBackupActions, '200px')], local),
-      may('administer') && hasRepository() && runsOf(local.map(({ name }) => name)),
-      advice(local) && nothing(advice(local)),
+      hasRepository() && runsOf(local.map(({ name }) => name)),
+      hint && nothing(hint),
     ],
     cluster.length > 0 && clusterVolumeTable(cluster),
   );

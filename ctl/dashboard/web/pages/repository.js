@@ -1,4 +1,4 @@
-// The swarm's repository for backups, with its schedules and backups. Only administrators may read it.
+// The swarm's repository for backups, with its schedules and backups. Users get only what concerns their volumes.
 
 /** @import {Action} from '../actions/action.js' */
 /** @import {Backup} from '../actions/backups.js' */

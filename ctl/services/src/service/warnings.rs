@@ -95,7 +95,7 @@ async fn print_cluster_volumes(connection: &Connection, service: &Service) {
     }
 }
 
-/// Only administrators may ask for the repository. The others learn of it from `skep doctor`.
+/// Warns of a label for backups in a swarm that has no repository.
 async fn print_missing_repository(connection: &Connection, service: &Service) {
     if BackupPolicy::of(service).is_none() {
         return;

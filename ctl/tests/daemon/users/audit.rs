@@ -6,7 +6,7 @@ use skep_docker::server::permissions::ROUTES;
 use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest, audit_client::AuditClient};
 
 use super::{
-    commands::skep,
+    commands::{check, skep, with_users},
     matrix::{Caller, FOR_NODES, call, has, messages, route_request},
     world::World,
 };
@@ -92,4 +92,27 @@ async fn every_change_and_every_read_of_keys_is_recorded_with_its_object() {
     world.cluster.managers[0].restart().await.unwrap();
     world.cluster.leader().await.unwrap();
     assert!(skep(&[], &audit).unwrap().contains("records may be missing before"));
+}
+
+#[test]
+fn an_update_of_a_service_with_backups_leaves_no_refusal_and_a_backup_has_its_stack() {
+    check(
+        &with_users(),
+        &[
+            ("deployer: skep stack deploy -q -c shop.yml shop", "exit 0"),
+            (
+                "deployer: skep service update --detach --label-add skep.volume-backup=files shop_web",
+                "the swarm has no repository",
+            ),
+            ("viewer: skep backup status", "the swarm has no repository"),
+            ("deployer: skep backup run shop_data", "the swarm has no repository"),
+            ("skep audit --refused", "!Repository"),
+            ("skep audit --refused", "!Backup"),
+            ("skep audit --stack shop --format action,object", "StartBackupRuns"),
+            ("deployer: skep backup run blog_data", "lacks the permission 'deploy'"),
+            ("deployer: skep backup prune", "lacks the permission 'administer'"),
+            ("operator: skep backup ls shop_data", "grant operator deployer --stack shop"),
+            ("skep audit --refused --format action,object", "blog_data"),
+        ],
+    );
 }

@@ -40,7 +40,7 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
-         ListVolumeOperations ListNodeData ListCertificates ListSwarmImages",
+         ListVolumeOperations ListNodeData ListCertificates ListSwarmImages GetRepository ListBackupRuns",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),
@@ -54,7 +54,7 @@ const WEAKEST: [(Role, &str); 6] = [
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
         CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
-        PutSwarmImage GetDeploymentFiles",
+        PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups",
     ),
 ];
 
@@ -179,6 +179,9 @@ fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
             ("config_id", _) => text(&objects.config),
             ("service_name", _) => text(&objects.name),
             ("stack", _) => text(objects.stack),
+            ("volume" | "volumes", Kind::String) if descriptor.name().contains("Backup") => {
+                text(&format!("{}_data", objects.stack))
+            }
             // Leadership stays where it is.
             ("target", _) => text("nobody"),
             ("selector", Kind::Message(inner)) => Value::Message(request(inner, objects)),

@@ -98,4 +98,5 @@ fn use_dashboard(guest: &Guest) {
     browser.arg(Path::new(SCRIPTS).join("installed.js")).arg(guest.run(links));
     run(browser.arg(packages.unwrap()).env("TOKEN", token)).unwrap();
     guest.wait_for("skep volume ls --kept | grep -c blog_data", "1");
+    guest.expect("skep audit --refused --user ci | awk '/Backup|Repository/'", "");
 }

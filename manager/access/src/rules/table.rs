@@ -201,13 +201,14 @@ rules! {
     }
     "skep.v1.Repository" {
         AddRepository => admin().names::<skep::AddRepositoryRequest>();
-        GetRepository => admin();
+        GetRepository => needs(View).filters::<skep::RepositorySummary>();
         RemoveRepository => admin().names::<skep::RemoveRepositoryRequest>();
-        ListBackups => admin();
+        // The leader filters the reply, because only the repository knows the stack of a backup.
+        ListBackups => needs(Deploy).checks::<skep::ListBackupsRequest>();
         ReadBackup => admin().names::<skep::ReadBackupRequest>();
-        StartBackupRuns => admin().names::<skep::StartBackupRunsRequest>();
-        RestoreBackups => admin().names::<skep::RestoreBackupsRequest>();
-        ListBackupRuns => admin();
+        StartBackupRuns => needs(Deploy).checks::<skep::StartBackupRunsRequest>().filters::<skep::BackupRuns>();
+        RestoreBackups => needs(Deploy).checks::<skep::RestoreBackupsRequest>().filters::<skep::BackupRuns>();
+        ListBackupRuns => needs(View).filters::<skep::BackupRuns>();
         CancelBackupRuns => admin().names::<skep::CancelBackupRunsRequest>();
     }
     "skep.v1.Restore" {

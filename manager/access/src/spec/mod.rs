@@ -35,6 +35,7 @@ use skep_store::{Kind, Object, Tables};
 
 pub(crate) use self::{
     image::{login, repository},
+    names::stack_of_volume,
     resources::replicas,
 };
 use crate::{

@@ -1,15 +1,24 @@
 //! Which stack a name is reserved for. `a_b_c` belongs to stack `a_b` if there is one, and
 //! otherwise to `a`.
 
-use skep_objects::quote::bare;
+use skep_objects::{quote::bare, volumes::is_valid_name};
 use skep_proto::{
     skep::{Deployment, StackPolicy},
     swarmkit::Service,
 };
-use skep_store::By;
+use skep_store::{By, Tables};
 
 use super::Checker;
 use crate::scope::stack_of;
+
+/// The stack that the name of a volume is reserved for, if that stack exists.
+pub(crate) fn stack_of_volume<'n>(tables: &Tables, name: &'n str) -> Option<&'n str> {
+    if !is_valid_name(name) {
+        return None;
+    }
+    let mut stacks = name.rmatch_indices('_').map(|(end, _)| &name[..end]);
+    stacks.find(|stack| Checker::new(tables, stack).is_stack(stack))
+}
 
 impl Checker<'_> {
     /// Whether the stack may give this name to an object or a volume.

@@ -1,23 +1,56 @@
-//! The requests about the volumes of a stack that come before its services.
+//! The requests that name the volumes of a stack outside of a spec.
 
-use skep_objects::quote::bare;
+use skep_objects::{
+    containers::tasks_of,
+    quote::bare,
+    task::is_alive,
+    volumes::{of_slot, of_task, slots},
+};
 use skep_proto::{
     skep::{ListStackObstaclesRequest, SeedVolumeRequest},
-    swarmkit::Annotations,
+    swarmkit::{Annotations, Service},
 };
 use skep_store::Kind;
 
 use super::{Checked, Checker, Forbidden, container_of};
-use crate::Refusal;
+use crate::{Refusal, policy::Feature, scope::stack_of};
 
 impl Checker<'_> {
+    /// Checks that the stack may mount a volume, and has its name. An exception for a foreign name
+    /// allows only the mount.
+    pub(crate) fn own_volume(&self, name: &str) -> Result<(), Refusal> {
+        self.named(Kind::Volume, name, self.own_name(name).and_then(|()| self.volume(name)))
+    }
+
+    /// The same for work that stops the tasks of a volume. No exception allows that if one of them
+    /// is outside of the stack.
+    pub(crate) fn exclusive_volume(&self, name: &str) -> Result<(), Refusal> {
+        let mounts_it = |service: &Service| {
+            let planned = service.spec.iter().flat_map(|spec| of_slot(spec, *slots(spec).start()));
+            let tasks = tasks_of(self.tables, service).filter(|task| is_alive(task));
+            planned.chain(tasks.flat_map(of_task)).any(|volume| volume.name == name)
+        };
+        let services = self.tables.all::<Service>().map(|service| &**service);
+        if services.filter(|service| stack_of(*service) != Some(self.stack)).any(mounts_it) {
+            let why = "a service outside of the stack mounts it too; ask an administrator";
+            return self.named(Kind::Volume, name, Err(Forbidden(why.to_owned())));
+        }
+        self.own_volume(name)
+    }
+
+    /// The tasks of a volume follow it to its node.
+    pub(crate) fn node_of_volume(&self, name: &str) -> Result<(), Refusal> {
+        let checked = self.needs_feature(true, Feature::Placement, "choosing a node");
+        self.named(Kind::Volume, name, checked)
+    }
+
     /// A seed fills only a volume of the stack, also if the stack may mount others. Its services
     /// choose its node, so they must be ones that the user could deploy.
     pub(crate) fn seed(&self, request: &SeedVolumeRequest) -> Result<(), Refusal> {
         let name = &request.name;
         // The leader refuses an empty name.
         if !name.is_empty() {
-            self.named(Kind::Volume, name, self.own_name(name).and_then(|()| self.volume(name)))?;
+            self.own_volume(name)?;
         }
         request.services.iter().try_for_each(|spec| {
             let annotations = spec.annotations.as_ref();

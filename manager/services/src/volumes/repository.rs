@@ -3,17 +3,22 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use skep_proto::skep::{
-    AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
-    ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
-    ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
-    StartBackupRunsRequest, repository_server::Repository,
+use skep_control::origin::Author;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{
+        AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
+        ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
+        ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
+        StartBackupRunsRequest, repository_server::Repository,
+    },
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::backups::runs;
+use skep_store::Tables;
 use skep_volumes::{
     VolumeError,
-    backups::{Backups, cancel},
+    backups::{Backups, Rights, cancel},
 };
 use tonic::{Request, Response, Status};
 
@@ -31,6 +36,40 @@ impl RepositoryService {
     async fn current(&self) -> Result<&Backups, Status> {
         self.group.read_barrier().await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(&self.backups)
+    }
+
+    /// Checks the request of a user again, and returns their rights; `None` for an administrator.
+    fn rights<T: skep_access::Request>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<Option<Box<dyn Rights>>, Status> {
+        let (author, now) = (Author::of(request), Timestamp::from(self.backups.clock.now()));
+        let view = self.backups.volumes.store.view();
+        if author.if_restricted(&view, now, |scope| T::check(request.get_ref(), scope))?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(UserRights { author, now })))
+    }
+}
+
+/// Looks the user up for each decision, so that a revocation also stops a slow request.
+struct UserRights {
+    author: Author,
+    now: Timestamp,
+}
+
+impl Rights for UserRights {
+    fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool {
+        let UserRights { author, now } = self;
+        let decided =
+            author.if_restricted(tables, *now, |scope| Ok(scope.may_use_backup(stack, volume)));
+        matches!(decided, Ok(None | Some(true)))
+    }
+
+    fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<(), VolumeError> {
+        let UserRights { author, now } = self;
+        let checked = author.if_restricted(tables, *now, |scope| scope.check_volume_change(name));
+        checked.map(drop).map_err(|refusal| VolumeError::Denied(refusal.to_string()))
     }
 }
 
@@ -60,7 +99,8 @@ impl Repository for RepositoryService {
         &self,
         request: Request<ListBackupsRequest>,
     ) -> Reply<ListBackupsResponse> {
-        let backups = self.current().await?.list(request.get_ref()).await?;
+        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        let backups = current.list(request.get_ref(), rights.as_deref()).await?;
         Ok(Response::new(ListBackupsResponse { backups }))
     }
 
@@ -76,11 +116,13 @@ impl Repository for RepositoryService {
         &self,
         request: Request<StartBackupRunsRequest>,
     ) -> Reply<BackupRuns> {
-        Ok(Response::new(self.current().await?.start(request.get_ref()).await?))
+        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        Ok(Response::new(current.start(request.get_ref(), rights.as_deref()).await?))
     }
 
     async fn restore_backups(&self, request: Request<RestoreBackupsRequest>) -> Reply<BackupRuns> {
-        Ok(Response::new(self.current().await?.restore(request.get_ref()).await?))
+        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        Ok(Response::new(current.restore(request.get_ref(), rights.as_deref()).await?))
     }
 
     async fn list_backup_runs(&self, _: Request<ListBackupRunsRequest>) -> Reply<BackupRuns> {

@@ -124,9 +124,10 @@ fn obsolete<'c>(
     let swarm = swarm_name(tables)?;
     let settings = stored_repository(tables)?.settings.unwrap_or_default();
     let mut keeps = BTreeMap::new();
-    keeps.extend(Retention::parse(&settings.keep).map(|keep| ((String::new(), 0), keep)));
+    keeps.extend(Retention::parse(&settings.keep).map(|keep| ((String::new(), 0), (keep, ""))));
     for source in sources::all(tables) {
-        keeps.extend(source.run.volumes.into_iter().map(|one| ((one.name, one.slot), source.keep)));
+        let rule = (source.keep, sources::stack(tables, &source.run.service_name));
+        keeps.extend(source.run.volumes.into_iter().map(|one| ((one.name, one.slot), rule)));
     }
     let mut all: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
     for backup in catalog.backups.iter().filter(|backup| backup.swarm == swarm) {
@@ -134,8 +135,11 @@ fn obsolete<'c>(
     }
     let mut expired = Vec::new();
     for ((_, volume, slot), backups) in &all {
-        if let Some(keep) = keeps.get(&((*volume).to_owned(), *slot)) {
-            expired.extend(retention::expired(backups, *keep, now));
+        if let Some(&(keep, stack)) = keeps.get(&((*volume).to_owned(), *slot)) {
+            // A stack that takes the name of a removed stack's volume must not delete its backups.
+            let mut of_stack = backups.clone();
+            of_stack.retain(|backup| catalog.is_of_stack(backup, stack));
+            expired.extend(retention::expired(&of_stack, keep, now));
         }
     }
     let is_followed = |snapshot: &&'c Backup| {

@@ -3,7 +3,7 @@
 //! All work is a stored run. `schedule` creates the runs that are due for the `sources`, and
 //! `restore_plan` those of restores. `runs` decides when they start, and a `worker` takes each to
 //! its end: `save`, `restore` or `maintenance`. A run never stops a task itself. It uses a snapshot
-//! or an import for that, which every leader ends safely.
+//! or an import for that, which every leader ends safely. `rights` limits the requests of users.
 
 mod client;
 mod maintenance;
@@ -11,6 +11,7 @@ mod repository;
 mod restore;
 mod restore_plan;
 mod retention;
+mod rights;
 mod runs;
 mod save;
 mod schedule;
@@ -29,6 +30,7 @@ use skep_store::{Selector, Tables};
 pub(crate) use self::runs::after_restore;
 pub use self::{
     client::{Repositories, StockRestic, SwarmState},
+    rights::Rights,
     runs::cancel,
 };
 use crate::{

@@ -28,7 +28,7 @@ use skep_restic::{
 };
 use skep_store::{Tables, Tx};
 
-use super::{Backups, runs, sources, stored_repository, swarm_name};
+use super::{Backups, Rights, runs, sources, stored_repository, swarm_name};
 use crate::{
     error::{Result, refuse},
     nodes::why_silent,
@@ -88,8 +88,13 @@ impl Backups {
     }
 
     /// The backups in the repository, in the order in which a restore prefers them.
-    pub async fn list(&self, request: &ListBackupsRequest) -> Result<Vec<Backup>> {
-        let (catalog, swarms) = (self.catalog().await?, lineage(&self.volumes.store.view())?);
+    pub async fn list(
+        &self,
+        request: &ListBackupsRequest,
+        rights: Option<&dyn Rights>,
+    ) -> Result<Vec<Backup>> {
+        let catalog = self.catalog_for(rights).await?;
+        let swarms = lineage(&self.volumes.store.view())?;
         let is_foreign = |backup: &&Backup| request.all_swarms && !swarms.contains(&backup.swarm);
         let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_foreign));
         let listed = all.filter(|one| request.volume.is_empty() || one.volume == request.volume);

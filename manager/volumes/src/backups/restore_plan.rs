@@ -26,9 +26,10 @@ use skep_scheduler::placement::is_ready;
 use skep_store::{Tables, Tx};
 
 use super::{
-    Backups,
+    Backups, Rights,
     repository::find,
     restore::{check_stop, import_of, is_from_lost_node, is_lost},
+    rights::check_run,
     runs,
 };
 use crate::{
@@ -57,20 +58,25 @@ struct Choice {
 impl Backups {
     /// Starts restores. Those of named volumes must all pass their checks. Without names, a volume
     /// that cannot be restored gets a warning.
-    pub async fn restore(&self, request: &RestoreBackupsRequest) -> Result<BackupRuns> {
+    pub async fn restore(
+        &self,
+        request: &RestoreBackupsRequest,
+        rights: Option<&dyn Rights>,
+    ) -> Result<BackupRuns> {
         let RestoreBackupsRequest { volumes, backup_id, slot, new_name, .. } = request;
         if volumes.len() != 1 && (!backup_id.is_empty() || *slot > 0 || !new_name.is_empty()) {
             return refuse("--id, --slot and --as need a single volume");
         }
         let (store, mut plan) = (&self.volumes.store, BackupRuns::default());
-        let choice = Choice { catalog: self.catalog().await?, swarms: lineage(&store.view())? };
+        let catalog = self.catalog_for(rights).await?;
+        let choice = Choice { catalog, swarms: lineage(&store.view())? };
         let groups = if volumes.is_empty() {
             lacking(&store.view(), &choice, &mut plan)
         } else {
             named(&store.view(), &choice, request)?
         };
         for group in groups {
-            match self.place(&group, request, &plan.runs).await {
+            match self.place(&group, request, &plan.runs, rights).await {
                 Ok(run) => {
                     plan.warnings.extend(warnings(&store.view(), &run));
                     plan.runs.push(run);
@@ -85,6 +91,7 @@ impl Backups {
         }
         if !request.dry_run {
             let create = |tx: &mut Tx, mut run: BackupRun| -> Result<BackupRun> {
+                check_run(tx, rights, &run)?;
                 check_free(tx, &run)?;
                 runs::create(tx, &mut run).map(|()| run)
             };
@@ -100,6 +107,7 @@ impl Backups {
         group: &Group,
         request: &RestoreBackupsRequest,
         planned: &[BackupRun],
+        rights: Option<&dyn Rights>,
     ) -> Result<BackupRun> {
         let mut reasons = BTreeSet::new();
         for node_id in self.candidates(group, request, planned) {
@@ -115,6 +123,7 @@ impl Backups {
                 may_stop: request.stop,
                 ..runs::of_kind(Kind::Restore)
             };
+            check_run(&self.volumes.store.view(), rights, &run)?;
             match self.check_restore(&mut run).await {
                 Ok(()) => {
                     // Tasks that start later have found their data again.
@@ -336,7 +345,8 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
 }
 
 fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
-    runs::open(tables).iter().find(|other| runs::overlap(run, other)).map_or(Ok(()), runs::busy)
+    let other = runs::open(tables).into_iter().find(|other| runs::overlap(run, other));
+    other.map_or(Ok(()), |other| runs::busy_with(run, &other))
 }
 
 /// What the operator should know before a restore.

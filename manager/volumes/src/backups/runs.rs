@@ -65,6 +65,14 @@ pub fn busy<T>(run: &BackupRun) -> Result<T> {
     refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", run.title()))
 }
 
+/// The same for a run that overlaps with `other`. It names only the volumes of both, because the
+/// caller may not see the others.
+pub fn busy_with<T>(run: &BackupRun, other: &BackupRun) -> Result<T> {
+    let mut shown = other.clone();
+    shown.volumes.retain(|volume| run.concerns(&volume.name));
+    busy(&shown)
+}
+
 /// Stores a new run. Its number is at least the time, so that the numbers in the repository also
 /// grow after a manager was started from an old copy of its state.
 pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::{
     retention::has_shrunk,
-    swarm_name,
+    sources, swarm_name,
     worker::{Runner, enter},
 };
 use crate::{
@@ -190,7 +190,9 @@ impl Runner {
         if backup.kind() != backup::Kind::Swarm && has_shrunk(&previous, &backup) {
             backup.shrunk_from_bytes = previous.size_bytes;
         }
-        let (host, tags) = (catalog::host(&backup.swarm), catalog::receipt_tags(&backup, attempt));
+        let (host, mut tags) =
+            (catalog::host(&backup.swarm), catalog::receipt_tags(&backup, attempt));
+        tags.extend(catalog::stack_tag(sources::stack(&self.store().view(), &backup.service_name)));
         let text = Bytes::from(format!("The snapshot {} is a complete backup.\n", backup.id));
         // restic's own retention groups by the name.
         let name = format!("receipt-{}", backup.volume);

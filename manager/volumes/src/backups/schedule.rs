@@ -18,7 +18,7 @@ use skep_store::{Selector, Tables, Tx};
 use skep_work::{Activity, Attempts, Failure};
 use tokio::time::timeout;
 
-use super::{Backups, runs, sources, stored_repository};
+use super::{Backups, Rights, rights::check_run, runs, sources, stored_repository};
 use crate::error::{Result, refuse};
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -81,7 +81,11 @@ impl Backups {
     }
 
     /// Starts runs now, whatever their schedules say.
-    pub async fn start(&self, request: &StartBackupRunsRequest) -> Result<BackupRuns> {
+    pub async fn start(
+        &self,
+        request: &StartBackupRunsRequest,
+        rights: Option<&dyn Rights>,
+    ) -> Result<BackupRuns> {
         self.repository()?;
         let mut plans = plans(&self.volumes.store.view());
         let StartBackupRunsRequest { volumes, read_all, .. } = request;
@@ -100,8 +104,15 @@ impl Backups {
             ));
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
+        let store = &self.volumes.store;
+        // A batch is not atomic, and a request that is refused must start nothing.
+        plans.iter().try_for_each(|plan| check_run(&store.view(), rights, &plan.run))?;
+        let create = |tx: &mut Tx, plan: Plan| -> Result<Option<BackupRun>> {
+            check_run(tx, rights, &plan.run)?;
+            apply(tx, &plan, true)
+        };
         let mut runs = Vec::new();
-        for result in self.volumes.store.batch(&plans, |tx, plan| apply(tx, plan, true)).await {
+        for result in store.batch(plans, create).await {
             runs.extend(result?);
         }
         Ok(BackupRuns { runs, ..Default::default() })
@@ -204,7 +215,7 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
         return Ok(None);
     }
     if let Some(restore) = others.iter().find(|other| other.kind != run.kind) {
-        return runs::busy(restore);
+        return runs::busy_with(&run, restore);
     }
     // A run that has started may lack writes from before the request. But the first state belongs
     // to the command that has added the repository.

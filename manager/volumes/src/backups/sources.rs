@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::backups::{BackupPolicy, Retention};
+use skep_objects::{
+    backups::{BackupPolicy, Retention},
+    containers, labels,
+};
 use skep_proto::{
     skep::{
         BackupRun, RunVolume,
@@ -44,6 +47,11 @@ pub fn all(tables: &Tables) -> Vec<Source> {
         !run.volumes.is_empty()
     });
     sources
+}
+
+/// The stack of the service that makes a backup; empty if it has none, or is gone.
+pub fn stack<'t>(tables: &'t Tables, service_name: &str) -> &'t str {
+    containers::service(tables, service_name).and_then(labels::stack).unwrap_or_default()
 }
 
 /// `None` if the task has never had a node.

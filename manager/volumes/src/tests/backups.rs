@@ -14,7 +14,7 @@ fn labelled(mode: &str) -> Spec {
 
 impl Swarm {
     /// The service runs on node1, and the swarm has a repository.
-    async fn with_repository(first: Spec) -> Swarm {
+    pub(super) async fn with_repository(first: Spec) -> Swarm {
         let swarm = Swarm::with(first).await;
         let access = ResticAccess {
             url: "/backups".into(),
@@ -38,20 +38,20 @@ impl Swarm {
     async fn start_run(&self, kind: Kind) -> u64 {
         let volumes = Vec::from_iter((kind == Kind::Volumes).then(|| "data".to_owned()));
         let request = StartBackupRunsRequest { kind: kind.into(), volumes, read_all: false };
-        self.backups.start(&request).await.unwrap().runs[0].number
+        self.backups.start(&request, None).await.unwrap().runs[0].number
     }
 
-    async fn finish(&self, kind: Kind) -> BackupRun {
+    pub(super) async fn finish(&self, kind: Kind) -> BackupRun {
         self.until_run(self.start_run(kind).await, RunPhase::Done).await
     }
 
     async fn start_restore(&self, node: &str, stop: bool) -> Result<u64> {
         let (volumes, node_id) = (vec!["data".into()], node.into());
         let request = RestoreBackupsRequest { volumes, node_id, stop, ..Default::default() };
-        Ok(self.backups.restore(&request).await?.runs[0].number)
+        Ok(self.backups.restore(&request, None).await?.runs[0].number)
     }
 
-    async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
+    pub(super) async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
         let find =
             || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
         for _ in 0..10_000 {
@@ -66,7 +66,7 @@ impl Swarm {
     /// The writes in each backup of the volume, the newest first.
     async fn saved(&self) -> Vec<u64> {
         let request = ListBackupsRequest { volume: "data".into(), all_swarms: false };
-        let backups = self.backups.list(&request).await.unwrap();
+        let backups = self.backups.list(&request, None).await.unwrap();
         let content = self.nodes.repository.content();
         backups.iter().map(|backup| content.writes(&backup.id).unwrap()).collect()
     }
@@ -201,7 +201,7 @@ async fn the_volume_of_a_lost_node_is_restored_elsewhere_and_its_old_copy_stays_
     let swarm = Swarm::with_backup().await;
     swarm.lose("node1").await;
     pass(20).await;
-    let all = swarm.backups.restore(&RestoreBackupsRequest::default()).await.unwrap();
+    let all = swarm.backups.restore(&RestoreBackupsRequest::default(), None).await.unwrap();
     assert!(all.warnings[0].contains("may have newer data"), "{all:?}");
     let run = swarm.until_run(all.runs[0].number, RunPhase::Done).await;
     assert_eq!(run.phase(), RunPhase::Done, "{run:?}");
@@ -217,7 +217,7 @@ async fn a_lost_node_that_returns_during_the_download_keeps_its_database() {
     swarm.lose("node1").await;
     pass(20).await;
     let request = RestoreBackupsRequest { stop: true, ..Default::default() };
-    let number = swarm.backups.restore(&request).await.unwrap().runs[0].number;
+    let number = swarm.backups.restore(&request, None).await.unwrap().runs[0].number;
     swarm.bring_back("node1").await;
     let run = swarm.until_run(number, RunPhase::Done).await;
     pass(20).await;
@@ -256,7 +256,7 @@ async fn a_restore_is_refused_for_a_dump_another_volume_or_a_small_disk() {
     let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
     let other =
         RestoreBackupsRequest { volumes: vec!["logs".into()], backup_id, ..Default::default() };
-    assert_refused(swarm.backups.restore(&other).await, "is not one of volume logs");
+    assert_refused(swarm.backups.restore(&other, None).await, "is not one of volume logs");
     swarm.nodes.disk("node1").inspection = Some(|facts| facts.free_bytes = 0);
     assert_refused(swarm.start_restore("", true).await, "has room for 0 MiB");
     swarm.create(service("db").label("skep.volume-backup.command=dump")).await;
@@ -276,7 +276,7 @@ async fn each_replica_gets_its_own_backup_back() {
     swarm.nodes.disk(&second).writes = Some(9);
     let volumes = vec!["data".into()];
     let request = RestoreBackupsRequest { volumes, slot: 2, stop: true, ..Default::default() };
-    let run = swarm.backups.restore(&request).await.unwrap().runs.remove(0);
+    let run = swarm.backups.restore(&request, None).await.unwrap().runs.remove(0);
     assert_eq!(swarm.until_run(run.number, RunPhase::Done).await.node_id, second);
     assert_eq!(swarm.starts("db"), [0, 0, 5]);
 }

@@ -1,5 +1,6 @@
 //! Pins and operations with the real store, orchestrator and scheduler, in virtual time.
 
+mod backup_rights;
 mod backups;
 mod checks;
 mod groups;

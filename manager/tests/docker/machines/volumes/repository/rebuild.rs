@@ -68,9 +68,28 @@ async fn two_commands_rebuild_the_swarm_on_new_machines_and_restic_alone_restore
 
     new[1].sh("test -f docker/volumes/shop_data/_data/PG_VERSION");
     assert_eq!(manager.sh("skep exec shop_db cat /run/secrets/db-password"), SECRET);
-    let list = format!("SKEP_HOST={addr} SKEP_TOKEN={token} skep service ls");
-    manager.sh_until(&list, "shop_web");
+    let deployer = format!("SKEP_HOST={addr} SKEP_TOKEN={token} skep");
+    manager.sh_until(&format!("{deployer} service ls"), "shop_web");
+    restore_as_deployer(manager, &deployer, &url);
     assert_eq!(restore_by_hand(&new[2], &storage, &snapshot_host), rows);
+}
+
+/// `skep` is the command of a deployer of the stack.
+fn restore_as_deployer(manager: &Machine, skep: &str, url: &str) {
+    let database = Database::of_stack(manager);
+    let saved = database.insert(1);
+    manager.sh(&format!("{skep} backup run --quiet shop_data"));
+    assert_eq!(database.digest(), saved);
+    database.insert(1);
+    manager.sh(&format!("{skep} volume restore --quiet --stop shop_data"));
+    assert_eq!(database.digest(), saved);
+    for command in ["ls --all-swarms", "status", "repository inspect"] {
+        let seen = manager.sh(&format!("{skep} backup {command}"));
+        assert!(seen.contains("shop_data"), "{seen}");
+        assert!(!seen.contains("swarm state") && !seen.contains(url), "{seen}");
+    }
+    let copy = format!("{skep} volume restore --as blog_data shop_data");
+    manager.refuses(&copy, 1, "lacks the permission 'deploy'");
 }
 
 /// Follows the tutorial, with other images.

@@ -1,0 +1,90 @@
+//! A viewer sees the schedules and the runs of its stacks' volumes, and nothing of the repository.
+
+use skep_proto::{
+    roles::Permission::View,
+    skep::{
+        Backup, BackupRun, BackupRuns, BackupStatus, RepositorySummary,
+        backup_run::{Kind, Phase},
+    },
+};
+
+use crate::{Refusal, Scope, redact::Visible, replies::Reply, volumes::sees};
+
+/// What replaces an error. It may quote restic, and so the URL of the repository.
+const HIDDEN_CAUSE: &str = "ask an administrator, who finds the cause in the leader's log";
+
+fn sees_volume(scope: &Scope<'_>, name: &str) -> bool {
+    scope.may(View, None) || scope.require_volume(View, name).is_ok()
+}
+
+fn sees_service(scope: &Scope<'_>, name: &str) -> bool {
+    scope.may(View, None) || sees(scope, name)
+}
+
+impl Visible for Backup {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        sees_service(scope, &self.service_name) && sees_volume(scope, &self.volume)
+    }
+}
+
+impl Visible for BackupStatus {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        if !self.error.is_empty() {
+            HIDDEN_CAUSE.clone_into(&mut self.error);
+        }
+        self.last.take_if(|last| !sees_service(scope, &last.service_name));
+        self.kind() == Kind::Volumes
+            && sees_service(scope, &self.service_name)
+            && sees_volume(scope, &self.volume)
+    }
+}
+
+impl Visible for BackupRun {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        let is_of_stack = match self.kind() {
+            Kind::Volumes => sees_service(scope, &self.service_name),
+            Kind::Restore => true,
+            Kind::Swarm | Kind::Check | Kind::Cleanup => false,
+        };
+        if !is_of_stack || !self.volumes.iter().all(|volume| sees_volume(scope, &volume.name)) {
+            return false;
+        }
+        // A command may have a password.
+        self.command.clear();
+        self.stopped_service_names.retain(|name| sees_service(scope, name));
+        if self.kind() == Kind::Restore {
+            for volume in &mut self.volumes {
+                // An administrator may have restored the backup of another stack.
+                if let Some(backup) = &mut volume.backup
+                    && !backup.show(scope)
+                {
+                    (backup.volume, backup.service_name, backup.swarm) = Default::default();
+                }
+            }
+        }
+        match (self.kind(), self.phase()) {
+            // Its message is a fixed warning about damage.
+            (Kind::Volumes, Phase::Done) => {}
+            (_, Phase::Failed) => HIDDEN_CAUSE.clone_into(&mut self.message),
+            _ => self.message.clear(),
+        }
+        true
+    }
+}
+
+impl Reply for BackupRuns {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        self.runs.retain_mut(|run| run.show(scope));
+        self.warnings.iter_mut().for_each(|text| scope.scrub(text));
+        Ok(true)
+    }
+}
+
+impl Reply for RepositorySummary {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        let mut statuses = std::mem::take(&mut self.statuses);
+        statuses.retain_mut(|status| status.show(scope));
+        *self = RepositorySummary { statuses, ..Default::default() };
+        Ok(true)
+    }
+}

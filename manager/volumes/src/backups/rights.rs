@@ -1,0 +1,82 @@
+//! Limits the backups and the runs of a caller who is no administrator. `skep-access` has the
+//! rules; this applies them to what only the leader knows.
+
+use std::collections::BTreeMap;
+
+use skep_proto::skep::{BackupRun, backup};
+use skep_resources::backups::lineage;
+use skep_restic::catalog::Catalog;
+use skep_store::Tables;
+use tokio::sync::Semaphore;
+
+use super::Backups;
+use crate::{
+    error::{Result, VolumeError, refuse},
+    plan::checks::with_companions,
+};
+
+/// Each listing is a process of restic, and users must not fill the leader's memory with those.
+static LISTINGS_OF_USERS: Semaphore = Semaphore::const_new(2);
+
+/// What a user may do. Calls without these rights are those of an administrator.
+pub trait Rights: Send + Sync {
+    /// Whether the user may list and restore the backups that a stack has made of a volume.
+    fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool;
+    /// Checks that the user may stop the tasks of a volume, and save, replace or move its data.
+    fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<()>;
+}
+
+impl Backups {
+    /// The catalog with only the backups that the caller may use. To a user, the others do not
+    /// exist.
+    pub(super) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
+        let Some(rights) = rights else { return self.catalog().await };
+        self.repository()?;
+        let _permit = LISTINGS_OF_USERS.acquire().await;
+        // The error of restic may have the URL of the repository.
+        let Ok(mut catalog) = self.catalog().await else {
+            return refuse(
+                "cannot read the repository; 'skep backup ls' shows the cause to an administrator",
+            );
+        };
+        retain_usable(&self.volumes.store.view(), rights, &mut catalog)?;
+        Ok(catalog)
+    }
+}
+
+fn retain_usable(tables: &Tables, rights: &dyn Rights, catalog: &mut Catalog) -> Result<()> {
+    let swarms = lineage(tables)?;
+    let mut backups = std::mem::take(&mut catalog.backups);
+    // A decision may read all services, and a volume has many backups.
+    let mut decided = BTreeMap::<(String, String), bool>::new();
+    backups.retain(|one| {
+        let stack = catalog.stack(one);
+        let decide = || rights.may_use_backup(tables, stack, &one.volume);
+        swarms.contains(&one.swarm)
+            && one.kind() != backup::Kind::Swarm
+            && *decided.entry((stack.to_owned(), one.volume.clone())).or_insert_with(decide)
+    });
+    catalog.backups = backups;
+    Ok(())
+}
+
+/// Checks all volumes that a run saves, replaces or moves. They can be more than the request names.
+pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) -> Result<()> {
+    let Some(rights) = rights else { return Ok(()) };
+    let names = run.names();
+    names.iter().try_for_each(|name| rights.check_volume_change(tables, name))?;
+    if run.from_node_id.is_empty() {
+        return Ok(());
+    }
+    let moved = with_companions(tables, &names, &run.from_node_id);
+    if moved.iter().all(|name| rights.check_volume_change(tables, name).is_ok()) {
+        return Ok(());
+    }
+    // The user may not see the names of those volumes.
+    Err(VolumeError::Denied(format!(
+        "volume {} would leave {} together with a volume that is foreign or shared; ask an \
+         administrator to restore it",
+        names.join(", "),
+        run.from_hostname
+    )))
+}

@@ -74,6 +74,9 @@ fn a_swarm_is_rebuilt_from_a_repository_that_two_swarms_share() {
     let lost = start();
     run(&lost, "echo hello | skep config create greeting -", 0);
     run(&lost, "skep node update --label-add disk=ssd self", 0);
+    let file = "# A remark.\nservices: {web: {image: app, deploy: {replicas: 0}}}\n";
+    lost.write("compose.yaml", file);
+    run(&lost, "skep stack deploy --quiet --resolve-image never -c compose.yaml shop", 0);
     let added = run(&lost, &add, 0);
     let id = added.split_whitespace().last().unwrap();
     drop(lost);
@@ -90,6 +93,7 @@ fn a_swarm_is_rebuilt_from_a_repository_that_two_swarms_share() {
         assert!(printed.contains(part) && !printed.contains("Warning"), "{printed}");
     }
     assert_eq!(run(&daemon, "skep config ls --format '{{.Name}}'", 0), "greeting\n");
+    assert_eq!(run(&daemon, "skep stack files shop", 0), file);
     assert_eq!(run(&daemon, "skep node ls --quiet", 0).lines().count(), 1);
     // Its own backups from before the restore, and none of the other swarm.
     prints(&daemon, "skep backup ls --quiet", 0, &[id]);

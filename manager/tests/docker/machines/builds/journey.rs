@@ -52,11 +52,22 @@ async fn a_folder_and_one_command_serve_a_site_through_a_rollback_and_a_lost_lea
     client.sh(&format!("{shop} up --dry-run"));
     assert_eq!(tasks(), before);
 
+    // An edit needs no project folder, and keeps the built image.
+    client.sh(&format!(
+        "mkdir edit; {shop} stack files shop compose.yaml > ../edit/compose.yaml && cd ../edit && \
+         echo '    environment: [EDITED=yes]' >> compose.yaml && \
+         skep stack redeploy --file compose.yaml shop"
+    ));
+    first.sh_until("skep service inspect shop_web", "EDITED=yes");
+    wait_for_page("one");
+
     let printed = client.sh(&format!("echo two > shop/hostname; {shop} up"));
     assert!(printed.contains("1 new layer,") && !printed.contains("MiB\nUpdating"), "{printed}");
     wait_for_page("two");
     client.sh(&format!("{shop} stack rollback shop"));
     wait_for_page("one");
+    // The files name the image that runs, and not the one that was built last.
+    client.sh(&format!("{shop} stack redeploy --dry-run shop"));
 
     check_pulls(third);
     assert_eq!(client.sh(&format!("{blog} image ls --quiet")), "");

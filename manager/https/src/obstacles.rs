@@ -1,6 +1,6 @@
 //! What keeps requests from reaching a service.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::OnceLock};
 
 use skep_objects::{containers::is_running, https, names, service::networks};
 use skep_proto::{
@@ -14,7 +14,18 @@ use crate::{adoption::Traefiks, sites::Sites};
 /// The beginning of the obstacle if the proxy has no running task.
 pub const NO_RUNNING_PROXY: &str = "no proxy is running";
 
+/// The obstacles that all names share. Each reads the proxies of all nodes, so it is found once.
+#[derive(Default)]
+pub struct ProxyObstacles {
+    not_running: OnceLock<Option<String>>,
+    on_worker: OnceLock<Option<String>>,
+}
+
 pub fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
+    sites.proxy_obstacles.not_running.get_or_init(|| find_proxy_obstacle(sites)).clone()
+}
+
+fn find_proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
     let Some(proxy) = sites.proxies.first() else {
         return Some(no_proxy(&sites.traefiks));
     };
@@ -100,6 +111,10 @@ fn missing_network(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
 }
 
 fn proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
+    sites.proxy_obstacles.on_worker.get_or_init(|| find_proxy_on_worker(sites)).clone()
+}
+
+fn find_proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
     let readers =
         sites.proxy_tasks().filter(|task| task.spec.as_deref().is_some_and(mounts_docker_socket));
     let mut nodes = readers.filter_map(|task| sites.tables.get_text::<Node>(&task.node_id));

@@ -106,10 +106,13 @@ impl<'t> Sites<'t> {
 
     /// The service to which Skep's routes send a request.
     pub fn receiver(&self, name: &str, path: &str) -> Option<&'t Service> {
-        let whole = Claim { name: name.to_owned(), path: String::new() };
-        let of_name = self.claims.range(whole..).take_while(|(claim, _)| claim.name == name);
-        let covering = of_name.filter(|(claim, _)| claim.covers(name, path));
-        covering.max_by_key(|(claim, _)| claim.path.len()).map(|(_, service)| *service)
+        // Many services may have paths of one name, so only those that cover this one are looked
+        // up, the longest first.
+        let ends = path.rmatch_indices(['/', '?']).map(|(end, _)| end);
+        std::iter::once(path.len()).chain(ends).find_map(|end| {
+            let claim = Claim { name: name.to_owned(), path: path[..end].to_owned() };
+            self.claims.get(&claim).copied()
+        })
     }
 
     /// A task that is leaving, or whose node is silent, serves only while there is no other.

@@ -17,7 +17,7 @@ use skep_proto::{
 use skep_resources::ReadError;
 use skep_store::{By, Tables};
 
-use crate::adoption::Traefiks;
+use crate::{adoption::Traefiks, obstacles::ProxyObstacles};
 
 pub struct Sites<'t> {
     pub tables: &'t Tables,
@@ -36,6 +36,7 @@ pub struct Sites<'t> {
     pub dashboards: BTreeMap<String, DashboardRoute>,
     pub records: BTreeMap<String, SiteCertificate>,
     pub unreadable: Vec<ReadError>,
+    pub proxy_obstacles: ProxyObstacles,
 }
 
 impl<'t> Sites<'t> {
@@ -70,6 +71,7 @@ impl<'t> Sites<'t> {
             dashboards: BTreeMap::new(),
             records: BTreeMap::new(),
             unreadable: Vec::new(),
+            proxy_obstacles: ProxyObstacles::default(),
         };
         sites.add_claims(&services);
         for service in &services {

@@ -121,8 +121,9 @@ impl Dashboard {
         let address = listener.local_addr()?;
         let (acceptor, is_routed) =
             (route.as_ref().map(Route::acceptor).or(acceptor), route.is_some());
-        if let Some(route) = route {
-            tokio::spawn(route.keep(address));
+        if let Some(mut route) = route {
+            route.set_listener(address)?;
+            tokio::spawn(route.keep());
         }
         let url = hosts.origin(&shown(address).to_string());
         let behind_proxy =
@@ -154,7 +155,7 @@ impl Dashboard {
 
     fn check_listen(&self, has_links: bool) -> Result<(), Failure> {
         let Some(listen) = self.listen else { return Ok(()) };
-        if self.https.is_some() && listen.ip().is_loopback() {
+        if self.https.is_some() && listen.ip().to_canonical().is_loopback() {
             return Err(Failure::Usage(format!(
                 "--listen {listen}: the proxies cannot reach a loopback address; leave it out"
             )));

@@ -65,12 +65,14 @@ impl Route {
         }
     }
 
-    /// Keeps the route to a listener stored, and prints each change of its state. Never returns.
-    pub async fn keep(mut self, mut listening: SocketAddr) {
-        if listening.ip().is_unspecified() {
-            listening.set_ip(self.advertised);
-        }
-        self.route.address = listening.to_string();
+    /// Points the route to a listener, unless the proxies could not reach that.
+    pub fn set_listener(&mut self, listening: SocketAddr) -> Result<(), Failure> {
+        self.route.address = address_for_proxies(listening, self.advertised)?.to_string();
+        Ok(())
+    }
+
+    /// Keeps the route stored, and prints each change of its state. Never returns.
+    pub async fn keep(self) {
         let mut printed = String::new();
         loop {
             let state = self.check().await.unwrap_or_else(failure);
@@ -106,6 +108,23 @@ impl Route {
     }
 }
 
+/// The address to which the proxies connect. It is written into a URL, so it has no zone.
+fn address_for_proxies(listening: SocketAddr, advertised: IpAddr) -> Result<SocketAddr, Failure> {
+    let (advertised, port) = (advertised.to_canonical(), listening.port());
+    let why = match listening.ip().to_canonical() {
+        IpAddr::V4(ip) if ip.is_unspecified() && advertised.is_ipv6() => format!(
+            "it takes only IPv4, and the proxies connect to {advertised}; write [::]:{port}, or \
+             one address of this machine"
+        ),
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => {
+            "the proxies cannot reach a link-local address; leave it out".to_owned()
+        }
+        ip if ip.is_unspecified() => return Ok(SocketAddr::new(advertised, port)),
+        ip => return Ok(SocketAddr::new(ip, port)),
+    };
+    Err(Failure::Usage(format!("--listen {listening}: {why}")))
+}
+
 fn failure(status: Status) -> String {
     if status.code() == Code::Unimplemented {
         return "Warning: the dashboard has no route while this manager or the leader is a stock \
@@ -121,4 +140,27 @@ fn self_signed(name: &str) -> Result<CertifiedKey<KeyPair>, Failure> {
 
 fn no_keys(error: impl std::error::Error) -> Failure {
     Failure::Invalid(format!("cannot create the keys for the proxies: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_proxies_get_an_address_at_which_the_dashboard_listens() {
+        for (listening, advertised, expected) in [
+            ("0.0.0.0:8377", "192.0.2.1", Some("192.0.2.1:8377")),
+            ("[::]:8377", "192.0.2.1", Some("192.0.2.1:8377")),
+            ("[::]:8377", "2001:db8::1", Some("[2001:db8::1]:8377")),
+            ("192.0.2.2:8377", "2001:db8::1", Some("192.0.2.2:8377")),
+            ("[::ffff:192.0.2.2]:8377", "192.0.2.1", Some("192.0.2.2:8377")),
+            ("0.0.0.0:8377", "2001:db8::1", None),
+            ("[fe80::1%2]:8377", "2001:db8::1", None),
+        ] {
+            let found =
+                address_for_proxies(listening.parse().unwrap(), advertised.parse().unwrap());
+            let found = found.ok().map(|address| address.to_string());
+            assert_eq!(found.as_deref(), expected, "{listening} {advertised}");
+        }
+    }
 }

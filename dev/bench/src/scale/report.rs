@@ -262,6 +262,7 @@ WORKERS  TASKS  NETWORKS  TARGET  TASKS/S  RATIO  FIRST S  P50 S  P99 S         
             registered_seconds: Some(2.5),
             assigned_seconds: Some(3.5),
             reconnected: 4,
+            steps: [[1.0, 2.0], [1.5, 2.5], [2.5, 3.5]].map(Summary::of),
             frozen: 3,
             frozen_unknown: 3,
             frozen_down: 2,
@@ -269,8 +270,8 @@ WORKERS  TASKS  NETWORKS  TARGET  TASKS/S  RATIO  FIRST S  P50 S  P99 S         
             settled_seconds: None,
         });
         let expected = "\
-WORKERS  TASKS  LEADER  REGISTERED S  FROZEN  UNKNOWN  DOWN  MOVED TASKS  SETTLED S  RECONNECTED  ASSIGNED S
-     10    100  killed           2.5       3        3     2           20          -            4         3.5";
+WORKERS  TASKS  LEADER  REGISTERED S  FROZEN  UNKNOWN  DOWN  MOVED TASKS  SETTLED S  RECONNECTED  ASSIGNED S    EACH CONNECTED        IN SESSION          ASSIGNED
+     10    100  killed           2.5       3        3     2           20          -            4         3.5  1.5 (1.0 to 2.0)  2.0 (1.5 to 2.5)  3.0 (2.5 to 3.5)";
         let failure =
             "skep, round 1, 10 workers, 100 tasks: the cluster has not settled after the faults";
         assert_eq!(faulty.failure().as_deref(), Some(failure));

@@ -159,8 +159,9 @@ impl Core {
                 self.begin_pause(message.hint.min(self.pause_ticks()));
             }
             MessageType::MsgHeartbeat | MessageType::MsgAppend if is_from_leader => {
+                let was_quiet = self.quiet.pause.take().is_some();
                 // The answer waits for this write, as it does for that of entries.
-                if self.quiet.pause.take().is_some() && !message.has_entries {
+                if was_quiet && !message.has_entries {
                     self.check_disk_if_due();
                 }
             }

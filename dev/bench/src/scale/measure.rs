@@ -21,7 +21,10 @@ use super::{
     worker_process::WorkerProcesses,
     workers::Request,
 };
-use crate::{manager::Manager, statistics::quantile};
+use crate::{
+    manager::Manager,
+    statistics::{Summary, quantile},
+};
 
 /// Measures one load on one cluster.
 pub async fn measure(cluster: &mut Cluster, load: &Load) -> anyhow::Result<Measured> {

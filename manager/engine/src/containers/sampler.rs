@@ -1,6 +1,6 @@
 //! Makes the node's reports from what the engine says about the containers of tasks.
 
-use std::{collections::HashMap, io::ErrorKind, pin::pin};
+use std::{collections::HashMap, io::ErrorKind, pin::pin, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http::StatusCode;

@@ -112,7 +112,7 @@ const ALLOWED: &[Allowed] = &[
     changes(["volume", "rm"], &["--node"]),
     changes(["volume", "restore"], &["--detach", "--stop", "--id", "--kept"]),
     changes(["image", "rm"], &[]),
-    changes(["notify", "add"], &["--type", "--problems-only"]),
+    changes(["notify", "add"], &["--type", "--problems-only", "--no-test"]),
     changes(["notify", "test"], &[]),
     changes(["notify", "rm"], &[]),
     changes(["backup", "run"], &["--detach", "--swarm"]),

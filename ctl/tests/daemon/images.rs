@@ -141,7 +141,7 @@ fn a_failed_lookup_leaves_the_image_as_written() {
     let Some(setup) = Setup::start() else { return };
     setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1);
     let output = setup.warn("skep service create -d --name missing $APP:missing");
-    assert!(output.contains("manifest unknown"), "{output}");
+    assert!(output.contains("the registry has no image"), "{output}");
     setup.log_in("ann:wrong");
     let output = setup.warn("skep service create -d --name web $APP");
     assert!(output.contains("unauthorized") && !output.contains("wrong"), "{output}");

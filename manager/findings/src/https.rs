@@ -8,7 +8,9 @@ use skep_https::{
     route_problems::{self, Kind},
 };
 use skep_objects::node::machines;
-use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
+use skep_proto::skep::{CertificateSummary, SiteCertificate, certificate_summary::Status};
+use skep_shapes::words::capitalized;
+use skep_store::Tables;
 
 use super::{Facts, LISTED_MAX, objects, pairs::has_frozen_engine};
 
@@ -26,7 +28,7 @@ pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
             summary.problems.retain(|problem| !problem.starts_with(NO_RUNNING_PROXY));
         }
     }
-    let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(summary, now)));
+    let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(tables, summary, now)));
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
     if found.is_empty() && !all.is_empty() {
@@ -53,7 +55,17 @@ pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
-fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {
+/// What Skep's own request for the name has found is clearer than the CA's error.
+fn order_advice(tables: &Tables, name: &str) -> String {
+    let record = skep_resources::get::<SiteCertificate>(tables, &[name]).ok().flatten();
+    let step = match record.filter(|record| !record.check_problem.is_empty()) {
+        Some(record) => capitalized(&record.check_problem),
+        None => "Check the DNS records of the name, and what the CA has answered".to_owned(),
+    };
+    format!("{step}. Then try again:")
+}
+
+fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Finding> {
     let is_urgent = summary.issued.as_ref().is_some_and(|issued| listing::is_urgent(issued, now));
     let severity =
         if is_urgent || summary.status() == Status::Failed || !summary.route_problems.is_empty() {
@@ -71,17 +83,10 @@ fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {
         title!("the certificate needs attention")
     };
     let finding = if summary.failures > 0 {
-        Finding::new(
-            ID,
-            severity,
-            title,
-            summary.sentence(),
-            "Check the DNS records of the name, and what the CA has answered. Then try again:",
-        )
-        .actions([Action::skep(
-            ActionKind::RenewCertificate,
-            ["certificate", "renew", &summary.name],
-        )])
+        let renew =
+            Action::skep(ActionKind::RenewCertificate, ["certificate", "renew", &summary.name]);
+        let advice = order_advice(tables, &summary.name);
+        Finding::new(ID, severity, title, summary.sentence(), advice).actions([renew])
     } else {
         Finding::new(ID, severity, title, summary.sentence(), "See docs/guides/https.md.")
     };

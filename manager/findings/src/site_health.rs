@@ -1,18 +1,27 @@
 //! What visitors get for the host names of each service, in a few words.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
 
 use skep_https::{listing, site_checks::planned};
-use skep_objects::{https, https_route::Claim};
+use skep_objects::{
+    containers::is_running, https, https_route::Claim, labels, task_end::status_time,
+};
 use skep_proto::{
     skep::{
         CertificateSummary, ServiceHealth, SiteFailure, SiteHealth, certificate_summary::Status,
         service_health::Level, site_failure::Fault,
     },
-    swarmkit::{Node, Service},
+    swarmkit::{Node, Service, Task},
 };
+use skep_store::{By, Tables};
 
 use crate::{Facts, service_health, sites::current_failures};
+
+/// Nodes report only failures, and only those that they have confirmed. That takes up to this long.
+const REPORT_DELAY: Duration = Duration::from_secs(35);
 
 /// How each service is doing, with its sites. `None` without the stored objects.
 pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
@@ -39,6 +48,8 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
                 failure: failures.get(&key).copied(),
                 certificate: certificates.get(name.as_str()).copied(),
                 is_checked: checked.contains(&key),
+                is_new: served_since(tables, service)
+                    .is_some_and(|since| facts.now < since + REPORT_DELAY),
             };
             let (level, summary) = evidence.verdict(&health);
             SiteHealth { name, path, level: level.into(), summary }
@@ -60,6 +71,17 @@ fn claims(service: &Service) -> Vec<Claim> {
     claims
 }
 
+/// Since when the service has had its present host names, and the oldest of its running tasks.
+fn served_since(tables: &Tables, service: &Service) -> Option<SystemTime> {
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+    let started = tasks.filter(|task| is_running(task)).map(|task| status_time(task)).min()?;
+    let [current, previous] = [service.spec.as_ref(), service.previous_spec.as_ref()]
+        .map(|spec| spec.and_then(|spec| labels::text(spec, labels::HTTPS)));
+    let renamed = service.meta.and_then(|meta| meta.updated_at).filter(|_| current != previous);
+    let renamed = renamed.and_then(|time| SystemTime::try_from(time).ok());
+    Some(renamed.map_or(started, |renamed| renamed.max(started)))
+}
+
 /// A service whose tasks run does not work while its visitors get an error.
 fn with_sites(mut health: ServiceHealth, sites: Vec<SiteHealth>) -> ServiceHealth {
     let failing = sites.iter().find(|site| site.level() == Level::Problem);
@@ -78,6 +100,8 @@ struct Evidence<'e> {
     certificate: Option<&'e CertificateSummary>,
     /// Whether a daemon requests the name.
     is_checked: bool,
+    /// Whether the route or the tasks are so new that a failure would not be reported yet.
+    is_new: bool,
 }
 
 impl Evidence<'_> {
@@ -100,6 +124,7 @@ impl Evidence<'_> {
             _ if status == Some(Status::Expired) => (Level::Problem, "has a bad certificate"),
             _ if service.running_tasks == 0 => (Level::Changing, "starting"),
             _ if status == Some(Status::Pending) => (Level::Changing, "waits for its certificate"),
+            _ if self.is_checked && self.is_new => (Level::Idle, "being checked"),
             _ if self.is_checked => (Level::Running, "online"),
             _ => (Level::Idle, "not checked"),
         };
@@ -125,6 +150,7 @@ mod tests {
         let running = service(Level::Running, 1);
         for (evidence, health, expected) in [
             (checked, &running, "online"),
+            (Evidence { is_new: true, ..checked }, &running, "being checked"),
             (Evidence::default(), &running, "not checked"),
             (Evidence { failure: Some(&bad_gateway), ..checked }, &running, "answers 502"),
             (Evidence { certificate: Some(&failed), ..checked }, &running, "has no certificate"),

@@ -12,6 +12,7 @@ use skep_proto::{
     skep::{SiteFailure, site_failure::Fault},
     swarmkit::{Node, Service, Task},
 };
+use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 use skep_usage::Samples;
 
@@ -75,10 +76,11 @@ fn finding(
     port_advice: Option<String>,
 ) -> Option<Finding> {
     let first = failures.first()?.1;
-    let (mut fault, advice) = explained(first);
-    if let Some(port_advice) = port_advice.filter(|_| first.status == 502) {
-        fault = format!("{fault}; {port_advice}");
-    }
+    let (fault, advice) = explained(first);
+    let advice = match port_advice.filter(|_| first.status == 502) {
+        Some(text) => format!("{}. The service's logs may tell more:", capitalized(&text)),
+        None => advice.to_owned(),
+    };
     let alike =
         failures.iter().filter(|(_, at)| (at.fault, at.status) == (first.fault, first.status));
     let hosts = BTreeSet::from_iter(alike.clone().map(|(_, failure)| failure.name.as_str()));
@@ -230,7 +232,7 @@ mod tests {
 
         let exposed_ports = [(running(&site("web"), "a").id, 3000)].into();
         reports.put(id("a").into(), NodeReport { exposed_ports, ..Default::default() });
-        let detail = fail_at("b").remove(0).detail;
-        assert!(detail.ends_with("port 3000, so set skep.https=web.org:3000"), "{detail}");
+        let advice = fail_at("b").remove(0).remedy.text;
+        assert!(advice.contains("port 3000, so set skep.https=web.org:3000."), "{advice}");
     }
 }

@@ -18,6 +18,7 @@ pub mod convergence;
 pub mod files;
 mod fingerprint;
 pub mod history;
+pub mod losses;
 mod maintain;
 pub mod names;
 pub mod payload;

@@ -3,7 +3,10 @@
 
 use std::collections::HashMap;
 
-use skep_objects::ports::{asked, conflict, held, key};
+use skep_objects::{
+    https::is_proxy,
+    ports::{asked, conflict, held, key},
+};
 use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec};
 use skep_store::Tables;
 
@@ -58,8 +61,9 @@ pub fn check<'s>(
                 if !changes(service)
                     || specs.get(holder).is_some_and(|next| keeps(service, port, next))
                 {
+                    let why = in_use_by(service, specs.get(*taker).copied());
                     return Err(Refused(format!(
-                        "service {taker} cannot publish port {}: service {holder} uses it; change the port, or remove that service",
+                        "service {taker} cannot publish port {}: {why}",
                         port.published_port
                     )));
                 }
@@ -70,6 +74,17 @@ pub fn check<'s>(
     moves.sort_unstable();
     moves.dedup();
     Ok(moves)
+}
+
+/// Says who has a port that `taker` needs, and what to do.
+fn in_use_by(holder: &Service, taker: Option<&ServiceSpec>) -> String {
+    let runs_proxy = |spec: &ServiceSpec| is_proxy(spec.task.as_deref());
+    if holder.spec.as_ref().is_some_and(runs_proxy) && !taker.is_some_and(runs_proxy) {
+        return "the swarm's proxy uses it; remove the port, and add a host name to the service \
+                (the label skep.https)"
+            .to_owned();
+    }
+    format!("service {} uses it; change the port, or remove that service", name_of(holder))
 }
 
 /// Whether the managers chose this port for the service, and it stays with the spec `next`.

@@ -4,10 +4,12 @@ use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_proto::skep::{
     ClusterVolume, ListLocalVolumesRequest, LocalVolume, local_volumes_client::LocalVolumesClient,
+    volume_operation,
 };
 
 use super::{
     Live, listing,
+    rows::ms,
     tables::{Kind, Phase},
 };
 
@@ -24,6 +26,8 @@ struct Row<'v> {
     services: &'v [String],
     /// `None` if it has no backup and gets none, and 0 before the first good one.
     last_backup: Option<i64>,
+    /// 0 unless its newest operation is a restore that has succeeded.
+    restored: i64,
     status: String,
 }
 
@@ -55,6 +59,11 @@ pub async fn run(live: Live, channel: Channel) {
 
 fn row(volume: &LocalVolume) -> Row<'_> {
     let last_backup = volume.last_backup_at.unwrap_or_default().seconds.saturating_mul(1000);
+    let restore = volume.operation.as_ref().filter(|operation| {
+        operation.is_for_backup
+            && operation.kind() == volume_operation::Kind::Import
+            && operation.phase() == volume_operation::Phase::Done
+    });
     Row {
         id: format!("{}/{}", volume.name, volume.node_id),
         name: &volume.name,
@@ -66,6 +75,7 @@ fn row(volume: &LocalVolume) -> Row<'_> {
         is_pinned: volume.pin.is_some(),
         services: &volume.service_names,
         last_backup: (last_backup > 0 || !volume.backup_names.is_empty()).then_some(last_backup),
+        restored: ms(restore.and_then(|operation| operation.created_at.as_ref())),
         status: match volume.operation.as_ref().filter(|operation| !operation.has_ended()) {
             Some(operation) => format!("{}, for {}", operation.phase().word(), operation.purpose()),
             None => volume.status().to_owned(),

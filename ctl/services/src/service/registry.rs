@@ -6,6 +6,7 @@ mod lookup;
 
 use std::collections::BTreeMap;
 
+use skep_deployer::content::listed;
 use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runtime};
 use skep_shapes::image::ImageReference;
 
@@ -171,18 +172,34 @@ fn set_platforms(task: &mut TaskSpec, pinned: &Pinned) {
 
 /// One warning for all images that have no digest because their lookup failed.
 pub(crate) fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
-    let unpinned = lookups.iter().filter(|(image, _)| !image.contains('@'));
-    let mut failures = unpinned.filter_map(|(image, lookup)| Some((image, lookup.as_ref().err()?)));
-    let (image, cause) = failures.next()?;
-    let others = match failures.count() {
-        0 => String::new(),
-        1 => " and 1 other image".to_owned(),
-        count => format!(" and {count} other images"),
-    };
-    Some(format!(
-        "cannot look up the digest of {image}{others}: {cause}; a new version may go unnoticed, and nodes may run \
-         different versions"
-    ))
+    let (mut missing, mut failures) = (Vec::new(), Vec::new());
+    for (image, lookup) in lookups.iter().filter(|(image, _)| !image.contains('@')) {
+        match lookup {
+            Err(cause) if cause.is_not_found() => missing.push(image.clone()),
+            Err(cause) => failures.push((image, cause)),
+            Ok(_) => {}
+        }
+    }
+    let mut texts = Vec::new();
+    if !missing.is_empty() {
+        texts.push(format!(
+            "the registry has no image {}; check the name and the tag, because tasks can start \
+             only on nodes that already have the image",
+            listed(missing, ", ")
+        ));
+    }
+    if let Some((image, cause)) = failures.first() {
+        let others = match failures.len() - 1 {
+            0 => String::new(),
+            1 => " and 1 other image".to_owned(),
+            count => format!(" and {count} other images"),
+        };
+        texts.push(format!(
+            "cannot look up the digest of {image}{others}: {cause}; a new version may go \
+             unnoticed, and nodes may run different versions"
+        ));
+    }
+    (!texts.is_empty()).then(|| texts.join("; "))
 }
 
 #[cfg(test)]

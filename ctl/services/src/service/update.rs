@@ -267,6 +267,7 @@ impl RollBack {
             None => service.previous_spec.clone(),
         };
         if let Some(target) = &target {
+            warnings::print_losses(&service, target);
             warnings::print_second_writers(&session.connection, Some(&service), target).await;
         }
         if let Some(number) = self.to {

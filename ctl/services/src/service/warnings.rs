@@ -1,6 +1,7 @@
 //! Warnings about the spec of a service that is created or changed.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
+use skep_deployer::losses;
 use skep_objects::{
     backups::BackupPolicy,
     https_route::removed_protection,
@@ -126,6 +127,15 @@ pub fn print_second_rollback(service: &Service) {
             "Warning: this returns {name} to the release that the last rollback has left, which \
              may have failed; choose another with 'skep service history {name}' and 'rollback --to'"
         );
+    }
+}
+
+/// Warns of the host names and volumes that a rollback to `target` takes away.
+pub fn print_losses(service: &Service, target: &ServiceSpec) {
+    let Some(current) = &service.spec else { return };
+    let sites = losses::of_sites([current], [target]);
+    for warning in sites.into_iter().chain(losses::of_volumes(current, target)) {
+        eprintln!("Warning: {}", one_line(&warning));
     }
 }
 

@@ -14,6 +14,7 @@ use skep_ctl_operations::{
     plan,
 };
 use skep_deployer::{
+    content::listed,
     payload::Kind,
     references::{Directory, by_id, without_missing},
     steps::is_step,
@@ -23,12 +24,13 @@ use skep_proto::{
         ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,
         PayloadSummary, ServiceChange, SpecChange,
     },
-    swarmkit::{NetworkSpec, Service},
+    swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
 use skep_shapes as shapes;
 use tonic::Code;
 
 use super::{deployments, list::services};
+use crate::service::registry::image_of;
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;
@@ -37,6 +39,9 @@ const PREDICTED_MAX: usize = 100;
 /// there are changes.
 pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Result<(), Failure> {
     let plan = deployments::plan(&session.connection, request).await?;
+    if plan.rollback_to != 0 {
+        eprintln!("{}", one_line(&rollback_summary(&plan)));
+    }
     warn(&plan);
     if plan.waits_for != 0 {
         eprintln!(
@@ -87,6 +92,26 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
         }
     }
     Err(Failure::Changes)
+}
+
+/// Names the deployment and the images that a rollback returns to. After a change by hand, that is
+/// the last deployment, which may have the same images. The dashboard reads the number from it.
+fn rollback_summary(plan: &DeploymentPlan) -> String {
+    fn image(spec: Option<&ServiceSpec>) -> Option<&str> {
+        image_of(spec?.task.as_deref()?)
+    }
+    let changed = plan.services.iter().filter_map(|change| {
+        let (old, new) = (image(change.old.as_ref())?, image(change.new.as_ref())?);
+        let tag = new.split_once('@').map_or(new, |(tag, _)| tag);
+        (old != new).then(|| format!("{} to {tag}", change.name))
+    });
+    let changed: Vec<String> = changed.collect();
+    let images = if changed.is_empty() {
+        "no image".to_owned()
+    } else {
+        format!("the image of {}", listed(changed, ", of "))
+    };
+    format!("This returns to deployment {}, and changes {images}.", plan.rollback_to)
 }
 
 /// Says what the deployment cannot change, or does not.

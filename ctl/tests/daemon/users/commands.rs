@@ -127,6 +127,7 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
             ("viewer: skep service diff shop_web", "~ (hidden)"),
             ("viewer: skep service diff shop_web 1 2", "!hidden"),
             ("operator: skep stack diff shop", "~ (hidden)"),
+            ("operator: skep stack diff shop", "This returns to deployment "),
             ("viewer: skep service rm shop_web", "'skep user grant viewer deployer --stack shop'"),
             ("viewer: skep service scale shop_web=2", "lacks the permission 'operate'"),
             ("viewer: skep service logs shop_web", "lacks the permission 'logs'"),

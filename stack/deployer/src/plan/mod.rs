@@ -224,6 +224,7 @@ pub fn plan_submitted(
         ..ServiceChange::default()
     }));
     changes.warnings.extend(protection::warnings(swarm, &changes.services));
+    changes.warnings.extend(warnings::lost_sites(swarm, &changes.services));
     if content.encoded_len() > CONTENT_BYTES_MAX {
         return Err(Refused(format!(
             "the stack takes more than {} MiB; split it",

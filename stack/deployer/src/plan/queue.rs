@@ -136,7 +136,16 @@ fn next_number(history: &History) -> u64 {
 /// Records whether the stack works now, for a deployment that no controller has watched.
 fn set_outcome(swarm: Swarm<'_>, deployment: &mut Deployment) {
     let services = lasting_services(swarm.tables, &deployment.stack);
-    let failing = services.into_iter().find(|service| !is_working(swarm, service));
+    // A backup, a restore or a move stops running services on purpose.
+    let operations = skep_resources::volumes::operations(swarm.tables);
+    let stopped: BTreeSet<&str> = operations
+        .iter()
+        .filter(|operation| !operation.has_ended())
+        .flat_map(|operation| operation.service_names.iter().map(String::as_str))
+        .collect();
+    let failing = services
+        .into_iter()
+        .find(|service| !is_working(swarm, service) && !stopped.contains(name_of(&***service)));
     deployment.has_worked = failing.is_none();
     deployment.set_state(failing.map_or(DeploymentState::Complete, |_| DeploymentState::Failed));
     deployment.error = failing

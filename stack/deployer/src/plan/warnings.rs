@@ -1,13 +1,16 @@
-//! Warns of services that may lose their local data or write beside another stack, and of specs
-//! that probably do not mean what they say.
+//! Warns of services that may lose their local data or their host names, or write beside another
+//! stack, and of specs that probably do not mean what they say.
 
 use std::collections::BTreeSet;
 
 use skep_objects::{warnings::of_spec, writers::Writers};
-use skep_proto::{skep::ServiceChange, swarmkit::Service};
+use skep_proto::{
+    skep::{ChangeAction, ServiceChange},
+    swarmkit::Service,
+};
 use skep_resources::data_warnings::DataWarnings;
 
-use crate::{Swarm, content::listed, stack_of};
+use crate::{Swarm, content::listed, losses, stack_of, steps::is_step, swarm::name_of};
 
 /// Warnings about single services; `skep doctor` has the others.
 const WARNINGS_MAX: usize = 20;
@@ -26,10 +29,30 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let specs = changes.iter().flat_map(|change| &change.new);
     local_data(&data, changes)
         .into_iter()
+        .chain(changes.iter().flat_map(lost_volumes).take(WARNINGS_MAX))
         .chain(split_volumes(&data, changes))
         .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
         .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
         .collect()
+}
+
+/// The warning for host names that no service of the swarm has after all these changes.
+pub fn lost_sites(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String> {
+    let changed = changes.iter().filter(|change| change.action() != ChangeAction::Keep);
+    let names: BTreeSet<&str> = changed.map(|change| change.name.as_str()).collect();
+    let before = names.iter().filter_map(|name| swarm.service(name)?.spec.as_ref());
+    let services = swarm.tables.all::<Service>().map(|service| &**service);
+    let unchanged = services.filter(|service| !names.contains(name_of(*service)));
+    let new = changes.iter().filter_map(|change| change.new.as_ref());
+    losses::of_sites(before, new.chain(unchanged.filter_map(|service| service.spec.as_ref())))
+}
+
+/// A step has the volumes of its service, which gets the warning.
+fn lost_volumes(change: &ServiceChange) -> Vec<String> {
+    match (&change.old, &change.new) {
+        (Some(old), Some(new)) if !is_step(new) => losses::of_volumes(old, new),
+        _ => Vec::new(),
+    }
 }
 
 /// One warning for all services with local data that get new tasks, which may run on any of several

@@ -43,6 +43,14 @@ pub enum LookupError {
     WithoutCredentials { registry: Arc<RegistryError>, credentials: CredentialsError },
 }
 
+impl LookupError {
+    /// Whether the registry has answered that it has no such image.
+    pub fn is_not_found(&self) -> bool {
+        let LookupError::Registry(error) = self else { return false };
+        matches!(&**error, RegistryError::Refused { status, .. } if status.as_u16() == 404)
+    }
+}
+
 /// The result of a lookup, or the cause of its failure.
 pub type Lookup = Result<Pinned, LookupError>;
 

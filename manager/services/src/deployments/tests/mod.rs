@@ -6,6 +6,7 @@ mod faults;
 mod files;
 mod history;
 mod kinds;
+mod losses;
 mod one_offs;
 mod outcomes;
 mod protection;

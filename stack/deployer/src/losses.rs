@@ -1,0 +1,66 @@
+//! Warns of what new specs take away although all their tasks run: host names, and data.
+
+use std::collections::BTreeSet;
+
+use skep_objects::{
+    https::plain_router_names,
+    https_route::{Claim, claims},
+    volumes::{is_per_task, mounts, spec_name},
+};
+use skep_proto::swarmkit::{Mount, ServiceSpec, mount::Type};
+
+use crate::content::listed;
+
+/// One warning for all addresses that the specs `before` serve, and none of those `after`.
+pub fn of_sites<'s>(
+    before: impl IntoIterator<Item = &'s ServiceSpec>,
+    after: impl IntoIterator<Item = &'s ServiceSpec>,
+) -> Option<String> {
+    let mut lost: BTreeSet<Claim> = before.into_iter().flat_map(addresses).collect();
+    for spec in after {
+        if lost.is_empty() {
+            break;
+        }
+        let kept = addresses(spec);
+        lost.retain(|old| !kept.iter().any(|new| new.covers(&old.name, &old.path)));
+    }
+    let lost: Vec<String> = lost.iter().map(Claim::to_string).collect();
+    (!lost.is_empty())
+        .then(|| format!("visitors can no longer reach {} after this change", listed(lost, ", ")))
+}
+
+/// One warning for each named volume that `old` writes to, and `new` does not mount.
+pub fn of_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let (service, kept) = (spec_name(new), mounts(new.task.as_deref()));
+    let mut warnings = Vec::new();
+    for mount in mounts(old.task.as_deref()) {
+        let Mount { source, target, .. } = mount;
+        let is_kept = kept.iter().any(|other| other.source == *source);
+        if is_kept || mount.readonly || !is_named_volume(mount) {
+            continue;
+        }
+        let successor = kept.iter().find(|other| other.target == *target && is_named_volume(other));
+        let effect = match successor {
+            Some(other) => {
+                format!("starts with an empty volume at {target}, unless {} exists", other.source)
+            }
+            None => format!("starts without its data at {target}"),
+        };
+        warnings.push(format!(
+            "service {service} {effect}; it no longer uses volume {source}, whose data is neither \
+             copied nor deleted"
+        ));
+    }
+    warnings
+}
+
+fn addresses(spec: &ServiceSpec) -> Vec<Claim> {
+    let of_routers = plain_router_names(spec).into_iter();
+    let mut all = claims(spec);
+    all.extend(of_routers.map(|name| Claim { name, path: String::new() }));
+    all
+}
+
+fn is_named_volume(mount: &Mount) -> bool {
+    mount.r#type() == Type::Volume && !is_per_task(mount)
+}

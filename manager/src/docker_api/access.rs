@@ -2,17 +2,14 @@
 
 use std::{
     fs, io,
-    os::{
-        fd::OwnedFd,
-        unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown},
-    },
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tokio::{
-    io::unix::AsyncFd,
+    net::unix::pipe::Receiver,
     time::{sleep, timeout},
 };
 use tracing::warn;
@@ -72,15 +69,15 @@ impl EngineAccess {
     /// Copies it whenever it changes. Never returns; safe to drop.
     pub async fn follow(mut self) {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC);
-        let events = events.ok().and_then(|events| AsyncFd::new(events).ok());
+        // It is no pipe, but is read like one.
+        let events = events.ok().and_then(|events| Receiver::from_owned_fd_unchecked(events).ok());
         loop {
-            let watched = events.as_ref().filter(|events| self.watch_folder(events.get_ref()));
+            let watched = events.as_ref().filter(|events| self.watch_folder(events));
             self.copy();
             if let Some(events) = watched
-                && let Ok(Ok(mut ready)) = timeout(WATCHED_INTERVAL, events.readable()).await
+                && let Ok(Ok(())) = timeout(WATCHED_INTERVAL, events.readable()).await
             {
-                while rustix::io::read(events.get_ref(), &mut [0; 4096]).is_ok() {}
-                ready.clear_ready();
+                while events.try_read(&mut [0; 4096]).is_ok_and(|bytes| bytes > 0) {}
                 self.copy();
             }
             sleep(POLL_INTERVAL).await;
@@ -88,7 +85,7 @@ impl EngineAccess {
     }
 
     /// Whether each change of the socket causes an event from now on.
-    fn watch_folder(&self, events: &OwnedFd) -> bool {
+    fn watch_folder(&self, events: &Receiver) -> bool {
         let changes = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB;
         let Some(folder) = self.engine.parent().filter(|_| !self.engine.is_symlink()) else {
             return false;

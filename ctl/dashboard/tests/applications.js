@@ -58,12 +58,21 @@ async function edit(page) {
   const text = await file.inputValue();
   assert.ok(text.startsWith(FILE) && text.includes('skep.https: Shop.example.org:8080'), text);
   assert.equal(await dialog.getByLabel(/^PASSWORD/).inputValue(), '');
+  assert.doesNotMatch(await dialog.innerText(), /have changed since/, 'the file has the only change');
+  await file.fill(text.replace('image:', 'imgae:'));
+  await dialog.getByLabel(/^PASSWORD/).fill('a');
+  await dialog.getByRole('button', { name: 'Review' }).click();
+  await dialog.locator('figure', { hasText: 'Line 4 of compose.yaml' }).getByText('imgae').waitFor();
+  await dialog.getByLabel(/^PASSWORD/).fill('');
   await file.fill(text.replace('1.27', '1.28'));
+  for (let count = 0; count < 3; count += 1) await page.keyboard.press('Escape');
+  await dialog.getByText('To discard your changes, press Cancel.').waitFor();
   await dialog.getByRole('button', { name: 'Review' }).click();
   await dialog.locator('.failure', { hasText: 'PASSWORD' }).waitFor();
   await dialog.getByLabel(/^PASSWORD/).fill(PASSWORD);
   await dialog.getByRole('button', { name: 'Review' }).click();
   await dialog.locator('.output', { hasText: 'nginx:1.28' }).waitFor();
+  assert.doesNotMatch(await dialog.innerText(), /have changed since/);
   assert.match(await dialog.locator('.changes del').innerText(), /^4- +image: nginx:1.27$/);
   await confirm(dialog);
   // The change of the form has become deployment 2.
@@ -71,6 +80,20 @@ async function edit(page) {
   const { Labels: labels, TaskTemplate: task } = web();
   assert.deepEqual(task.ContainerSpec.Env, [`PASSWORD=${PASSWORD}`]);
   assert.match(labels['skep.https'], /^Shop.example.org:8080/);
+}
+
+/** The window names the deployment, its images, and the host name that it lacks. @param {Page} page */
+async function previewRollback(page) {
+  await visit(page, '/stacks/shop');
+  await page.getByRole('row', { name: /^3 .* complete/ }).waitFor();
+  await page.getByRole('row', { name: /^2 .* recorded changes that were made without a deployment/ }).waitFor();
+  const dialog = await review(page, /^Roll back to it.* 1$/);
+  await dialog.getByText('This returns to deployment 1, and changes the image of shop_web to nginx:1.27.').waitFor();
+  await dialog.getByText('Visitors can no longer reach shop.example.org').waitFor();
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
+  await review(page, 'Roll back');
+  await dialog.getByText(/^skep stack rollback --detach --to=\d shop$/).waitFor();
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
 }
 
 /** @param {Page} page */
@@ -83,6 +106,27 @@ async function undo(page) {
   // Deployment 2 has no files of its own.
   await page.getByRole('button', { name: 'Edit', exact: true }).click();
   await page.getByText('the files of deployment 3').waitFor();
+  skep('stack', 'rollback', '--detach', '--to=3', 'shop');
+  await page.getByText('root has deployed number 6 since you opened this').waitFor();
+}
+
+/** No cell of a table is hidden or cut on a phone. @param {Page} page */
+async function narrowScreen(page) {
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 400, height: 800 });
+  for (const path of ['/stacks/shop', '/tasks', '/networks']) {
+    await visit(page, path);
+    await page.locator('tbody th').first().waitFor();
+    const lost = await page
+      .locator('tbody :is(th, td)')
+      .evaluateAll((cells) =>
+        cells
+          .filter((cell) => cell.textContent && (!cell.clientWidth || cell.scrollWidth > cell.clientWidth + 1))
+          .map((cell) => cell.textContent),
+      );
+    assert.deepEqual(lost, [], path);
+  }
+  if (size) await page.setViewportSize(size);
 }
 
 /** The URL reaches the managers, but neither the command line nor any page. @param {Page} page */
@@ -106,5 +150,5 @@ async function notifications(page) {
 
 /** Leaves the stack `shop`. @param {Page} page */
 export async function applicationLife(page) {
-  for (const step of [deploy, addName, edit, undo, notifications]) await step(page);
+  for (const step of [deploy, addName, edit, previewRollback, undo, narrowScreen, notifications]) await step(page);
 }

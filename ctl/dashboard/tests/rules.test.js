@@ -16,7 +16,8 @@ const { editable, pairChanges } = await import('../web/actions/action.js');
 const { envLine, missingNames } = await import('../web/actions/editor.js');
 const { changedLines } = await import('../web/text-difference.js');
 const { decodeText } = await import('../web/files.js');
-const { withoutValues } = await import('../web/preview.js');
+const { causeOf, recentFailures } = await import('../web/failures.js');
+const { inWordsOf, withoutValues } = await import('../web/preview.js');
 const { access } = await import('../web/session.js');
 const { keyText, pasteText } = await import('../web/terminal-keys.js');
 const { connection } = await import('../web/live.js');
@@ -127,6 +128,51 @@ test('one crash is one problem with its remedies, and a service that starts is n
   };
   assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Show service']);
   assert.deepEqual(remedies('view'), ['Show service']);
+});
+
+test('after a failed deployment, the problem of a service has its cause and the rollback of the stack', () => {
+  access.permissions = [['operate', '']];
+  const object = { kind: 'service', id: 's1', name: 'shop_web' };
+  const detail = 'service shop_web: update paused due to failure or early termination of task t1: no such image';
+  const finding = { ...FINDING, kind: 'service-update', title: 'paused', detail, objects: [object] };
+  const problemAfter = (/** @type {string} */ state) => {
+    fill({
+      service: { s1: { ...SERVICE, name: 'shop_web', stack: 'shop' } },
+      deployment: { d2: { stack: 'shop', number: 2, state } },
+      finding: { all: [{ ...finding, actions: [{ kind: 'roll-back-service', object }] }] },
+    });
+    return problems()[0];
+  };
+  assert.equal(problemAfter('failed').cause, 'No such image');
+  assert.equal(problemAfter('failed').remedies?.[0].action?.title, 'Roll stack shop back');
+  assert.equal(problemAfter('complete').remedies?.[0].action?.title, 'Roll shop_web back');
+  assert.equal(causeOf(detail.replace(': ', ': update paused: ')), 'service shop_web: no such image');
+});
+
+test('advice does not announce a command that is not offered', () => {
+  const actions = [{ kind: 'cancel-volume-operation', skep_args: ['volume', 'cancel', 'data'] }];
+  const adviceFor = (/** @type {string} */ permission) => {
+    access.permissions = [[permission, '']];
+    fill({ finding: { all: [{ ...FINDING, kind: 'a', title: 'a', advice: 'They wait. To start them:', actions }] } });
+    return problems()[0].advice;
+  };
+  assert.equal(adviceFor('deploy'), 'They wait.');
+  assert.equal(adviceFor('administer'), 'They wait. To start them, press "Stop the operation".');
+});
+
+test('only recent failures of the present spec count', () => {
+  const failed = (/** @type {number} */ age, version = 2) => ['s1', 1, 'n1', 704, 640, Date.now() - age, version];
+  fill({ task: { new: failed(1_000), old: failed(3_600_000), replaced: failed(1_000, 1) } });
+  assert.deepEqual(
+    recentFailures(/** @type {any} */ ({ id: 's1', version: 2 })).map(({ id }) => id),
+    ['new'],
+  );
+});
+
+test('a message names the field of the form instead of its option', () => {
+  const action = /** @type {any} */ ({ fields: [{ flag: '--prune', label: 'Remove' }], omits: /^known/ });
+  const { err } = inWordsOf(action, { code: 0, out: '', err: "known\nuse --prune, --other or 'skep up --prune'" });
+  assert.equal(err, `use "Remove", --other or 'skep up --prune'`);
 });
 
 test('a swarm with a repository needs no folders for backups', () => {

@@ -53,6 +53,15 @@ const AGE_MIN = 2_000;
 /** @type {Map<string, Answer>} */
 const answers = new Map();
 
+/** How many commands of this page may have changed the swarm. */
+let changeCount = 0;
+
+/** After a change, no answer is current, also if it is still on its way. */
+export function expireAnswers() {
+  changeCount += 1;
+  for (const answer of answers.values()) Object.assign(answer, { version: undefined, askedAt: 0 });
+}
+
 /** What lists print: an object on each line. @param {string} text */
 export const jsonLines = (text) =>
   text
@@ -93,9 +102,10 @@ export function ask(words, version, read = JSON.parse) {
  */
 async function fill(answer, words, version, read) {
   answer.askedAt = Date.now();
+  const countBefore = changeCount;
   const { code, out, err } = await run(words);
   answer.isAsked = false;
-  answer.version = version;
+  if (countBefore === changeCount) answer.version = version;
   [answer.error, answer.warnings] = code === 0 ? ['', err] : [err, ''];
   if (code === 0) answer.value = read(out);
   redraw();

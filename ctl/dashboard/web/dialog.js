@@ -4,18 +4,27 @@
 /** @import {Printed} from './command.js' */
 /** @import {Form} from './fields.js' */
 
-import { line, run } from './command.js';
+import { expireAnswers, line, run } from './command.js';
 import { h } from './dom.js';
 import { fieldViews } from './fields.js';
 import { redraw } from './frame.js';
 import { glyph, icon } from './icons.js';
-import { dryRun, hasFailed, printedView, warning, warningsOf, withoutValues } from './preview.js';
+import {
+  dryRun,
+  hasFailed,
+  inWordsOf,
+  printedView,
+  quotedLine,
+  warning,
+  warningsOf,
+  withoutValues,
+} from './preview.js';
 import { go } from './route.js';
 
 /**
  * Only a reviewed command can be confirmed. `edits` counts the changes, so that the dry run of older values is dropped.
  * @typedef {Form & {action: Action, state: 'edits' | 'checks' | 'reviewed' | 'runs' | 'done', edits: number,
- *   printed: Printed | null, showsValues: boolean}} Dialog
+ *   printed: Printed | null, showsValues: boolean, refusedEscape: boolean}} Dialog
  */
 
 /** @type {Dialog | null} */
@@ -55,8 +64,10 @@ export async function openAction(offered) {
     edits: 0,
     printed: null,
     showsValues: false,
+    refusedEscape: false,
     changed(isComplete) {
       dialog.edits += 1;
+      dialog.refusedEscape = false;
       enter(dialog, previewOf(dialog) ? 'edits' : 'reviewed', null);
       return isComplete && isFilledIn(dialog) ? review(dialog) : undefined;
     },
@@ -75,8 +86,16 @@ function enter(dialog, state, printed) {
   redraw();
 }
 
+/** @param {import('./actions/action.js').Field} field */
+const isEditor = ({ type }) => type === 'lines' || type === 'document';
 /** @param {Action} action */
-const hasEditor = (action) => action.fields?.some(({ type }) => type === 'lines' || type === 'document');
+const hasEditor = (action) => action.fields?.some(isEditor);
+/** @param {Dialog} dialog */
+const isSent = ({ state }) => state === 'runs' || state === 'done';
+/** @param {Dialog} dialog */
+const hasUnsentText = (dialog) =>
+  !isSent(dialog) &&
+  dialog.action.fields?.some((field) => isEditor(field) && dialog.values[field.name] !== field.value);
 /** @param {Dialog} dialog */
 const isFilledIn = ({ action, values }) =>
   (action.fields ?? []).every(({ name, type, optional }) => optional || type === 'checkbox' || values[name].trim());
@@ -98,7 +117,7 @@ async function review(dialog) {
   const [words, edits] = [previewOf(dialog), dialog.edits];
   if (!words) return;
   enter(dialog, 'checks', null);
-  const printed = await run(words, filesOf(dialog));
+  const printed = inWordsOf(dialog.action, await run(words, filesOf(dialog)));
   if (edits === dialog.edits) enter(dialog, hasFailed(printed) ? 'edits' : 'reviewed', printed);
 }
 
@@ -107,7 +126,8 @@ async function confirm(dialog) {
   const { action, values, printed: preview } = dialog;
   const words = wordsOf(dialog);
   enter(dialog, 'runs', preview);
-  const printed = await run(words, filesOf(dialog));
+  const printed = inWordsOf(action, await run(words, filesOf(dialog)));
+  expireAnswers();
   const isNews = (/** @type {string} */ text) => !preview || !warningsOf(preview).includes(text);
   const mustBeRead = hasFailed(printed) || action.showsOutput || warningsOf(printed).some(isNews);
   // The window may have been closed meanwhile.
@@ -124,6 +144,25 @@ async function confirm(dialog) {
 function close() {
   open = null;
   redraw();
+}
+
+/** Escape does not discard text. If the browser closes the window anyway, the next drawing opens it. @param {Event} event */
+function dismiss(event) {
+  // A file input has the event `cancel` too.
+  if (event.target !== event.currentTarget) return;
+  if (open && hasUnsentText(open)) {
+    event.preventDefault();
+    open.refusedEscape = true;
+    redraw();
+  } else close();
+}
+
+/** What must be read before a button is pressed. @param {Dialog} dialog */
+function lastWarnings(dialog) {
+  const { action, values, refusedEscape } = dialog;
+  const texts = [action.warns?.(trimmed(action, values)), refusedEscape && 'To discard your changes, press Cancel.'];
+  const views = isSent(dialog) ? [] : texts.flatMap((text) => (text ? warning(text) : []));
+  return views.length > 0 && h('div.last-warnings', { key: 'warnings', role: 'status' }, views);
 }
 
 /** @param {Dialog} dialog */
@@ -170,7 +209,7 @@ export const rowActions = (actions) =>
  */
 export const actionsColumn = (rows, actionsOf, width) =>
   rows.some((row) => actionsOf(row).length)
-    ? [{ name: 'Actions', rank: 1, width, cell: (row) => rowActions(actionsOf(row)) }]
+    ? [{ name: 'Actions', width, cell: (row) => rowActions(actionsOf(row)) }]
     : [];
 
 /** A command with a button that copies it. @param {string[]} words */
@@ -231,7 +270,7 @@ export function actionDialog() {
       class: action.isWide ? 'wide' : null,
       ref: showModal,
       'aria-labelledby': 'action-title',
-      on: { close },
+      on: { cancel: dismiss, close: dismiss },
     },
     h(
       'form',
@@ -251,8 +290,9 @@ export function actionDialog() {
           { key: 'printed', role: 'status', ref: scrollOnce },
           state !== 'done' && action.changes?.(values),
           printedView(printed, showsValues),
+          hasFailed(printed) && quotedLine(printed.err, filesOf(open) ?? {}),
         ),
-      h('div.buttons', { key: 'buttons' }, buttons(open)),
+      h('div.buttons', { key: 'buttons' }, lastWarnings(open), buttons(open)),
     ),
   );
 }

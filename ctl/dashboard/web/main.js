@@ -49,6 +49,8 @@ function draw() {
 }
 
 drawWith(draw);
+// A canvas does not follow the theme by itself.
+matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redraw);
 followLinks();
 listenToKeys();
 const secret = location.hash.slice(1);

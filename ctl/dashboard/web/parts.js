@@ -52,8 +52,8 @@ export const facts = (pairs) =>
       ),
   );
 
-/** A text of users in a cell that may cut it off. @param {string} text */
-export const whole = (text) => h('bdi', { title: text }, text);
+/** A text of users in a cell. @param {string} text */
+export const whole = (text) => h('bdi', null, text);
 
 /** @param {...Child} text */
 export const nothing = (...text) => h('p.nothing', null, ...text);

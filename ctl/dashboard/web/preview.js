@@ -1,5 +1,6 @@
 // What a command would do, and how its output is shown.
 
+/** @import {Action} from './actions/action.js' */
 /** @import {Printed} from './command.js' */
 
 import { h } from './dom.js';
@@ -37,6 +38,35 @@ export const hasFailed = ({ code }) => code !== 0 && code !== EXIT_CHANGES;
 export const warningsOf = ({ out, err }) => [
   ...new Set(`${err}\n${out}`.split('\n').filter((line) => WARNING.test(line))),
 ];
+
+/** A form has fields where a terminal has options. @param {Action} action @param {Printed} printed @returns {Printed} */
+export function inWordsOf({ fields = [], omits }, printed) {
+  const labels = new Map(fields.map(({ flag, label }) => [flag, `"${label}"`]));
+  const lines = printed.err.split('\n').filter((line) => !omits?.test(line));
+  // What stands in quotes is a command.
+  const err = lines.join('\n').replace(/'skep [^']*'|--[a-z-]+/g, (found) => labels.get(found) ?? found);
+  return { ...printed, err };
+}
+
+/**
+ * The line that an error names as `FILE:NUMBER`, because a text field has no line numbers.
+ * @param {string} error
+ * @param {Record<string, string | Uint8Array>} files
+ */
+export function quotedLine(error, files) {
+  const places = [...error.matchAll(/([^\s:]+):(\d+)/g)];
+  const [, name, number] = places.find(([, file]) => typeof files[file] === 'string') ?? [];
+  const text = name && String(files[name]).split(/\r?\n/)[Number(number) - 1];
+  return (
+    text &&
+    h(
+      'figure.changes',
+      null,
+      h('figcaption', null, `Line ${number} of `, h('bdi', null, name)),
+      h('pre', { tabindex: '0' }, h('del', null, h('i', null, number), text)),
+    )
+  );
+}
 
 /** @param {string} text */
 export const withoutValues = (text) => text.replace(VARIABLE, '$1••••••');

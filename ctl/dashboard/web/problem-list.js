@@ -23,12 +23,19 @@ const details = (texts) =>
   );
 
 /** @param {Problem} problem */
-const problemLine = ({ key, level, href, title, advice, details: texts = [], remedies }) =>
+const problemLine = ({ key, level, href, title, cause, advice, details: texts = [], remedies }) =>
   h(
     `li.${level}`,
     { key },
     glyph(level),
-    h('div', null, h('a', { href }, h('bdi', null, title)), advice && h('p', null, advice), details(texts)),
+    h(
+      'div',
+      null,
+      h('a', { href }, h('bdi', null, title)),
+      cause && h('p.cause.clamped', null, cause),
+      advice && h('p', null, advice),
+      details(texts),
+    ),
     h('div.remedies', null, remedies?.map(remedyView)),
   );
 

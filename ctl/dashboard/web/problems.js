@@ -7,18 +7,20 @@
 /** @import {Finding, FindingObject, Service} from './types.js' */
 
 import { nodeActions } from './actions/nodes.js';
+import { siteActions } from './actions/sites.js';
+import { causeOf } from './failures.js';
 import { serviceHealth, takesTasks } from './health.js';
 import { remedy, serviceButton } from './remedies.js';
 import { path } from './route.js';
-import { usedBy } from './stacks.js';
+import { sitesOf, usedBy } from './stacks.js';
 import { computed, grouped, swarm } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
 
 /**
  * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
- * `advice` is the remedy as a sentence, and `details` are shown on request.
- * @typedef {{key: string, level: string, title: string, advice: string, details?: string[], href: string, kind?: string,
- *   objects?: FindingObject[], remedies?: Remedy[]}} Problem
+ * `cause` is the error in short, `advice` is the remedy as a sentence, and `details` are shown on request.
+ * @typedef {{key: string, level: string, title: string, cause?: string, advice: string, details?: string[], href: string,
+ *   kind?: string, objects?: FindingObject[], remedies?: Remedy[]}} Problem
  * @typedef {(tables: Tables) => Problem[]} Rule
  */
 
@@ -26,7 +28,7 @@ import { RUNNING, capitalized } from './words.js';
 const SINGLE_MAX = 4;
 
 /** The findings about the tasks of one service are one problem. */
-const SYMPTOMS = ['service-update', 'service-failures', 'sticky-slots', 'service-replicas'];
+export const SYMPTOMS = ['service-update', 'service-failures', 'sticky-slots', 'service-replicas'];
 
 /** The page for each kind of finding. @type {[RegExp, string][]} */
 const PAGES = [
@@ -65,6 +67,20 @@ function stickyRemedies(service) {
   ];
 }
 
+/** The status 502 usually means a wrong port. @param {Service} service @returns {Remedy[]} */
+function portRemedies(service) {
+  const site = sitesOf([service]).find(({ text }) => text.endsWith('502'));
+  const action = site && siteActions(site).find(({ name }) => name === 'Edit port');
+  return action ? [{ name: action.name, action }] : [];
+}
+
+/** In a terminal, commands follow the colon. Here a button does, or nothing. @param {string} advice @param {Remedy[]} remedies */
+function withoutColon(advice, remedies) {
+  const button = remedies.find(({ action }) => action);
+  const completed = (/** @type {string} */ start) => (button ? `${start.slice(0, -1)}, press "${button.name}".` : '');
+  return advice.replace(/ To [^.,]*:$/, completed).replace(/:$/, '.');
+}
+
 /** The detail as a sentence. It may start with a name, which keeps its case. @param {Finding} finding */
 function sentence({ detail, objects }) {
   const startsWithName = objects.some(({ name }) => name && detail.startsWith(name));
@@ -79,16 +95,18 @@ function problem(key, group, tables) {
   const remedies = [
     ...group.flatMap((finding) => finding.actions).flatMap(remedy),
     ...(service && first.kind === 'sticky-slots' ? stickyRemedies(service) : []),
+    ...(service && first.kind === 'site-down' ? portRemedies(service) : []),
   ];
   const details = group.map(sentence);
   // If the advice only names a guide, the detail says what to do.
-  const advice = first.advice.startsWith('See docs/') ? (details.shift() ?? '') : first.advice.replace(/:$/, '.');
+  const advice = first.advice.startsWith('See docs/') ? (details.shift() ?? '') : withoutColon(first.advice, remedies);
   return {
     key,
     kind: first.kind,
     objects: group.flatMap((finding) => finding.objects),
     level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
     title: name ? `${name}: ${first.title}` : capitalized(first.title),
+    cause: first.kind === 'service-update' ? capitalized(causeOf(first.detail).replace(/^service \S+ /, '')) : '',
     advice,
     details,
     href: target(first, tables),

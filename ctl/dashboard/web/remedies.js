@@ -5,8 +5,10 @@
 
 import { takesChanges } from './actions/action.js';
 import { serviceActions } from './actions/services.js';
+import { stackActions } from './actions/stacks.js';
 import { path } from './route.js';
 import { may } from './session.js';
+import { hasFailedDeployment } from './stacks.js';
 import { find, swarm } from './swarm.js';
 
 /**
@@ -31,6 +33,13 @@ const forService =
 
 /** @param {string} name */
 const serviceAction = (name) => forService((service) => serviceButton(service, name));
+
+/** Only the rollback of the stack settles a failed deployment. @param {Service} service @returns {Remedy[]} */
+function rollBack(service) {
+  const ofStack = hasFailedDeployment(service.stack) ? stackActions(service.stack) : [];
+  const action = ofStack.find(({ name }) => name === 'Roll back');
+  return action ? [{ name: action.name, action }] : serviceButton(service, 'Roll back');
+}
 
 /** @param {string} name @param {string} page @returns {Offer} */
 const link = (name, page) => () => [{ name, href: path(page) }];
@@ -74,7 +83,7 @@ const OFFERS = new Map(
     'show-logs': forService(({ id, stack }) =>
       may('logs', stack) ? [{ name: 'Logs', href: path('logs', '', { service: id }) }] : [],
     ),
-    'roll-back-service': serviceAction('Roll back'),
+    'roll-back-service': forService(rollBack),
     'promote-canary': serviceAction('Promote'),
     'abort-canary': serviceAction('Abort'),
     'restart-service': serviceAction('Restart'),

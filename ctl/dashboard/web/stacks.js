@@ -29,6 +29,12 @@ export const stacks = computed((tables) => {
   return [...new Set([...groups.keys(), ...deployments.keys()])].map(stack).sort(byName);
 });
 
+/** The oldest first. @param {string} stack */
+export const deploymentsOf = (stack) => stacks().find(({ name }) => name === stack)?.deployments ?? [];
+
+/** Whether the last deployment of the stack has failed. @param {string} stack */
+export const hasFailedDeployment = (stack) => deploymentsOf(stack).at(-1)?.state === 'failed';
+
 export const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued' || state === 'started';
 
 /** The worst state of its services and sites, or else that of its last deployment. @param {Stack} stack */

@@ -9,32 +9,49 @@ import { nothing } from './parts.js';
 import { number, plural } from './words.js';
 
 /**
- * `rank` is how important a column is on a small screen: 1 always stays, 3 goes first. `sort` gives what it is sorted by.
+ * A minor column is left out on screens of medium width. On narrow ones, the cells of a row are stacked, and all are
+ * shown. `sort` gives what it is sorted by.
  * @template T
- * @typedef {{name: string, rank?: 1 | 2 | 3, width?: string, isNumber?: boolean, cell: (row: T) => Child,
+ * @typedef {{name: string, isMinor?: boolean, width?: string, isNumber?: boolean, cell: (row: T) => Child,
  *   sort?: (row: T) => string | number}} Column
  */
 
-/** As in `parts.css`. */
+/** Of a row that has not been drawn yet; as in `parts.css` for one line. */
 const ROW_HEIGHT = 34;
 /** Rows above and below the screen, for scrolling. */
 const MARGIN = 12;
-/** Without a document to measure, the first rows are drawn. */
+/** Without a document to measure, the first rows are drawn. A table with no more rows is always drawn whole. */
 const FIRST_ROWS = 40;
 
-/** Where each table was drawn last. @type {Map<string, HTMLElement>} */
-const bodies = new Map();
+/** Where each table was drawn last, and the heights of the rows that it has had. @type {Map<string, {body: HTMLElement, heights: number[]}>} */
+const drawn = new Map();
 
 addEventListener('scroll', redraw, { passive: true });
 addEventListener('resize', redraw);
 
-/** Which rows can be seen. @param {string} name @param {number} count */
+/** @param {string} name @param {HTMLElement} body */
+function remember(name, body) {
+  if (drawn.get(name)?.body !== body) drawn.set(name, { body, heights: [] });
+}
+
+/** Which rows are drawn, and the heights of the others above and below them. @param {string} name @param {number} count */
 function visible(name, count) {
-  const body = bodies.get(name);
-  if (!body?.isConnected) return { first: 0, last: Math.min(count, FIRST_ROWS) };
-  const top = -body.getBoundingClientRect().top / ROW_HEIGHT;
-  const first = Math.max(0, Math.min(count, Math.floor(top)) - MARGIN);
-  return { first, last: Math.min(count, Math.max(0, Math.ceil(top + innerHeight / ROW_HEIGHT)) + MARGIN) };
+  const { body, heights = [] } = drawn.get(name) ?? {};
+  let [first, last] = [0, Math.min(count, FIRST_ROWS)];
+  const heightOf = (/** @type {number} */ index) => heights[index] ?? ROW_HEIGHT;
+  if (body?.isConnected && count > FIRST_ROWS) {
+    for (const row of body.querySelectorAll('[aria-rowindex]'))
+      heights[Number(row.getAttribute('aria-rowindex')) - 2] = row.getBoundingClientRect().height;
+    let [index, top] = [0, body.getBoundingClientRect().top];
+    while (index < count && top + heightOf(index) < 0) top += heightOf(index++);
+    first = Math.max(0, index - MARGIN);
+    while (index < count && top < innerHeight) top += heightOf(index++);
+    last = Math.min(count, index + MARGIN);
+  }
+  let [above, below] = [0, 0];
+  for (let index = 0; index < first; index += 1) above += heightOf(index);
+  for (let index = last; index < count; index += 1) below += heightOf(index);
+  return { first, last, above, below };
 }
 
 /**
@@ -50,19 +67,18 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
   const [by, isDown] = chosen('sort').startsWith('-') ? [chosen('sort').slice(1), true] : [chosen('sort'), false];
   const sorted = columns.find((column) => column.name === by && column.sort);
   if (sorted?.sort) rows = sortedBy(rows, sorted.sort, isDown, chosen('sort'));
-  const { first, last } = visible(name, rows.length);
-  const space = (/** @type {string} */ key, /** @type {number} */ count) =>
-    count > 0 &&
+  const { first, last, above, below } = visible(name, rows.length);
+  const space = (/** @type {string} */ key, /** @type {number} */ height) =>
+    height > 0 &&
     h(
       'tr.space',
       { key, 'aria-hidden': 'true' },
-      h('td', { colspan: columns.length, style: { height: `${count * ROW_HEIGHT}px` } }),
+      h('td', { colspan: columns.length, style: { height: `${height}px` } }),
     );
   const classes = (/** @type {Column<T>} */ column) =>
-    `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}${column.width?.endsWith('px') ? ' fixed' : ''}`;
+    [column.isMinor && 'minor', column.isNumber && 'number'].filter(Boolean).join(' ') || null;
   return h(
-    'table',
-    // All rows of a short table are always drawn, so they may be of any height.
+    'table.rows',
     { key: name, class: rows.length <= MARGIN ? 'short' : null, 'aria-label': name, 'aria-rowcount': rows.length + 1 },
     h(
       'thead',
@@ -91,8 +107,8 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
     ),
     h(
       'tbody',
-      { ref: (element) => bodies.set(name, element) },
-      space('above', first),
+      { ref: (element) => remember(name, element) },
+      space('above', above),
       rows.slice(first, last).map((row, index) =>
         h(
           'tr',
@@ -100,19 +116,16 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
           columns.map((column, place) =>
             h(
               place ? 'td' : 'th',
-              { key: column.name, scope: place ? null : 'row', class: classes(column) },
-              titled(column.cell(row)),
+              { key: column.name, scope: place ? null : 'row', class: classes(column), 'data-name': column.name },
+              column.cell(row),
             ),
           ),
         ),
       ),
-      space('below', rows.length - last),
+      space('below', below),
     ),
   );
 }
-
-/** A cell may cut its text off. @param {Child} cell */
-const titled = (cell) => (typeof cell === 'string' ? h('span', { title: cell }, cell) : cell);
 
 /** Rows that were sorted before, so that scrolling does not sort them again. @type {WeakMap<object, {by: string, rows: any[]}>} */
 const known = new WeakMap();

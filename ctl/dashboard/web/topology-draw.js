@@ -148,9 +148,7 @@ function drawTiles(context, layout, cells, colours, view, isDark, font) {
   const listOf = (/** @type {Task} */ task, /** @type {string} */ level) => {
     const shape = SHAPES[level] ?? 'dot';
     if (view.byService) return placesOf(`${shape} hsl(${hueOf(task.service)} ${isDark ? '42% 58%' : '52% 52%'})`);
-    return placesOf(
-      `${shape} ${colours[`fill-${isTroubled(task) && level !== 'ok' ? 'bad' : level}`] ?? colours['fill-off']}`,
-    );
+    return placesOf(`${shape} ${colours[`fill-${isTroubled(task) ? 'bad' : level}`] ?? colours['fill-off']}`);
   };
   /** The lists of a service by level: there are many tasks, and few of these. @type {Map<string, Record<string, number[]>>} */
   const lists = new Map();

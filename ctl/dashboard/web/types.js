@@ -38,7 +38,8 @@
  *   objects: FindingObject[], actions: FindingAction[]}} Finding
  *
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
- *   last_backup: number | null, status: string, node_id: string, is_busy: boolean, backup_jobs: string[]}} Volume
+ *   last_backup: number | null, restored: number, status: string, node_id: string, is_busy: boolean,
+ *   backup_jobs: string[]}} Volume
  * @typedef {{id: string, name: string, driver: string, nodes: string[], size: number | null, services: string[],
  *   status: string, problem: string}} ClusterVolume
  * @typedef {{id: string, name: string, every: number | null, newest: number, size: number}} BackupSchedule

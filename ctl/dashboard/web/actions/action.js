@@ -9,19 +9,22 @@ import { swarm } from '../swarm.js';
 /**
  * A value that a person enters. `type` is that of an input, or `select`, `lines`, `document` for lines that can be
  * loaded from a file, or `files`. A checkbox that is not set has an empty value. Fields with a `group` are folded away.
- * `texts` are shown for the `options`. Narrow fields stand side by side.
+ * `texts` are shown for the `options`. Narrow fields stand side by side. Where a message names the command's `flag`, the
+ * window shows the field's label.
  * @typedef {{name: string, label: string, type: string, value: string, optional?: boolean, hint?: string,
- *   options?: string[], texts?: string[], group?: string, rows?: number, isNarrow?: boolean}} Field
+ *   options?: string[], texts?: string[], group?: string, rows?: number, isNarrow?: boolean, flag?: string}} Field
  * @typedef {Record<string, string>} Values
  *
  * `destroys` says what is lost, and `note` what happens otherwise. `prepare` reads what the window needs and returns the
  * action that it shows; it may throw. `files` are sent with the command. `changes` is shown above the dry run. After a
- * success, `done` is called, and `next` is the page.
+ * success, `done` is called, and `next` is the page. `warns` is asked at each drawing, and stands beside the buttons.
+ * `omits` matches the lines of the command's messages that the window says in its own words.
  * @typedef {Record<string, Uint8Array>} Uploads
  * @typedef {{name: string, title: string, fields?: Field[], words: (values: Values, uploads?: Uploads) => string[],
  *   destroys?: string, note?: string, prepare?: () => Promise<Action>,
  *   files?: (values: Values, uploads: Uploads) => Record<string, string | Uint8Array>,
  *   changes?: (values: Values) => import('../dom.js').Child, isWide?: boolean, showsOutput?: boolean,
+ *   warns?: (values: Values) => string, omits?: RegExp,
  *   done?: (values: Values) => void, next?: (values: Values) => string}} Action
  */
 

@@ -4,6 +4,7 @@
 
 import { base64 } from '../files.js';
 import { path } from '../route.js';
+import { stacks } from '../stacks.js';
 import { deploysSomewhere, flag, stackField } from './action.js';
 
 /** As `docker login` names it. */
@@ -23,6 +24,7 @@ export const PRUNE_FIELD = {
   label: 'Remove services that are not in the file',
   type: 'checkbox',
   value: '',
+  flag: '--prune',
 };
 
 /** The upload that `--with-registry-auth` reads. @param {Values} values @returns {Values} */
@@ -46,6 +48,10 @@ export function deployAction(name) {
       { ...more, name: 'others', label: 'Files that it names', hint: 'configs, secrets, env_file', type: 'files' },
       ...LOGIN_FIELDS,
     ],
+    warns: ({ stack }) =>
+      stacks().some((one) => one.name === stack)
+        ? `Stack ${stack} exists, and this file replaces its settings. To start from its present file, press Edit on its page.`
+        : '',
     words: ({ stack, prune, password }) => [
       'stack',
       'deploy',

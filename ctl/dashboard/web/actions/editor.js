@@ -4,7 +4,8 @@
 /** @import {Action, Field, Values} from './action.js' */
 
 import { run } from '../command.js';
-import { PROXY, nameInFile, stacks } from '../stacks.js';
+import { hasFailed } from '../preview.js';
+import { PROXY, deploymentsOf, isUnfinished, nameInFile } from '../stacks.js';
 import { find, swarm } from '../swarm.js';
 import { textDifference } from '../text-difference.js';
 import { capitalized } from '../words.js';
@@ -20,6 +21,12 @@ import { entriesOf } from './sites.js';
 
 /** The upload with the variables. A project may have a `.env` of its own. */
 const VARIABLES_FILE = 'variables.env';
+
+/** The command's warning about the kept files. The editor knows more: what it has added, and when it was opened. */
+const CHANGED_WARNING = /^Warning: the services of \S+ have changed since deployment/;
+
+/** The lines of a dry run that only take a host name from a service. */
+const NAME_CHANGE = /^~ service |^ +[-~] (Labels\.skep\.https: |TaskTemplate\.Networks: .*"skep-proxy")/;
 
 /** The variables of the last edit of each stack, so that a correction needs no second typing. They end with the page. */
 const typed = /** @type {Map<string, Values>} */ (new Map());
@@ -134,23 +141,55 @@ function variablesOf(kept, values) {
   return [values.env, ...given.map((name) => envLine(name, values[`variable ${name}`]))].join('\n').trim();
 }
 
-/** @param {string} stack @param {Kept} kept @returns {Action} */
-function editAction(stack, kept) {
+/** Whether the stack differs from a deployment only by host names. @param {string} stack @param {number} number */
+async function hasOnlyNewNames(stack, number) {
+  const printed = await run(['stack', 'rollback', '--dry-run', `--to=${number}`, stack]);
+  const changes = printed.out.split('\n').filter((line) => /^ *[-+~] /.test(line));
+  return !hasFailed(printed) && changes.every((line) => NAME_CHANGE.test(line));
+}
+
+/**
+ * A function that says what others have changed from now on.
+ * @param {string} stack
+ * @param {Kept} kept
+ * @param {Service[]} services
+ */
+function watchOthers(stack, kept, services) {
+  const known = Math.max(kept.Deployment, deploymentsOf(stack).at(-1)?.number ?? 0);
+  // A deployment that still runs changes the services itself.
+  const watched = deploymentsOf(stack).some(isUnfinished) ? [] : services;
+  const effect = 'since you opened this. Deploying undoes that change, unless your files have it too.';
+  return () => {
+    const last = deploymentsOf(stack).at(-1);
+    if (last && last.number > known) return `${last.author || 'root'} has deployed number ${last.number} ${effect}`;
+    const changed = watched.find(({ id, version }) => swarm.tables.service.get(id)?.version !== version);
+    return changed ? `Service ${changed.name} has changed ${effect}` : '';
+  };
+}
+
+/** @param {string} stack @param {Kept} kept @returns {Promise<Action>} */
+async function editAction(stack, kept) {
   const services = [...swarm.tables.service.values()].filter((service) => service.stack === stack);
+  const warns = watchOthers(stack, kept, services);
   const addition = kept.ChangedSince ? missingNames(kept, services) : '';
+  const lacksChanges = kept.ChangedSince && !(addition && (await hasOnlyNewNames(stack, kept.Deployment)));
+  const state = deploymentsOf(stack).find(({ number }) => number === kept.Deployment)?.state ?? '';
+  const outcome = { failed: ', which has failed', cancelled: ', which was cancelled' }[state] ?? '';
   return {
     name: 'Deploy',
     title: `Edit stack ${stack}`,
     isWide: true,
     note: [
-      `These are the files of deployment ${kept.Deployment}.`,
+      `These are the files of deployment ${kept.Deployment}${outcome}.`,
       kept.Variables.length && 'The values of variables are not kept, so enter them again.',
       kept.Reused.length && 'Its secrets and configs stay as they are.',
       addition && 'Host names that were set in another way are now at the end of the file.',
-      kept.ChangedSince && 'The services have changed since then, and deploying undoes what the files do not have.',
+      lacksChanges && 'The services have changed since then, and deploying undoes what the files do not have.',
     ]
       .filter(Boolean)
       .join(' '),
+    warns,
+    omits: CHANGED_WARNING,
     fields: fieldsOf(kept, addition, typed.get(stack) ?? {}),
     words: (values, uploads) => [
       'stack',
@@ -179,8 +218,7 @@ export async function openEditor(stack) {
   const { code, out, err } = await read();
   if (code === 0) return editAction(stack, JSON.parse(out));
   // A rollback to changes that were made in a form has no files, but the deployment before them has.
-  const deployments = stacks().find(({ name }) => name === stack)?.deployments ?? [];
-  for (const { number, state } of deployments.slice(0, -1).reverse()) {
+  for (const { number, state } of deploymentsOf(stack).slice(0, -1).reverse()) {
     const earlier = state === 'complete' && (await read(`--deployment=${number}`));
     if (earlier && earlier.code === 0) return editAction(stack, JSON.parse(earlier.out));
   }

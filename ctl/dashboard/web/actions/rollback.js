@@ -3,6 +3,7 @@
 /** @import {Action} from './action.js' */
 
 import { run } from '../command.js';
+import { causeOf } from '../failures.js';
 import { hasFailed } from '../preview.js';
 import { deploymentsOf } from '../stacks.js';
 import { ago } from '../words.js';
@@ -30,15 +31,12 @@ export async function openRollback(stack, wanted) {
   if (hasFailed(printed)) throw new Error(printed.err);
   const [summary, found] = SUMMARY.exec(printed.err) ?? [];
   const number = wanted ?? Number(found);
-  const state = deploymentsOf(stack).find((deployment) => deployment.number === number)?.state;
+  const error = deploymentsOf(stack).find((deployment) => deployment.number === wanted)?.error;
   return {
     name: 'Roll back',
     title: `Roll stack ${stack} back${number ? ` to deployment ${number}` : ''}`,
     note: [summary, origin(stack, number), 'The data in volumes stays as it is.'].filter(Boolean).join(' '),
-    warns: () =>
-      wanted && (state === 'failed' || state === 'cancelled')
-        ? `Deployment ${number} did not succeed, so its settings may not work.`
-        : '',
+    warns: () => (error ? `Deployment ${number} is not known to work: ${causeOf(error)}` : ''),
     omits: SUMMARY,
     words: () => ['stack', 'rollback', '--detach', ...to(number), stack],
   };

@@ -4,6 +4,7 @@
 /** @import {Action} from './action.js' */
 
 import { canaryStep, isScheduled } from '../health.js';
+import { hasFailedDeployment } from '../stacks.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { RUNNING } from '../words.js';
 import { called, editable, mayDeploy, offered, option, pairChanges, takesChanges } from './action.js';
@@ -102,6 +103,10 @@ export function serviceActions(service) {
       name: 'Roll back',
       title: `Roll ${service.name} back`,
       note: `It gets the settings from before its last update. ${effect(service)}`,
+      warns: () =>
+        hasFailedDeployment(service.stack)
+          ? `The last deployment of stack ${service.stack} has failed. To undo all of it, roll back on the page of the stack.`
+          : '',
       words: () => ['service', 'rollback', '--detach', name],
     });
   }

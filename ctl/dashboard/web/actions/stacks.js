@@ -7,6 +7,7 @@ import { may } from '../session.js';
 import { swarm } from '../swarm.js';
 import { offered, takesChanges } from './action.js';
 import { openEditor } from './editor.js';
+import { openRollback } from './rollback.js';
 import { canaryActions } from './services.js';
 
 /** @param {string} name @returns {Action[]} */
@@ -25,8 +26,8 @@ export function stackActions(name) {
             {
               name: 'Roll back',
               title: `Roll stack ${name} back`,
-              note: 'All its services return to the last successful deployment with different content.',
-              words: () => ['stack', 'rollback', '--detach', name],
+              words: () => [],
+              prepare: () => openRollback(name),
             },
           ]
         : []),
@@ -61,8 +62,8 @@ export function deploymentActions(stack, number) {
     {
       name: 'Roll back to it',
       title: `Roll stack ${stack} back to deployment ${number}`,
-      note: 'All its services, secrets and configs get the content of that deployment.',
-      words: () => ['stack', 'rollback', '--detach', `--to=${number}`, stack],
+      words: () => [],
+      prepare: () => openRollback(stack, number),
     },
   ];
 }

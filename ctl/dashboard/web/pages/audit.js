@@ -3,7 +3,7 @@
 import { ask, jsonLines } from '../command.js';
 import { h } from '../dom.js';
 import { now } from '../live.js';
-import { choice, filterField, heading, matcher, nothing, status } from '../parts.js';
+import { choice, filterField, heading, matcher, nothing, status, whole } from '../parts.js';
 import { chosen } from '../route.js';
 import { count, table } from '../table.js';
 import { time } from '../words.js';
@@ -16,18 +16,15 @@ const RECORDS_MAX = 1_000;
 /** @type {Record<string, string>} */
 const LEVELS = { ok: 'ok', refused: 'bad' };
 
-/** @param {string} text */
-const whole = (text) => h('bdi', { title: text }, text);
-
 /** @type {import('../table.js').Column<Row>[]} */
 const COLUMNS = [
-  { name: 'Time', rank: 2, width: '200px', cell: (row) => time(Date.parse(row.Time)) },
-  { name: 'User', rank: 1, width: '13%', cell: (row) => whole(row.User) },
-  { name: 'From', rank: 3, width: '15%', cell: (row) => whole(row.Source) },
-  { name: 'Action', rank: 1, width: '14%', cell: (row) => whole(row.Action) },
-  { name: 'Object', rank: 1, width: '15%', cell: (row) => whole(row.Object) },
-  { name: 'Result', rank: 1, width: '9%', cell: (row) => status(LEVELS[row.Result] ?? 'warn', row.Result) },
-  { name: 'Reason', rank: 3, cell: (row) => whole(row.Reason) },
+  { name: 'Time', width: '186px', cell: (row) => time(Date.parse(row.Time)) },
+  { name: 'User', width: '10%', cell: (row) => whole(row.User) },
+  { name: 'From', isMinor: true, width: '17%', cell: (row) => whole(row.Source) },
+  { name: 'Action', width: '15%', cell: (row) => whole(row.Action) },
+  { name: 'Object', cell: (row) => whole(row.Object) },
+  { name: 'Result', width: '96px', cell: (row) => status(LEVELS[row.Result] ?? 'warn', row.Result) },
+  { name: 'Reason', isMinor: true, cell: (row) => whole(row.Reason) },
 ];
 
 export function auditPage() {

@@ -13,7 +13,7 @@ import { may, maySomewhere } from '../session.js';
 import { swarm } from '../swarm.js';
 import { table } from '../table.js';
 import { bytes, span } from '../words.js';
-import { repositorySections, storedBackups } from './repository.js';
+import { backupsOf, repositorySections, storedBackups } from './repository.js';
 
 /** @param {BackupSchedule} row */
 function schedule({ every }) {
@@ -23,14 +23,13 @@ function schedule({ every }) {
 
 /** @type {Column<BackupSchedule>[]} */
 const MANAGER_COLUMNS = [
-  { name: 'Manager', rank: 1, cell: ({ name }) => name },
-  { name: 'Schedule', rank: 1, cell: schedule },
+  { name: 'Manager', cell: ({ name }) => name },
+  { name: 'Schedule', cell: schedule },
   {
     name: 'Newest backup',
-    rank: 1,
     cell: ({ every, newest }) => when(newest) || (every ? status('warn', 'none in its folder') : ''),
   },
-  { name: 'Size', rank: 2, cell: ({ size }) => (size ? bytes(size) : '') },
+  { name: 'Size', cell: ({ size }) => (size ? bytes(size) : '') },
 ];
 
 /** The managers decide which volumes need a backup. @param {Volume} volume */
@@ -43,22 +42,31 @@ export function lastBackup(volume) {
   return status(lacksBackup(volume) ? 'warn' : 'off', 'no backup');
 }
 
+/** What its last backup or restore has done, or does. @param {Volume} volume */
+export function backupState(volume) {
+  const { name, restored, last_backup: last } = volume;
+  const { run, hasFailed } = hasRepository() ? backupsOf(name) : { run: undefined, hasFailed: false };
+  if (run) return status('busy', run.Kind === 'restore' ? 'restoring' : 'backing up');
+  if (hasFailed) return status('bad', 'backup failed');
+  const isOverdue = problems().some(
+    ({ kind, objects }) => kind === 'volume-backup' && objects?.some((one) => one.name === name),
+  );
+  if (isOverdue) return status('bad', 'backup overdue');
+  const job = saversOf(volume).find((service) => !('skep.volume-backup' in service.labels));
+  if (job && ['bad', 'busy'].includes(serviceHealth(job).level))
+    return status(serviceHealth(job).level, serviceHealth(job).text);
+  if (restored > (last ?? 0)) return status('ok', ['restored ', when(restored)]);
+  return last ? status('ok', 'backed up') : '';
+}
+
 /** @type {Column<Volume>[]} */
 const VOLUME_COLUMNS = [
-  { name: 'Volume', rank: 1, cell: ({ name }) => name },
-  { name: 'Node', rank: 3, cell: ({ node }) => node },
-  { name: 'Last backup', rank: 1, cell: lastBackup },
-  { name: 'Saved by', rank: 2, cell: (volume) => linkTo('service', saversOf(volume)[0]?.id) },
-  {
-    name: 'State',
-    rank: 2,
-    cell: (volume) =>
-      saversOf(volume)
-        .slice(0, 1)
-        .map(serviceHealth)
-        .map(({ level, text }) => status(level, text)),
-  },
-  { name: 'Actions', rank: 1, width: '200px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
+  { name: 'Volume', cell: ({ name }) => name },
+  { name: 'Node', isMinor: true, cell: ({ node }) => node },
+  { name: 'Last backup', cell: lastBackup },
+  { name: 'Saved by', cell: (volume) => linkTo('service', saversOf(volume)[0]?.id) },
+  { name: 'State', cell: backupState },
+  { name: 'Actions', width: '200px', cell: (volume) => rowActions(volumeBackupActions(volume)) },
 ];
 
 export function backupsPage() {

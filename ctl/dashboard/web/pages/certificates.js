@@ -19,18 +19,17 @@ export const certificateState = ({ status: word }) => status(LEVELS[word] ?? 'of
 
 /** @type {import('../table.js').Column<Certificate>[]} */
 const COLUMNS = [
-  { name: 'Name', rank: 1, cell: ({ id }) => id, sort: ({ id }) => id },
-  { name: 'Status', rank: 1, width: '15%', cell: certificateState, sort: (row) => row.status },
-  { name: 'Service', rank: 2, width: '20%', cell: ({ service }) => service, sort: ({ service }) => service },
-  { name: 'Source', rank: 3, width: '12%', cell: ({ source }) => source },
+  { name: 'Name', cell: ({ id }) => id, sort: ({ id }) => id },
+  { name: 'Status', width: '15%', cell: certificateState, sort: (row) => row.status },
+  { name: 'Service', width: '20%', cell: ({ service }) => service, sort: ({ service }) => service },
+  { name: 'Source', isMinor: true, width: '12%', cell: ({ source }) => source },
   {
     name: 'Expires',
-    rank: 2,
     width: '15%',
     cell: ({ expires }) => (expires ? new Date(expires).toISOString().slice(0, 10) : ''),
     sort: ({ expires }) => expires,
   },
-  { name: 'Actions', rank: 2, width: '100px', cell: (row) => rowActions(certificateActions(row)) },
+  { name: 'Actions', width: '100px', cell: (row) => rowActions(certificateActions(row)) },
 ];
 
 export function certificatesPage() {

@@ -10,17 +10,17 @@ import { may } from '../session.js';
 import { usedBy } from '../stacks.js';
 import { swarm } from '../swarm.js';
 import { table } from '../table.js';
-import { lastBackup } from './backups.js';
+import { backupState, lastBackup } from './backups.js';
 import { runsOf } from './repository.js';
 import { SIZE_COLUMN, clusterVolumeTable } from './volumes.js';
 
 /** @type {import('../table.js').Column<Volume>[]} */
 const COLUMNS = [
-  { name: 'Volume', rank: 1, width: '30%', cell: ({ name }) => name },
-  { name: 'Last backup', rank: 1, width: '16%', cell: lastBackup },
-  { name: 'Node', rank: 2, cell: ({ node }) => whole(node) },
+  { name: 'Volume', width: '22%', cell: ({ name }) => name },
+  { name: 'Last backup', width: '16%', cell: lastBackup },
+  { name: 'Node', cell: ({ node }) => whole(node) },
   SIZE_COLUMN,
-  { name: 'Status', rank: 3, cell: ({ status }) => status },
+  { name: 'Status', width: '20%', cell: (volume) => volume.status || backupState(volume) },
 ];
 
 /** What the table cannot offer. @param {Volume[]} volumes @param {Service[]} services */

@@ -70,6 +70,9 @@ function text(event) {
   return [`${capitalized(event.kind)} `, object, verb];
 }
 
+/** Whether it is about a config in which Skep keeps the history of a stack. @param {SwarmEvent} event */
+const isInternal = ({ kind, changes }) => kind === 'config' && /\.deployment-\d+(\.\d+)?$/.test(changes?.name ?? '');
+
 const lines = computed((tables) => {
   const matches = matcher(chosen('q'));
   const kind = chosen('kind');
@@ -81,6 +84,7 @@ const lines = computed((tables) => {
     .filter(
       (event) =>
         contains(within, event.at) &&
+        !isInternal(event) &&
         (!kind || event.kind === kind) &&
         matches(`${event.kind} ${event.action} ${nameOf(event)} ${event.error ?? changed(event.changes ?? {})}`),
     )
@@ -99,11 +103,10 @@ const lines = computed((tables) => {
 const COLUMNS = [
   {
     name: 'Time',
-    rank: 1,
     width: '104px',
     cell: (event) => h('time', { title: time(event.at), datetime: new Date(event.at).toISOString() }, clock(event.at)),
   },
-  { name: 'Event', rank: 1, cell: (event) => h('span.event', null, glyph(level(event)), h('span', null, text(event))) },
+  { name: 'Event', cell: (event) => h('span.event', null, glyph(level(event)), h('span', null, text(event))) },
 ];
 
 export function eventsPage() {

@@ -17,12 +17,11 @@ const REFRESH_INTERVAL = 5_000;
 
 /**
  * @param {string} name
- * @param {1 | 2 | 3} rank
  * @param {string} width
  * @param {string} field
  * @returns {Column}
  */
-const column = (name, rank, width, field) => ({ name, rank, width, cell: (row) => String(row[field] ?? '') });
+const column = (name, width, field) => ({ name, width, cell: (row) => String(row[field] ?? '') });
 
 /**
  * @param {string} title
@@ -42,14 +41,13 @@ function listing(title, command, service, columns) {
 export const revisions = (service) =>
   (service.has_previous || Boolean(service.update)) &&
   listing('Revisions', 'history', service, [
-    column('Number', 1, '10%', 'ID'),
-    column('Created', 2, '15%', 'CreatedAt'),
-    column('State', 1, '15%', 'Status'),
-    { name: 'Image', rank: 1, width: '25%', cell: (row) => imageName(row.Image.split('@')[0]) },
-    column('Changes', 3, '20%', 'Changes'),
+    column('Number', '10%', 'ID'),
+    column('Created', '15%', 'CreatedAt'),
+    column('State', '15%', 'Status'),
+    { name: 'Image', width: '25%', cell: (row) => imageName(row.Image.split('@')[0]) },
+    column('Changes', '20%', 'Changes'),
     {
       name: 'Actions',
-      rank: 2,
       width: '15%',
       cell: (row) => row.Status !== 'current' && rowActions(revisionActions(service, row.ID)),
     },
@@ -59,10 +57,10 @@ export const revisions = (service) =>
 export const runs = (service) =>
   isScheduled(service) &&
   listing('Runs', 'runs', service, [
-    column('Number', 1, '10%', 'ID'),
-    column('Due', 2, '25%', 'Due'),
-    column('State', 1, '15%', 'State'),
-    column('Duration', 3, '10%', 'Duration'),
-    column('Exit code', 1, '15%', 'ExitCode'),
-    column('Error', 3, '25%', 'Error'),
+    column('Number', '10%', 'ID'),
+    column('Due', '25%', 'Due'),
+    column('State', '15%', 'State'),
+    column('Duration', '10%', 'Duration'),
+    column('Exit code', '15%', 'ExitCode'),
+    column('Error', '25%', 'Error'),
   ]);

@@ -15,14 +15,14 @@ const REFRESH_INTERVAL = 5_000;
 
 /** @type {import('../table.js').Column<Image>[]} */
 const COLUMNS = [
-  { name: 'Name', rank: 1, width: '24%', cell: (row) => imageName(row.Name), sort: (row) => row.Name },
-  { name: 'Tags', rank: 1, cell: (row) => row.Tags },
-  { name: 'ID', rank: 3, width: '124px', cell: (row) => row.ID },
-  { name: 'Size', rank: 2, width: '90px', cell: (row) => row.Size },
-  { name: 'Pushed', rank: 3, width: '16%', cell: (row) => row.Pushed.toLowerCase() },
-  { name: 'Copies', rank: 3, width: '70px', cell: (row) => row.Copies },
-  { name: 'Used by', rank: 2, cell: (row) => row.UsedBy },
-  { name: 'Actions', rank: 1, width: '100px', cell: (row) => rowActions(imageActions(row)) },
+  { name: 'Name', width: '24%', cell: (row) => imageName(row.Name), sort: (row) => row.Name },
+  { name: 'Tags', cell: (row) => row.Tags },
+  { name: 'ID', isMinor: true, width: '124px', cell: (row) => row.ID },
+  { name: 'Size', width: '90px', cell: (row) => row.Size },
+  { name: 'Pushed', isMinor: true, width: '16%', cell: (row) => row.Pushed.toLowerCase() },
+  { name: 'Copies', isMinor: true, width: '70px', cell: (row) => row.Copies },
+  { name: 'Used by', cell: (row) => row.UsedBy },
+  { name: 'Actions', width: '100px', cell: (row) => rowActions(imageActions(row)) },
 ];
 
 export function imagesPage() {

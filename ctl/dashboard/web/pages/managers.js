@@ -31,22 +31,19 @@ export function managersPage() {
   const columns = [
     {
       name: 'Name',
-      rank: 1,
       width: '18%',
       cell: (member) => [linkTo('node', member.node), member.node === own && h('small', null, ' this one')],
     },
-    { name: 'State', rank: 1, width: '18%', cell: (member) => state(member, raft.leader) },
+    { name: 'State', width: '18%', cell: (member) => state(member, raft.leader) },
     {
       name: 'Behind by',
-      rank: 2,
       width: '12%',
       isNumber: true,
       cell: (member) => (raft.leads ? plural(member.lag, 'entry', 'entries') : 'known to the leader'),
     },
-    { name: 'Address', rank: 3, width: '20%', cell: (member) => member.address },
+    { name: 'Address', isMinor: true, width: '20%', cell: (member) => member.address },
     {
       name: 'Actions',
-      rank: 2,
       width: '32%',
       cell: (member) => {
         const node = swarm.tables.node.get(member.node);

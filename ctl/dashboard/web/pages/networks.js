@@ -50,22 +50,20 @@ const traits = (network) =>
 const COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '20%',
     cell: (network) => h('bdi', null, network.name),
     sort: (network) => network.name,
   },
   {
     name: 'Addresses',
-    rank: 1,
     width: '25%',
     cell: addresses,
     sort: (network) => swarm.tables.usage.get(network.id)?.free ?? 0,
   },
-  { name: 'Subnet', rank: 2, width: '15%', cell: (network) => swarm.tables.usage.get(network.id)?.subnets.join(', ') },
-  { name: 'Type', rank: 3, width: '15%', cell: traits, sort: traits },
-  { name: 'Used by', rank: 2, width: '17%', cell: (network) => users('network', network.id) },
-  { name: 'Actions', rank: 2, width: '100px', cell: (network) => rowActions(networkActions(network)) },
+  { name: 'Subnet', width: '15%', cell: (network) => swarm.tables.usage.get(network.id)?.subnets.join(', ') },
+  { name: 'Type', isMinor: true, width: '15%', cell: traits, sort: traits },
+  { name: 'Used by', width: '17%', cell: (network) => users('network', network.id) },
+  { name: 'Actions', width: '100px', cell: (network) => rowActions(networkActions(network)) },
 ];
 
 export function networksPage() {

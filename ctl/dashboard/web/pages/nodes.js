@@ -30,22 +30,19 @@ const used = (node) => reserved().get(node.id) ?? reservedOn(node.id);
 const COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '15%',
     cell: (node) => h('a', { href: path('nodes', node.id) }, h('bdi', null, node.name || node.id)),
     sort: (node) => node.name,
   },
   {
     name: 'State',
-    rank: 1,
     width: '12%',
     cell: (node) => status(nodeHealth(node).level, nodeHealth(node).text),
     sort: (node) => LEVELS.indexOf(nodeHealth(node).level),
   },
-  { name: 'Role', rank: 2, width: '10%', cell: roleOf, sort: roleOf },
+  { name: 'Role', width: '10%', cell: roleOf, sort: roleOf },
   {
     name: 'Tasks',
-    rank: 1,
     width: '7%',
     isNumber: true,
     cell: (node) => used(node).running,
@@ -53,12 +50,12 @@ const COLUMNS = [
   },
   {
     name: 'Reserved',
-    rank: 3,
+    isMinor: true,
     cell: (node) =>
       `${cpus(used(node).cpu)} of ${cpus(node.cpu)} CPUs, ${bytes(used(node).memory)} of ${bytes(node.memory)}`,
     sort: (node) => Math.max(used(node).cpu / (node.cpu || 1), used(node).memory / (node.memory || 1)),
   },
-  { name: 'Version', rank: 3, width: '11%', cell: (node) => node.engine, sort: (node) => node.engine },
+  { name: 'Version', isMinor: true, width: '11%', cell: (node) => node.engine, sort: (node) => node.engine },
 ];
 
 /** @type {Record<string, (node: SwarmNode) => boolean>} */

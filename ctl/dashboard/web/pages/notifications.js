@@ -25,13 +25,13 @@ function state({ Error: error, Queued: queued }) {
 
 /** @type {import('../table.js').Column<Receiver>[]} */
 const COLUMNS = [
-  { name: 'Name', rank: 1, cell: (row) => whole(row.Name) },
-  { name: 'State', rank: 1, cell: state },
-  { name: 'Type', rank: 2, cell: (row) => row.Type },
-  { name: 'Host', rank: 2, width: '22%', cell: (row) => whole(row.Host) },
-  { name: 'Sends', rank: 3, cell: (row) => (row.ProblemsOnly ? 'problems' : 'everything') },
-  { name: 'Last delivery', rank: 3, width: '18%', cell: (row) => row.LastDelivery.toLowerCase() },
-  { name: 'Actions', rank: 1, width: '150px', cell: (row) => rowActions(receiverActions(row.Name)) },
+  { name: 'Name', cell: (row) => whole(row.Name) },
+  { name: 'State', cell: state },
+  { name: 'Type', cell: (row) => row.Type },
+  { name: 'Host', width: '22%', cell: (row) => whole(row.Host) },
+  { name: 'Sends', isMinor: true, cell: (row) => (row.ProblemsOnly ? 'problems' : 'everything') },
+  { name: 'Last delivery', isMinor: true, width: '18%', cell: (row) => row.LastDelivery.toLowerCase() },
+  { name: 'Actions', width: '150px', cell: (row) => rowActions(receiverActions(row.Name)) },
 ];
 
 /** @param {Receiver} receiver @returns {import('../problems.js').Problem} */

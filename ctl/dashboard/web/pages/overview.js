@@ -50,6 +50,8 @@ export function overviewPage() {
   const hints = all.filter((problem) => problem.level === 'hint');
   const bad = now.filter((problem) => problem.level === 'bad').length;
   const name = leader()?.name;
+  // Just after a sign-in, nothing is known about the managers yet.
+  const lacksLeader = swarm.tables.raft.get('status')?.leader === '';
   const isUsed = swarm.tables.service.size > 0;
   const { services } = numbers();
   const quiet = services.busy ? 'No problems' : 'Everything runs';
@@ -61,7 +63,7 @@ export function overviewPage() {
   return [
     heading(
       title,
-      h('span.count', null, name ? `led by ${name}` : 'no leader'),
+      h('span.count', null, name ? `led by ${name}` : lacksLeader && 'no leader'),
       [...deployActions(), ...generalActions().slice(0, isUsed ? 0 : 1)].map((action) => actionButton(action)),
     ),
     applicationsSection(),

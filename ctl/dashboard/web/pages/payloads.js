@@ -22,27 +22,24 @@ function payloadsPage(kind) {
   const columns = [
     {
       name: 'Name',
-      rank: 1,
       width: '26%',
       cell: (object) => h('bdi', null, object.name),
       sort: (object) => object.name,
     },
     {
       name: 'Used by',
-      rank: 1,
       width: '30%',
       cell: (object) => users(kind, object.id),
       sort: (object) => usersOf(kind, object.id).length,
     },
     {
       name: 'Created',
-      rank: 2,
       width: '120px',
       cell: (object) => when(object.created),
       sort: (object) => -object.created,
     },
-    { name: 'Labels', rank: 3, width: '24%', cell: (object) => labelList(object.labels) },
-    { name: 'Actions', rank: 1, width: '100px', cell: (object) => rowActions(payloadActions(kind, object)) },
+    { name: 'Labels', isMinor: true, width: '24%', cell: (object) => labelList(object.labels) },
+    { name: 'Actions', width: '100px', cell: (object) => rowActions(payloadActions(kind, object)) },
   ];
   const matches = matcher(chosen('q'));
   const all = ownPayloads(kind).sort(byName);

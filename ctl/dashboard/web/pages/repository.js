@@ -48,12 +48,17 @@ function actionsOf({ Kind: kind, Volume: volume, Schedule: schedule }) {
 
 /** @type {Column<Status & {id: string}>[]} */
 const STATUS_COLUMNS = [
-  { name: 'Name', rank: 1, width: '20%', cell: (row) => whole(nameOf(row)) },
-  { name: 'Last success', rank: 1, width: '120px', cell: (row) => when(moment(row.SucceededAt)) || 'never' },
-  { name: 'Size', rank: 3, width: '96px', cell: (row) => (row.Last ? bytes(row.Last.SizeBytes) : '') },
-  { name: 'Next run', rank: 3, width: '200px', cell: (row) => (row.Schedule ? time(moment(row.NextAt)) : 'no label') },
-  { name: 'Error', rank: 2, cell: (row) => row.Error && status('bad', whole(row.Error)) },
-  { name: 'Actions', rank: 1, width: '130px', cell: (row) => rowActions(actionsOf(row)) },
+  { name: 'Name', width: '20%', cell: (row) => whole(nameOf(row)) },
+  { name: 'Last success', width: '120px', cell: (row) => when(moment(row.SucceededAt)) || 'never' },
+  { name: 'Size', isMinor: true, width: '96px', cell: (row) => (row.Last ? bytes(row.Last.SizeBytes) : '') },
+  {
+    name: 'Next run',
+    isMinor: true,
+    width: '200px',
+    cell: (row) => (row.Schedule ? time(moment(row.NextAt)) : 'no label'),
+  },
+  { name: 'Error', cell: (row) => row.Error && status('bad', whole(row.Error)) },
+  { name: 'Actions', width: '130px', cell: (row) => rowActions(actionsOf(row)) },
 ];
 
 /** @param {Run} run */
@@ -64,23 +69,23 @@ function progress({ DoneBytes: done, TotalBytes: total, Message: message }) {
 
 /** @type {Column<Run & {id: string}>[]} */
 const RUN_COLUMNS = [
-  { name: 'Run', rank: 1, cell: (run) => whole(`${KINDS[run.Kind] ?? run.Kind} ${run.Volumes.join(', ')}`.trim()) },
-  { name: 'Node', rank: 3, cell: (run) => whole(run.Node) },
-  { name: 'Created', rank: 3, width: '120px', cell: (run) => when(moment(run.CreatedAt)) },
-  { name: 'Phase', rank: 1, width: '140px', cell: (run) => status('busy', run.Phase) },
-  { name: 'Progress', rank: 2, cell: (run) => whole(progress(run)) },
+  { name: 'Run', cell: (run) => whole(`${KINDS[run.Kind] ?? run.Kind} ${run.Volumes.join(', ')}`.trim()) },
+  { name: 'Node', isMinor: true, cell: (run) => whole(run.Node) },
+  { name: 'Created', isMinor: true, width: '120px', cell: (run) => when(moment(run.CreatedAt)) },
+  { name: 'Phase', width: '140px', cell: (run) => status('busy', run.Phase) },
+  { name: 'Progress', cell: (run) => whole(progress(run)) },
 ];
 
 /** @type {Column<Backup & {id: string}>[]} */
 const BACKUP_COLUMNS = [
-  { name: 'Name', rank: 1, width: '20%', cell: (row) => whole(row.Name) },
-  { name: 'Created', rank: 1, width: '13%', cell: (row) => when(moment(row.Created)) },
-  { name: 'Time', rank: 2, width: '20%', cell: (row) => time(moment(row.Created)) },
-  { name: 'Size', rank: 2, width: '96px', cell: (row) => bytes(row.SizeBytes) },
-  { name: 'Kind', rank: 3, width: '80px', cell: (row) => row.Kind },
-  { name: 'ID', rank: 3, width: '100px', cell: (row) => row.ID },
-  { name: 'Warning', rank: 2, cell: (row) => row.Warning && status('warn', whole(row.Warning)) },
-  { name: 'Actions', rank: 1, width: '130px', cell: (row) => rowActions(backupActions(row)) },
+  { name: 'Name', width: '20%', cell: (row) => whole(row.Name) },
+  { name: 'Created', width: '13%', cell: (row) => when(moment(row.Created)) },
+  { name: 'Time', width: '20%', cell: (row) => time(moment(row.Created)) },
+  { name: 'Size', width: '96px', cell: (row) => bytes(row.SizeBytes) },
+  { name: 'Kind', isMinor: true, width: '80px', cell: (row) => row.Kind },
+  { name: 'ID', isMinor: true, width: '100px', cell: (row) => row.ID },
+  { name: 'Warning', cell: (row) => row.Warning && status('warn', whole(row.Warning)) },
+  { name: 'Actions', width: '130px', cell: (row) => rowActions(backupActions(row)) },
 ];
 
 const inspect = () => ask(['backup', 'repository', 'inspect', '--format=json'], Math.floor(now() / REFRESH_INTERVAL));
@@ -99,6 +104,16 @@ export function runsOf(volumes) {
   /** @type {Run[]} */
   const runs = inspect().value?.Runs ?? [];
   return runTable(runs.filter((run) => run.Volumes.some((name) => volumes.includes(name))));
+}
+
+/** The run for this volume, and whether its last backup has failed. @param {string} volume */
+export function backupsOf(volume) {
+  /** @type {Repository | null} */
+  const repository = inspect().value;
+  return {
+    run: repository?.Runs.find((run) => run.Volumes.includes(volume)),
+    hasFailed: repository?.Statuses.some((row) => row.Volume === volume && row.Error),
+  };
 }
 
 /** The backups in the repository, the newest first. */

@@ -10,8 +10,9 @@ import { replicas, serviceHealth } from '../health.js';
 import { choice, filterField, heading, imageName, labelText, matcher, status, when } from '../parts.js';
 import { isSingle, isUnchecked } from '../problems.js';
 import { chosen, path } from '../route.js';
-import { swarm } from '../swarm.js';
+import { swarm, tasksOfService } from '../swarm.js';
 import { byName, count, table } from '../table.js';
+import { RUNNING } from '../words.js';
 
 const LEVELS = ['bad', 'busy', 'ok', 'off'];
 
@@ -21,25 +22,29 @@ export const portText = (service) =>
     .map((port) => `${port.published || '…'}→${port.target}${port.protocol === 'tcp' ? '' : `/${port.protocol}`}`)
     .join(', ');
 
+/** The image that runs. During an update, that may not be the one of the spec yet. @param {Service} service */
+function runningImage({ id, image, update }) {
+  const running = update?.phase ? tasksOfService(id).filter((task) => task.state === RUNNING) : [];
+  if (!running.length || running.some((task) => task.image === image)) return imageName(image);
+  return [imageName(running[0].image), h('small', null, h('bdi', null, image.split('/').at(-1)), ' is not running')];
+}
+
 /** @type {Column<Service>[]} */
 export const SERVICE_COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '22%',
     cell: (service) => h('a', { href: path('services', service.id) }, h('bdi', null, service.name)),
     sort: (service) => service.name,
   },
   {
     name: 'State',
-    rank: 1,
     width: '22%',
     cell: (service) => status(serviceHealth(service).level, serviceHealth(service).text),
     sort: (service) => LEVELS.indexOf(serviceHealth(service).level),
   },
   {
     name: 'Tasks',
-    rank: 1,
     width: '9%',
     isNumber: true,
     cell: replicas,
@@ -47,15 +52,14 @@ export const SERVICE_COLUMNS = [
   },
   {
     name: 'Image',
-    rank: 2,
     width: '25%',
-    cell: (service) => imageName(service.image),
+    cell: runningImage,
     sort: (service) => service.image,
   },
-  { name: 'Ports', rank: 3, width: '12%', cell: portText },
+  { name: 'Ports', isMinor: true, width: '12%', cell: portText },
   {
     name: 'Changed',
-    rank: 3,
+    isMinor: true,
     width: '120px',
     cell: (service) => when(service.updated),
     sort: (service) => service.updated,

@@ -24,17 +24,16 @@ function certificate({ name }) {
 
 /** @type {import('../table.js').Column<ServedSite>[]} */
 const COLUMNS = [
-  { name: 'Address', rank: 1, width: '30%', cell: siteLink },
-  { name: 'For visitors', rank: 1, width: '22%', cell: ({ level, text }) => status(level, text) },
-  { name: 'Certificate', rank: 3, cell: certificate },
-  { name: 'Service', rank: 3, cell: ({ service }) => linkTo('service', service.id) },
+  { name: 'Address', width: '30%', cell: siteLink },
+  { name: 'For visitors', width: '22%', cell: ({ level, text }) => status(level, text) },
+  { name: 'Certificate', isMinor: true, cell: certificate },
+  { name: 'Service', isMinor: true, cell: ({ service }) => linkTo('service', service.id) },
 ];
 
 /** Nothing if there is no site and none can be added. @param {Service[]} services */
 export function sitesSection(services) {
   const [sites, actions] = [sitesOf(services), newSiteActions(services)];
   if (!sites.length && !actions.length) return null;
-  // A narrow screen needs its room for the address and the state.
-  const last = actionsColumn(sites, siteActions, '180px').map((column) => ({ ...column, rank: /** @type {2} */ (2) }));
+  const last = actionsColumn(sites, siteActions, '180px');
   return section('Sites', rowActions(actions), table('Sites', [...COLUMNS, ...last], sites, 'It has no host name.'));
 }

@@ -1,5 +1,6 @@
 // One application: what is wrong with it, its sites, services, data, deployments and logs.
 
+/** @import {Problem} from '../problems.js' */
 /** @import {Stack} from '../stacks.js' */
 /** @import {Column} from '../table.js' */
 /** @import {Deployment} from '../types.js' */
@@ -8,15 +9,16 @@ import { deploymentActions, runningDeploymentActions, stackActions } from '../ac
 import { ask, jsonLines } from '../command.js';
 import { actionButton, actionsColumn, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
+import { causeOf, recentFailures } from '../failures.js';
 import { now } from '../live.js';
 import { heading, nothing, section, status, whole } from '../parts.js';
 import { problemList } from '../problem-list.js';
-import { problemsOf } from '../problems.js';
+import { SYMPTOMS, problemsOf } from '../problems.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
 import { isUnfinished, stackHealth, stacks } from '../stacks.js';
 import { table } from '../table.js';
-import { MINUTE, capitalized, number, plural } from '../words.js';
+import { MINUTE, ago, capitalized, number, plural } from '../words.js';
 import { dataSection } from './data.js';
 import { recentLogs } from './logs.js';
 import { SERVICE_COLUMNS } from './services.js';
@@ -31,11 +33,18 @@ import { usageColumns } from './usage.js';
 /** @type {Record<string, string>} */
 const LEVELS = { complete: 'ok', failed: 'bad', queued: 'busy', started: 'busy' };
 
-/** @type {Record<string, string>} */
-const ORIGINS = { file: '', found: 'changes that were made without a deployment' };
-
 /** Root has no user, and the author of what was found is unknown. @param {HistoryRow} row */
 const author = (row) => row.Author || (row.Origin === 'found' ? '' : 'root');
+
+/** What was found was not deployed, so it has neither succeeded nor failed. @param {HistoryRow} row */
+const state = (row) =>
+  row.Origin === 'found' ? status('off', 'recorded') : status(LEVELS[row.Status] ?? 'off', row.Status);
+
+/** @param {HistoryRow} row */
+function note({ Origin: origin, Error: error }) {
+  if (origin === 'found') return `changes that were made without a deployment${error && `; at that time, ${error}`}`;
+  return causeOf(error) || (origin === 'file' ? '' : origin);
+}
 
 /** @param {Stack} stack */
 function history({ name, services, deployments }) {
@@ -50,12 +59,12 @@ function history({ name, services, deployments }) {
   const rows = (value ?? []).map((/** @type {HistoryRow} */ row) => ({ ...row, id: String(row.ID) }));
   /** @type {Column<HistoryRow>[]} */
   const columns = [
-    { name: 'Number', rank: 2, width: '84px', cell: (row) => row.ID },
-    { name: 'Deployed', rank: 1, width: '20%', cell: (row) => row.CreatedAt.toLowerCase() },
-    { name: 'State', rank: 1, width: '14%', cell: (row) => status(LEVELS[row.Status] ?? 'off', row.Status) },
-    { name: 'By', rank: 2, width: '14%', cell: (row) => whole(author(row)) },
-    { name: 'Note', rank: 3, cell: (row) => row.Error || (ORIGINS[row.Origin] ?? row.Origin) },
-    ...actionsColumn(rows, (row) => (row === rows[0] ? [] : deploymentActions(name, row.ID)), '130px'),
+    { name: 'Number', width: '84px', cell: (row) => row.ID },
+    { name: 'Deployed', width: '16%', cell: (row) => row.CreatedAt.toLowerCase() },
+    { name: 'State', width: '120px', cell: state },
+    { name: 'By', width: '12%', cell: (row) => whole(author(row)) },
+    { name: 'Note', cell: note },
+    ...actionsColumn(rows, (row) => (row === rows[0] ? [] : deploymentActions(name, row.ID)), '136px'),
   ];
   return section(
     'Deployments',
@@ -67,9 +76,9 @@ function history({ name, services, deployments }) {
 
 /** @type {Column<Deployment['pending'][number] & {id: string}>[]} */
 const PENDING_COLUMNS = [
-  { name: 'Service', rank: 1, width: '30%', cell: (row) => row.name },
-  { name: 'Progress', rank: 1, width: '22%', cell: (row) => row.summary || 'waiting' },
-  { name: 'Message', rank: 2, cell: (row) => row.trouble },
+  { name: 'Service', width: '30%', cell: (row) => row.name },
+  { name: 'Progress', width: '22%', cell: (row) => row.summary || 'waiting' },
+  { name: 'Message', cell: (row) => row.trouble },
 ];
 
 /** @param {Stack} stack */
@@ -86,7 +95,7 @@ function progress({ name, deployments }) {
   );
 }
 
-/** The last deployment, if it has not succeeded. @param {Stack} stack @returns {import('../problems.js').Problem[]} */
+/** The last deployment, if it has not succeeded. @param {Stack} stack @returns {Problem[]} */
 function failedDeployment({ name, deployments }) {
   const last = deployments.at(-1);
   if (!last?.error || deployments.some(isUnfinished)) return [];
@@ -97,12 +106,46 @@ function failedDeployment({ name, deployments }) {
       key: `deployment ${last.number}`,
       level: hasFailed ? 'bad' : 'warn',
       title: `Deployment ${last.number} ${hasFailed ? 'has failed' : 'was cancelled'}`,
+      cause: hasFailed ? capitalized(causeOf(last.error)) : '',
       advice: `Some services may not have its settings. Deploy again${last.number > 1 ? ', or roll back' : ''}.`,
       details: [capitalized(last.error)],
       href: path('stacks', name),
       remedies: remedies.map((action) => ({ name: action.name, action })),
     },
   ];
+}
+
+/** The managers report a service only after several failures. @param {Stack} stack @param {Problem[]} known @returns {Problem[]} */
+function firstFailures({ name: stack, services }, known) {
+  const reported = new Set(
+    known.flatMap(({ kind = '', objects = [] }) => (SYMPTOMS.includes(kind) ? objects.map(({ id }) => id) : [])),
+  );
+  return services.flatMap((service) => {
+    const { id, name } = service;
+    const failures = reported.has(id) ? [] : recentFailures(service);
+    if (!failures.length) return [];
+    return {
+      key: `failures ${id}`,
+      level: 'warn',
+      title: `${name}: ${plural(failures.length, 'task has', 'tasks have')} just failed`,
+      cause: capitalized(failures[0].message),
+      advice: `The last failure was ${ago(failures[0].at)}.`,
+      href: path('services', id),
+      remedies: may('logs', stack) ? [{ name: 'Logs', href: path('logs', '', { service: id }) }] : [],
+    };
+  });
+}
+
+/** @param {Stack} stack */
+function stackProblems(stack) {
+  const [deployment, found] = [failedDeployment(stack), problemsOf(stack.services, stack.name)];
+  // The rollback that a failed deployment offers is that of its services too.
+  const isOffered = (/** @type {string} */ name) => deployment[0]?.remedies?.some((remedy) => remedy.name === name);
+  const others = found.map((problem) => ({
+    ...problem,
+    remedies: problem.remedies?.filter(({ name }) => !isOffered(name)),
+  }));
+  return [...deployment, ...others, ...firstFailures(stack, found)];
 }
 
 /** @param {string} name */
@@ -113,7 +156,7 @@ export function stackPage(name) {
   const columns = SERVICE_COLUMNS.filter((column) => column.name !== 'Changed');
   return [
     heading(name, status(level, text), ...stackActions(name).map((action) => actionButton(action))),
-    problemList([...failedDeployment(stack), ...problemsOf(services, name)]),
+    problemList(stackProblems(stack)),
     progress(stack),
     sitesSection(services),
     section('Services', null, table('Services', [...columns, ...usageColumns('service', `--stack=${name}`)], services)),

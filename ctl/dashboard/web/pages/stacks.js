@@ -27,23 +27,21 @@ function firstSite({ services }) {
 const COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '20%',
     cell: (stack) => h('a', { href: path('stacks', stack.name) }, h('bdi', null, stack.name)),
     sort: (stack) => stack.name,
   },
-  { name: 'State', rank: 1, width: '17%', cell: (stack) => status(stackHealth(stack).level, stackHealth(stack).text) },
-  { name: 'Site', rank: 2, cell: firstSite },
+  { name: 'State', width: '17%', cell: (stack) => status(stackHealth(stack).level, stackHealth(stack).text) },
+  { name: 'Site', cell: firstSite },
   {
     name: 'Deployed',
-    rank: 3,
+    isMinor: true,
     width: '20%',
     cell: lastDeployment,
     sort: (stack) => stack.deployments.at(-1)?.submitted ?? 0,
   },
   {
     name: 'Services',
-    rank: 2,
     width: '84px',
     isNumber: true,
     cell: (stack) => number(stack.services.length),
@@ -51,7 +49,6 @@ const COLUMNS = [
   },
   {
     name: 'Tasks',
-    rank: 1,
     width: '10%',
     isNumber: true,
     cell: (stack) => `${number(tasks(stack, 'running'))}/${number(tasks(stack, 'wanted'))}`,

@@ -52,16 +52,15 @@ const nameRank = (task) => rankOf(task.service) * 1e7 + (task.slot || rankOf(tas
 export const TASK_COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '16%',
     cell: (task) => h('a', { href: path('tasks', task.id) }, h('bdi', null, nameOf(task))),
     sort: nameRank,
   },
-  { name: 'State', rank: 1, width: '110px', cell: taskState, sort: (task) => task.state },
-  { name: 'Since', rank: 2, width: '120px', cell: (task) => when(task.at), sort: (task) => -task.at },
-  { name: 'Node', rank: 2, width: '11%', cell: (task) => linkTo('node', task.node), sort: (task) => rankOf(task.node) },
-  { name: 'Image', rank: 3, width: '14%', cell: (task) => imageName(task.image), sort: (task) => task.image },
-  { name: 'Message', rank: 2, cell: (task) => h('bdi', { title: task.message }, task.message) },
+  { name: 'State', width: '110px', cell: taskState, sort: (task) => task.state },
+  { name: 'Since', width: '120px', cell: (task) => when(task.at), sort: (task) => -task.at },
+  { name: 'Node', width: '11%', cell: (task) => linkTo('node', task.node), sort: (task) => rankOf(task.node) },
+  { name: 'Image', isMinor: true, width: '14%', cell: (task) => imageName(task.image), sort: (task) => task.image },
+  { name: 'Message', cell: (task) => h('bdi.clamped', { title: task.message }, task.message) },
 ];
 
 /** With usage. @param {...string} subject as for `usageColumns` */

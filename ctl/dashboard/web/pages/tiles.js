@@ -94,6 +94,7 @@ export function tiles() {
   const { managers, reachable, margin } = quorum();
   const parts = (/** @type {Record<string, number>} */ counts) =>
     Object.entries(counts).map(([level, count]) => ({ level, count }));
+  const tolerance = margin > 0 ? `can lose ${margin}` : margin < 0 ? 'no majority' : 'can lose none';
   const allNodes = swarm.tables.node.size;
   const wanted = tasks.running + tasks.starting + tasks.waiting;
   return h(
@@ -102,8 +103,8 @@ export function tiles() {
     tile(
       'Managers',
       path('managers'),
-      `${reachable} of ${managers.length}`,
-      margin > 0 ? `can lose ${margin}` : margin < 0 ? 'no majority' : 'can lose none',
+      managers.length ? `${reachable} of ${managers.length}` : '–',
+      managers.length ? tolerance : 'not known yet',
       shares([
         { level: 'ok', count: reachable },
         { level: 'bad', count: managers.length - reachable },

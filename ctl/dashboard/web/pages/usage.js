@@ -49,7 +49,6 @@ export function usageColumns(by, ...subject) {
     const sort = (/** @type {{id: string}} */ { id }) => value?.get(id)?.[field] ?? -1;
     return {
       name,
-      rank: 2,
       width: '104px',
       isNumber: true,
       sort,

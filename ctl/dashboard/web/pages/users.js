@@ -24,13 +24,12 @@ const numbered = (rows) => rows.map((row, index) => ({ ...row, id: String(index)
 const COLUMNS = [
   {
     name: 'Name',
-    rank: 1,
     width: '28%',
     cell: (user) => h('a', { href: path('users', user.Name) }, h('bdi', null, user.Name)),
   },
-  { name: 'Kind', rank: 2, width: '12%', cell: (user) => user.Kind },
-  { name: 'Roles', rank: 1, cell: (user) => user.Grants },
-  { name: 'Credentials', rank: 2, width: '12%', isNumber: true, cell: (user) => user.Credentials },
+  { name: 'Kind', width: '12%', cell: (user) => user.Kind },
+  { name: 'Roles', cell: (user) => user.Grants },
+  { name: 'Credentials', width: '12%', isNumber: true, cell: (user) => user.Credentials },
 ];
 
 export function usersPage() {
@@ -55,11 +54,10 @@ export function userPage(name) {
   if (!value || error) return [heading(name, null), nothing(error)];
   /** @type {Column<Row>[]} */
   const roles = [
-    { name: 'Role', rank: 1, cell: (grant) => grant.Role },
-    { name: 'Stack', rank: 1, cell: (grant) => grant.Stack || 'all' },
+    { name: 'Role', cell: (grant) => grant.Role },
+    { name: 'Stack', cell: (grant) => grant.Stack || 'all' },
     {
       name: 'Actions',
-      rank: 1,
       width: '100px',
       cell: (grant) =>
         rowActions(revokeActions(name, `the role ${grant.Role}`, [grant.Role, ...option('stack', grant.Stack)])),
@@ -67,12 +65,11 @@ export function userPage(name) {
   ];
   /** @type {Column<Row>[]} */
   const credentials = [
-    { name: 'Credential', rank: 1, cell: (row) => `${row.Kind} ${row.ID}` },
-    { name: 'Description', rank: 2, cell: (row) => row.Description },
-    { name: 'Expires', rank: 1, cell: (row) => (row.Expired ? 'expired' : row.ExpiresAt?.slice(0, 10)) },
+    { name: 'Credential', cell: (row) => `${row.Kind} ${row.ID}` },
+    { name: 'Description', cell: (row) => row.Description },
+    { name: 'Expires', cell: (row) => (row.Expired ? 'expired' : row.ExpiresAt?.slice(0, 10)) },
     {
       name: 'Actions',
-      rank: 1,
       width: '100px',
       cell: (row) => rowActions(revokeActions(name, `${row.Kind} ${row.ID}`, option('credential', row.ID))),
     },

@@ -17,7 +17,6 @@ import { bytes } from '../words.js';
 /** @type {import('../table.js').Column<{size: number | null}>} */
 export const SIZE_COLUMN = {
   name: 'Size',
-  rank: 2,
   width: '9%',
   cell: ({ size }) => (size === null ? '' : bytes(size)),
   sort: ({ size }) => size ?? 0,
@@ -25,30 +24,30 @@ export const SIZE_COLUMN = {
 
 /** @type {import('../table.js').Column<Volume>[]} */
 const COLUMNS = [
-  { name: 'Name', rank: 1, width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
-  { name: 'Node', rank: 1, width: '10%', cell: (volume) => h('bdi', null, volume.node), sort: (volume) => volume.node },
+  { name: 'Name', width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
+  { name: 'Node', width: '10%', cell: (volume) => h('bdi', null, volume.node), sort: (volume) => volume.node },
   SIZE_COLUMN,
-  { name: 'Pinned', rank: 2, width: '64px', cell: (volume) => (volume.is_pinned ? 'yes' : 'no') },
-  { name: 'Used by', rank: 3, width: '12%', cell: (volume) => volume.services.join(', ') },
+  { name: 'Pinned', width: '64px', cell: (volume) => (volume.is_pinned ? 'yes' : 'no') },
+  { name: 'Used by', isMinor: true, width: '12%', cell: (volume) => volume.services.join(', ') },
   {
     name: 'Last backup',
-    rank: 3,
+    isMinor: true,
     width: '120px',
     cell: (volume) => (volume.last_backup === 0 ? 'never' : when(volume.last_backup ?? 0)),
     sort: (volume) => volume.last_backup ?? 0,
   },
-  { name: 'Status', rank: 2, cell: (volume) => volume.status },
-  { name: 'Actions', rank: 1, width: '216px', cell: (volume) => rowActions(volumeActions(volume)) },
+  { name: 'Status', cell: (volume) => volume.status },
+  { name: 'Actions', width: '216px', cell: (volume) => rowActions(volumeActions(volume)) },
 ];
 
 /** @type {import('../table.js').Column<ClusterVolume>[]} */
 const CLUSTER_COLUMNS = [
-  { name: 'Name', rank: 1, width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
-  { name: 'Driver', rank: 3, width: '16%', cell: (volume) => volume.driver },
+  { name: 'Name', width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
+  { name: 'Driver', isMinor: true, width: '16%', cell: (volume) => volume.driver },
   SIZE_COLUMN,
-  { name: 'Nodes', rank: 2, width: '14%', cell: (volume) => volume.nodes.join(', ') },
-  { name: 'Used by', rank: 3, width: '14%', cell: (volume) => volume.services.join(', ') },
-  { name: 'Status', rank: 1, cell: (row) => (row.problem ? status('bad', whole(row.problem)) : row.status) },
+  { name: 'Nodes', width: '14%', cell: (volume) => volume.nodes.join(', ') },
+  { name: 'Used by', isMinor: true, width: '14%', cell: (volume) => volume.services.join(', ') },
+  { name: 'Status', cell: (row) => (row.problem ? status('bad', whole(row.problem)) : row.status) },
 ];
 
 /** @param {ClusterVolume[]} rows */
@@ -58,12 +57,11 @@ const KEPT_REFRESH_INTERVAL = 10_000;
 
 /** The fields of `skep volume ls --kept`. @type {import('../table.js').Column<Record<string, string>>[]} */
 const KEPT_COLUMNS = [
-  ...['Name', 'Node', 'Size', 'Kept', 'Expires', 'ID'].map((name, at) => ({
+  ...['Name', 'Node', 'Size', 'Kept', 'Expires', 'ID'].map((name) => ({
     name,
-    rank: /** @type {1 | 2} */ (at < 2 ? 1 : 2),
     cell: (/** @type {Record<string, string>} */ row) => whole(row[name]),
   })),
-  { name: 'Actions', rank: 1, width: '100px', cell: (row) => rowActions(keptDataActions(row)) },
+  { name: 'Actions', width: '100px', cell: (row) => rowActions(keptDataActions(row)) },
 ];
 
 /** The former data of replaced and removed volumes. @param {(text: string) => boolean} matches */

@@ -4,14 +4,14 @@
 //! combined into the next message, so a burst does not cost a message per task. [`super::rate`]
 //! decides when a message is sent.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use skep_objects::task::is_on_worker;
 use skep_proto::swarmkit::{AssignmentsMessage, Task, TasksMessage};
 use skep_store::{By, View};
 use tokio::{
-    sync::watch,
+    sync::{OwnedSemaphorePermit, watch},
     time::{Instant, sleep_until, timeout_at},
 };
 use tonic::Status;
@@ -24,6 +24,7 @@ use super::{
     session_stream::Messages,
     sessions::{Session, Signal},
     timing::{DEFERRED_RECHECK_INTERVAL, DRIVER_SECRETS_TIMEOUT, STORM_WAIT_TIMEOUT},
+    unanswered::has_new_task,
     volumes,
 };
 
@@ -37,6 +38,8 @@ struct AssignmentStream {
     left: Dirty,
     /// When the last message was sent, as a time of the leadership; `None` before the first.
     sent: Option<Duration>,
+    /// For the next message.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Drop for AssignmentStream {
@@ -49,7 +52,8 @@ impl AssignmentStream {
     fn new(leadership: Arc<Leadership>, session: Arc<Session>) -> AssignmentStream {
         let (signal, queue) =
             (session.signal(), session.open_queue(leadership.message_rate.waiting()));
-        AssignmentStream { leadership, session, signal, queue, left: Dirty::default(), sent: None }
+        let (left, sent, permit) = Default::default();
+        AssignmentStream { leadership, session, signal, queue, left, sent, permit }
     }
 
     /// Waits until there is something to send: everything at first, then changes. An error ends the
@@ -108,7 +112,10 @@ impl AssignmentStream {
 
     async fn wait_for_slot(&mut self) -> Result<(), Status> {
         let slot = self.leadership.message_rate.next_slot(self.leadership.now());
-        self.wait_until(slot).await
+        self.wait_until(slot).await?;
+        let permit = Box::pin(self.leadership.unanswered.permit());
+        self.permit = until_end(&mut self.signal, permit).await?;
+        Ok(())
     }
 
     /// Gathers changes, for longer while many other nodes have some too.
@@ -141,16 +148,7 @@ impl AssignmentStream {
                 Some(until) => sleep_until(until).await,
             }
         };
-        tokio::pin!(waited);
-        loop {
-            tokio::select! {
-                () = &mut waited => return Ok(()),
-                // `self` holds the session, so the sender is alive.
-                _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
-                    return Err(end.into());
-                },
-            }
-        }
+        until_end(signal, pin!(waited)).await
     }
 
     fn go_on(&mut self) -> Result<(), Status> {
@@ -165,12 +163,29 @@ impl AssignmentStream {
     }
 }
 
+/// Waits for a future. Fails when the session ends.
+async fn until_end<T>(
+    signal: &mut watch::Receiver<Signal>,
+    mut waited: impl Future<Output = T> + Unpin,
+) -> Result<T, Status> {
+    loop {
+        tokio::select! {
+            value = &mut waited => return Ok(value),
+            // The stream holds the session, so the sender is alive.
+            _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
+                return Err(end.into());
+            },
+        }
+    }
+}
+
 /// Messages that are made of the store's state whenever something has changed. Ends after the first
 /// error.
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
     compose: fn(&mut S, &View, &mut Dirty, bool) -> Option<T>,
+    causes_report: fn(&T) -> bool,
 ) -> Messages<T> {
     stream::unfold(Some((assigned, sent)), move |state| async move {
         let (mut assigned, mut sent) = state?;
@@ -182,8 +197,13 @@ fn messages<T: Send + 'static, S: Send + 'static>(
             };
             let message = compose(&mut sent, &view, &mut dirty, first);
             assigned.left = dirty;
+            let permit = assigned.permit.take();
             if let Some(message) = message {
-                assigned.sent = Some(assigned.leadership.now());
+                let now = assigned.leadership.now();
+                if let Some(permit) = permit.filter(|_| causes_report(&message)) {
+                    assigned.leadership.unanswered.add(&assigned.session, permit, now);
+                }
+                assigned.sent = Some(now);
                 return Some((Ok(message), Some((assigned, sent))));
             }
         }
@@ -217,6 +237,7 @@ pub(super) fn assignments(
             }
             message
         },
+        has_new_task,
     )
 }
 
@@ -224,8 +245,13 @@ pub(super) fn assignments(
 /// assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;
-    messages(AssignmentStream::new(leadership, session), node, |node, view, dirty, _| {
-        *dirty = Dirty::default();
-        Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
-    })
+    messages(
+        AssignmentStream::new(leadership, session),
+        node,
+        |node, view, dirty, _| {
+            *dirty = Dirty::default();
+            Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
+        },
+        |_| false,
+    )
 }

@@ -284,8 +284,8 @@ impl Liveness {
     }
 
     /// Whether [`sweep`](Self::sweep) has anything to decide at `now`.
-    pub fn is_due(&self, now: Duration) -> bool {
-        let expired = self.queue.peek().is_some_and(|Reverse((at, ..))| *at <= millis(now));
+    pub fn is_due(&mut self, now: Duration) -> bool {
+        let expired = self.first_expired(now).is_some();
         let held = !self.silent.is_empty() && now >= self.next_release;
         !self.are_deadlines_extended(now) && (expired || held)
     }
@@ -296,21 +296,11 @@ impl Liveness {
         if self.are_deadlines_extended(now) {
             return expired;
         }
-        while let Some(Reverse((at, number, node))) = self.queue.peek().copied() {
-            if at > millis(now) {
-                break;
-            }
+        while let Some(node) = self.first_expired(now) {
             self.queue.pop();
-            let Some(watched) = self.nodes.get(&node).filter(|w| w.queued_as == number) else {
-                continue;
-            };
-            if let Some(deadline) = watched.state.deadline().filter(|at| *at > millis(now)) {
-                self.queue.push(Reverse((deadline, number, node)));
-                continue;
-            }
-            let session = match &watched.state {
-                NodeState::Live { session, .. } => Some(*session),
-                NodeState::Down { .. } => {
+            let session = match self.nodes.get(&node).map(|watched| &watched.state) {
+                Some(NodeState::Live { session, .. }) => Some(*session),
+                Some(NodeState::Down { .. }) => {
                     expired.push(Expired::DownTooLong { node });
                     self.forget(&node);
                     continue;
@@ -322,6 +312,24 @@ impl Liveness {
         }
         self.release(now, limits, &mut expired);
         expired
+    }
+
+    /// The node at the head of the queue, if its deadline has passed. Heartbeats do not touch the
+    /// queue, so this first moves the entries whose deadlines they have extended.
+    fn first_expired(&mut self, now: Duration) -> Option<NodeId> {
+        loop {
+            let Reverse((at, number, node)) = *self.queue.peek()?;
+            if at > millis(now) {
+                return None;
+            }
+            let watched = self.nodes.get(&node).filter(|watched| watched.queued_as == number);
+            let later = watched.and_then(|w| w.state.deadline()).filter(|at| *at > millis(now));
+            if watched.is_some() && later.is_none() {
+                return Some(node);
+            }
+            self.queue.pop();
+            self.queue.extend(later.map(|deadline| Reverse((deadline, number, node))));
+        }
     }
 
     /// Declares those silent nodes down that the brake allows.

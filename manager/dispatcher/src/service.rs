@@ -75,7 +75,9 @@ impl Dispatcher for DispatcherService {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
-        leadership.session_or_former(&node, &session_id)?;
+        if let Some(session) = leadership.session_or_former(&node, &session_id)? {
+            session.owed.lock().take();
+        }
 
         let view = leadership.store.view();
         let (mut accepted, mut unassigned) = (Vec::with_capacity(updates.len()), Vec::new());

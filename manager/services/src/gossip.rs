@@ -33,6 +33,8 @@ use tracing::info;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 /// Interval for retrying the port and reading the machine's addresses.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// The same while the engine of this machine has the port. Its departure is an event.
+const ENGINE_LOOK_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Which process has the gossip port of this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,6 +79,8 @@ pub async fn run(
                 GossipPortHolder { port, engine: String::new() }
             }
         };
+        let has_engine = now.port == GossipPort::Engine;
+        let interval = if has_engine { ENGINE_LOOK_INTERVAL } else { LOOK_INTERVAL };
         tell(&holder, now, SocketAddr::from((own, GOSSIP_PORT)));
         let served = async {
             match &mut serving {
@@ -88,7 +92,7 @@ pub async fn run(
             () = served => serving = None,
             () = engine_moved(&mut watcher, &machine) => {}
             () = group.changed() => {}
-            () = sleep(LOOK_INTERVAL) => {}
+            () = sleep(interval) => {}
         }
     }
 }

@@ -101,6 +101,7 @@ fn those_who_hear_from_the_leader_do_not_elect_another() {
     let term = group.status(0).term;
     let leader = group.id(0);
     for _ in 0..50 {
+        group.propose(0, &["keeps the group awake"]);
         // The leader refuses this member's connections only.
         group.members[1].core.report_disconnected(leader);
         group.run();

@@ -72,6 +72,19 @@ fn a_killed_leader_is_replaced_at_once_although_its_check_takes_some_ticks() {
 }
 
 #[test]
+fn a_member_that_wrongly_gives_up_the_leader_hears_from_it_within_a_few_ticks() {
+    for place in [1, 2] {
+        let mut group = quiet_group();
+        let (leader, term) = (group.id(0), group.status(0).term);
+        group.members[place].core.report_disconnected(leader);
+        group.run();
+        group.answer_leader_checks(true);
+        group.tick(4);
+        assert_eq!((group.status(place).leader, group.status(0).term), (Some(leader), term));
+    }
+}
+
+#[test]
 fn a_leader_that_is_cut_off_is_noticed_one_pause_later() {
     let mut group = quiet_group();
     group.isolate(0);

@@ -28,6 +28,9 @@ use super::{
     volumes,
 };
 
+/// The time for gathering is extended by at least this fraction of what has passed.
+const GATHER_STEPS: u32 = 5;
+
 /// The stream's state.
 struct AssignmentStream {
     leadership: Arc<Leadership>,
@@ -126,7 +129,9 @@ impl AssignmentStream {
             if until <= self.leadership.now() {
                 return Ok(());
             }
-            self.wait_until(until).await?;
+            // Thousands of streams must not wake for each small extension.
+            let step = self.leadership.now().saturating_sub(first_change) / GATHER_STEPS;
+            self.wait_until(until.max(self.leadership.now() + step)).await?;
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A session that passes through a follower continues at the next leader. The leader's own workers
 //! have to connect again when it dies, which takes several times as long, and all at once. So the
-//! leader ends such sessions beforehand, a few at a time. An engine then prefers the other managers.
+//! leader ends such sessions beforehand, a few at a time. An engine then prefers a follower.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

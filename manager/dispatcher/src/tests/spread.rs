@@ -5,8 +5,8 @@ use crate::spread::{DIRECT_SESSIONS_MAX, RETURN_TIMEOUT};
 
 const NODES: usize = DIRECT_SESSIONS_MAX + 100;
 
-/// All nodes are connected to the leader, and send heartbeats for half a minute. Returns those whose
-/// sessions have ended.
+/// All nodes are connected to the leader, and send heartbeats for half a minute. Returns those
+/// whose sessions have ended.
 async fn moved_with(managers: &[&str]) -> (Running, Vec<String>) {
     let names = Vec::from_iter((0..NODES).map(|number| format!("w{number}")));
     let nodes = Vec::from_iter(names.iter().map(|name| (&**name, State::Ready)));

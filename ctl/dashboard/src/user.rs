@@ -23,6 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The daemon answers from memory.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// A manager waits up to 5 s for a leader before it accepts a token, and nothing repeats a sign-in.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long the swarm is still followed after the last page was closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -51,8 +53,12 @@ struct Following {
 
 /// The grants of whoever calls on this channel.
 pub async fn grants(channel: Channel) -> Result<Vec<Grant>, Status> {
+    grants_within(channel, CALL_TIMEOUT).await
+}
+
+async fn grants_within(channel: Channel, limit: Duration) -> Result<Vec<Grant>, Status> {
     let mut client = AuthenticationClient::new(channel);
-    let answer = timeout(CALL_TIMEOUT, client.get_identity(GetIdentityRequest {})).await;
+    let answer = timeout(limit, client.get_identity(GetIdentityRequest {})).await;
     Ok(answer.map_err(|_| Status::unavailable("the daemon does not answer"))??.into_inner().grants)
 }
 
@@ -61,7 +67,7 @@ impl User {
     pub async fn new(channel: &Channel, token: UserToken) -> Result<User, Status> {
         let channel =
             channel.on_behalf_of(&OnBehalfOf { token: Some(token.clone()), browser: None });
-        let grants = grants(channel.clone()).await?;
+        let grants = grants_within(channel.clone(), SIGN_IN_TIMEOUT).await?;
         Ok(User { token, channel, state: Mutex::new(State { grants, ..State::default() }) })
     }
 

@@ -92,7 +92,8 @@ fn a_swarm_is_rebuilt_from_a_repository_that_two_swarms_share() {
     for part in ["Removed 1 node", "skep swarm join --token", "--label-add", "disk=ssd"] {
         assert!(printed.contains(part) && !printed.contains("Warning"), "{printed}");
     }
-    assert_eq!(run(&daemon, "skep config ls --format '{{.Name}}'", 0), "greeting\n");
+    let configs = run(&daemon, "skep config ls --format '{{.Name}}'", 0);
+    assert_eq!(configs, "greeting\nshop.deployment-1\n");
     assert_eq!(run(&daemon, "skep stack files shop", 0), file);
     assert_eq!(run(&daemon, "skep node ls --quiet", 0).lines().count(), 1);
     // Its own backups from before the restore, and none of the other swarm.

@@ -4,14 +4,14 @@
 //! combined into the next message, so a burst does not cost a message per task. [`super::rate`]
 //! decides when a message is sent.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use skep_objects::task::is_on_worker;
 use skep_proto::swarmkit::{AssignmentsMessage, Task, TasksMessage};
 use skep_store::{By, View};
 use tokio::{
-    sync::{OwnedSemaphorePermit, watch},
+    sync::watch,
     time::{Instant, sleep_until, timeout_at},
 };
 use tonic::Status;
@@ -24,12 +24,8 @@ use super::{
     session_stream::Messages,
     sessions::{Session, Signal},
     timing::{DEFERRED_RECHECK_INTERVAL, DRIVER_SECRETS_TIMEOUT, STORM_WAIT_TIMEOUT},
-    unanswered::has_new_task,
     volumes,
 };
-
-/// The time for gathering is extended by at least this fraction of what has passed.
-const GATHER_STEPS: u32 = 5;
 
 /// The stream's state.
 struct AssignmentStream {
@@ -41,8 +37,6 @@ struct AssignmentStream {
     left: Dirty,
     /// When the last message was sent, as a time of the leadership; `None` before the first.
     sent: Option<Duration>,
-    /// For the next message.
-    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Drop for AssignmentStream {
@@ -55,8 +49,7 @@ impl AssignmentStream {
     fn new(leadership: Arc<Leadership>, session: Arc<Session>) -> AssignmentStream {
         let (signal, queue) =
             (session.signal(), session.open_queue(leadership.message_rate.waiting()));
-        let (left, sent, permit) = Default::default();
-        AssignmentStream { leadership, session, signal, queue, left, sent, permit }
+        AssignmentStream { leadership, session, signal, queue, left: Dirty::default(), sent: None }
     }
 
     /// Waits until there is something to send: everything at first, then changes. An error ends the
@@ -115,10 +108,7 @@ impl AssignmentStream {
 
     async fn wait_for_slot(&mut self) -> Result<(), Status> {
         let slot = self.leadership.message_rate.next_slot(self.leadership.now());
-        self.wait_until(slot).await?;
-        let permit = Box::pin(self.leadership.unanswered.permit());
-        self.permit = until_end(&mut self.signal, permit).await?;
-        Ok(())
+        self.wait_until(slot).await
     }
 
     /// Gathers changes, for longer while many other nodes have some too.
@@ -129,9 +119,7 @@ impl AssignmentStream {
             if until <= self.leadership.now() {
                 return Ok(());
             }
-            // Thousands of streams must not wake for each small extension.
-            let step = self.leadership.now().saturating_sub(first_change) / GATHER_STEPS;
-            self.wait_until(until.max(self.leadership.now() + step)).await?;
+            self.wait_until(until).await?;
         }
     }
 
@@ -153,7 +141,16 @@ impl AssignmentStream {
                 Some(until) => sleep_until(until).await,
             }
         };
-        until_end(signal, pin!(waited)).await
+        tokio::pin!(waited);
+        loop {
+            tokio::select! {
+                () = &mut waited => return Ok(()),
+                // `self` holds the session, so the sender is alive.
+                _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
+                    return Err(end.into());
+                },
+            }
+        }
     }
 
     fn go_on(&mut self) -> Result<(), Status> {
@@ -168,29 +165,12 @@ impl AssignmentStream {
     }
 }
 
-/// Waits for a future. Fails when the session ends.
-async fn until_end<T>(
-    signal: &mut watch::Receiver<Signal>,
-    mut waited: impl Future<Output = T> + Unpin,
-) -> Result<T, Status> {
-    loop {
-        tokio::select! {
-            value = &mut waited => return Ok(value),
-            // The stream holds the session, so the sender is alive.
-            _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
-                return Err(end.into());
-            },
-        }
-    }
-}
-
 /// Messages that are made of the store's state whenever something has changed. Ends after the first
 /// error.
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
     compose: fn(&mut S, &View, &mut Dirty, bool) -> Option<T>,
-    causes_report: fn(&T) -> bool,
 ) -> Messages<T> {
     stream::unfold(Some((assigned, sent)), move |state| async move {
         let (mut assigned, mut sent) = state?;
@@ -202,13 +182,8 @@ fn messages<T: Send + 'static, S: Send + 'static>(
             };
             let message = compose(&mut sent, &view, &mut dirty, first);
             assigned.left = dirty;
-            let permit = assigned.permit.take();
             if let Some(message) = message {
-                let now = assigned.leadership.now();
-                if let Some(permit) = permit.filter(|_| causes_report(&message)) {
-                    assigned.leadership.unanswered.add(&assigned.session, permit, now);
-                }
-                assigned.sent = Some(now);
+                assigned.sent = Some(assigned.leadership.now());
                 return Some((Ok(message), Some((assigned, sent))));
             }
         }
@@ -242,7 +217,6 @@ pub(super) fn assignments(
             }
             message
         },
-        has_new_task,
     )
 }
 
@@ -250,13 +224,8 @@ pub(super) fn assignments(
 /// assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;
-    messages(
-        AssignmentStream::new(leadership, session),
-        node,
-        |node, view, dirty, _| {
-            *dirty = Dirty::default();
-            Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
-        },
-        |_| false,
-    )
+    messages(AssignmentStream::new(leadership, session), node, |node, view, dirty, _| {
+        *dirty = Dirty::default();
+        Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
+    })
 }

@@ -20,20 +20,12 @@ pub(super) async fn store_changes(leadership: &Leadership) {
         drop(view);
         // The watcher lagged: start again from a view.
         while let Ok(commit) = watcher.next().await {
-            if commit.events.iter().any(assigns_task) {
-                leadership.message_rate.note_assignment(leadership.now());
-            }
             for event in &commit.events {
                 dispatch_event(leadership, event);
             }
         }
         tracing::warn!("event watcher lagged; resyncing all sessions");
     }
-}
-
-fn assigns_task(event: &Event) -> bool {
-    let Event::Task(change) = event else { return false };
-    change.new.as_deref().is_some_and(|task| state(task) == TaskState::Assigned as i32)
 }
 
 /// Distributes changes of the raft group's membership.

@@ -46,13 +46,11 @@ mod service;
 mod session_message;
 mod session_stream;
 mod sessions;
-mod spread;
 mod status_reports;
 mod storm;
 #[cfg(test)]
 mod tests;
 mod timing;
-mod unanswered;
 mod volumes;
 
 use std::sync::{
@@ -201,7 +199,6 @@ async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
         engine_probe::run(leadership),
         searching_engines::run(leadership),
         forwarders::run(leadership),
-        spread::run(leadership),
         leadership.driver_secrets.run(&leadership.store, plugins, on_secrets),
     );
 }

@@ -31,32 +31,17 @@ const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// Time without a message after which the next changes begin a burst.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// With more waiting nodes than this, changes are gathered for longer while the scheduler assigns
-/// tasks. Their messages would slow it down, and each node would get several.
-const MANY_NODES: usize = 1_000;
-/// The longest such time, as a multiple of the usual one.
-const GATHER_FACTOR_MAX: u32 = 3;
-/// The scheduler has ended when it has assigned nothing for this long.
-const SCHEDULER_PAUSE: Duration = Duration::from_millis(250);
-
 /// The rate over all sessions. All times are of the same clock.
 #[derive(Debug, Default)]
 pub(super) struct MessageRate {
     waiting: WaitingQueues,
     slots: Mutex<Slots>,
-    /// When a task was last assigned.
-    assigned_at: Mutex<Duration>,
 }
 
 impl MessageRate {
     /// Counts the queues with changes.
     pub fn waiting(&self) -> &WaitingQueues {
         &self.waiting
-    }
-
-    /// Notes that the scheduler has assigned tasks.
-    pub fn note_assignment(&self, now: Duration) {
-        *self.assigned_at.lock() = now;
     }
 
     /// Until when to gather a node's changes: as long as it takes to send all waiting nodes a
@@ -68,12 +53,7 @@ impl MessageRate {
         if begins_burst && first_change >= last_message + PAUSE_MIN {
             return first_change;
         }
-        let usual = time_for(others, MESSAGES_PER_SECOND);
-        let mut gathered = first_change + usual;
-        if others > MANY_NODES {
-            let scheduled = *self.assigned_at.lock() + SCHEDULER_PAUSE;
-            gathered = scheduled.clamp(gathered, first_change + GATHER_FACTOR_MAX * usual);
-        }
+        let gathered = first_change + time_for(others, MESSAGES_PER_SECOND);
         gathered.max(last_message + MESSAGE_INTERVAL_MIN)
     }
 
@@ -160,21 +140,6 @@ mod tests {
         }
         (1..waiting).for_each(|_| rate.waiting().remove());
         assert_eq!(rate.gather_until(ms(5_000), ms(4_999)), ms(5_004), "a message was just sent");
-    }
-
-    #[test]
-    fn many_nodes_wait_for_the_scheduler_but_not_for_ever() {
-        for (nodes, assigned_at, expected) in [
-            (1_001, 5_700, 5_250),
-            (4_001, 5_000, 6_000),
-            (4_001, 6_500, 6_750),
-            (4_001, 9_000, 8_000),
-        ] {
-            let rate = MessageRate::default();
-            (0..nodes).for_each(|_| rate.waiting().add());
-            rate.note_assignment(ms(assigned_at));
-            assert_eq!(rate.gather_until(ms(5_000), ms(0)), ms(expected), "{nodes} {assigned_at}");
-        }
     }
 
     #[test]

@@ -75,9 +75,7 @@ impl Dispatcher for DispatcherService {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
-        if let Some(session) = leadership.session_or_former(&node, &session_id)? {
-            session.owed.lock().take();
-        }
+        leadership.session_or_former(&node, &session_id)?;
 
         let view = leadership.store.view();
         let (mut accepted, mut unassigned) = (Vec::with_capacity(updates.len()), Vec::new());

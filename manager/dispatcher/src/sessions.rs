@@ -66,8 +66,6 @@ pub struct Session {
     pub registered_at: std::sync::OnceLock<tokio::time::Instant>,
     /// It was resumed, and its node has sent no heartbeat since.
     pub is_unconfirmed: AtomicBool,
-    /// Set from a message with new tasks until the next report.
-    pub owed: crate::unanswered::Owed,
     signal: watch::Sender<Signal>,
     /// The load balancers that the node knows.
     pub load_balancers: Mutex<LoadBalancers>,
@@ -93,7 +91,6 @@ impl Session {
             forwarder: Default::default(),
             registered_at: Default::default(),
             is_unconfirmed: AtomicBool::new(false),
-            owed: Mutex::default(),
             signal,
             load_balancers: Mutex::default(),
             queue: Mutex::default(),

@@ -15,7 +15,6 @@ use tonic::{Status, transport::Channel};
 use super::{
     faults::Faults,
     moves::GivenTask,
-    record::Step,
     worker_process::WorkerProcesses,
     workers::{JoinOptions, Request},
 };
@@ -24,9 +23,8 @@ use super::{
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval of the questions to the workers: a tenth of the shortest measurement.
 const COUNT_INTERVAL: Duration = Duration::from_millis(10);
-/// The load begins when no worker has connected for this long. The joins cause background work, and
-/// the leader of a large swarm then moves its workers to the followers.
-const SETTLE: Duration = Duration::from_secs(3);
+/// Time between the join of the workers and the load, for background work of the joins.
+const SETTLE: Duration = Duration::from_secs(2);
 /// Maximum number of attempts to drain the managers.
 const DRAIN_ATTEMPTS: u32 = 20;
 /// Timeout of a plain load.
@@ -95,15 +93,9 @@ pub async fn join_workers(
 ) -> anyhow::Result<WorkerProcesses> {
     let options = prepare(control, nodes).await?;
     let start = move || WorkerProcesses::start(&options, freezing);
-    let mut workers = tokio::task::spawn_blocking(start).await??;
-    let (joined, mut connected) = (Instant::now(), workers.step_times(Step::Connected)?);
-    loop {
-        tokio::time::sleep(SETTLE).await;
-        let before = std::mem::replace(&mut connected, workers.step_times(Step::Connected)?);
-        if connected == before || joined.elapsed() > START_LIMIT {
-            return Ok(workers);
-        }
-    }
+    let workers = tokio::task::spawn_blocking(start).await??;
+    tokio::time::sleep(SETTLE).await;
+    Ok(workers)
 }
 
 /// Drains the managers, and returns what workers need to join.

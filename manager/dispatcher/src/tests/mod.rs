@@ -8,7 +8,6 @@ mod plugins;
 mod reports;
 mod resumed;
 mod sessions;
-mod spread;
 mod storms;
 
 use std::time::Duration;

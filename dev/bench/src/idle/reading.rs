@@ -1,16 +1,12 @@
 //! The counters of a machine, from its `/proc`. Reading them starts no process there.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use serde::Serialize;
 use skep_testkit::docker_hosts::DockerHost;
 
-use crate::process::TICK;
+use crate::process::{cpu_times, field, folder};
 
 /// The counters of some processes.
 #[derive(Clone, Copy, Default)]
@@ -54,7 +50,7 @@ pub struct Cost {
 
 impl Reading {
     pub fn of(host: &DockerHost) -> anyhow::Result<Reading> {
-        let engine = PathBuf::from(format!("/proc/{}", host.pid().context("no engine runs")?));
+        let engine = folder(host.pid().context("no engine runs")?);
         let mut reading = Reading { sent_bytes: sent_bytes(&engine)?, ..Reading::default() };
         for process in fs::read_dir(engine.join("root/proc"))?.flatten().map(|entry| entry.path()) {
             let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
@@ -103,11 +99,9 @@ impl Counters {
     }
 }
 
-/// Fields 14 to 17 of `stat` are the user and system time of the process and of its children.
 fn cpu_time(process: &Path) -> anyhow::Result<Duration> {
-    let stat = fs::read_to_string(process.join("stat"))?;
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    Ok(TICK * fields.skip(11).take(4).map(str::parse::<u32>).sum::<Result<u32, _>>()?)
+    let (itself, children) = cpu_times(process)?;
+    Ok(itself + children)
 }
 
 /// With the headers of all packets.
@@ -116,11 +110,4 @@ fn sent_bytes(process: &Path) -> anyhow::Result<u64> {
     let counters = interfaces.lines().find_map(|line| line.trim().strip_prefix("eth0:"));
     let sent = counters.and_then(|counters| counters.split_whitespace().nth(8));
     Ok(sent.context("the machine has no eth0")?.parse()?)
-}
-
-/// The number after `name` in a file of `/proc`.
-fn field(file: &Path, name: &str) -> anyhow::Result<u64> {
-    let text = fs::read_to_string(file)?;
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
-    Ok(value.with_context(|| format!("no {name} in {}", file.display()))?.parse()?)
 }

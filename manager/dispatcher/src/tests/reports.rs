@@ -110,6 +110,24 @@ async fn states_that_a_task_passes_through_become_one_write() {
     assert_eq!(running.store.view().version() - before, 2);
 }
 
+/// An update stops the old task only when it sees this state.
+#[tokio::test(start_paused = true)]
+async fn a_task_that_waits_to_be_started_is_stored_as_ready_at_once() {
+    let running = Running::with(&[("w", State::Unknown)]).await;
+    let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
+    let prepared =
+        Task { desired_state: TaskState::Ready.into(), ..task("a", "w", TaskState::Assigned) };
+    running.store.update(|tx| tx.create(prepared)).await.unwrap();
+    sleep(seconds(1)).await;
+    let status = Some(TaskStatus { state: TaskState::Ready.into(), ..Default::default() });
+    let updates = vec![TaskStatusUpdate { task_id: "a".into(), status }];
+    let report = UpdateTaskStatusRequest { session_id, updates };
+    running.dispatcher.update_task_status(from("w", report)).await.unwrap();
+    sleep(Duration::from_millis(5)).await;
+    let stored = running.store.view().get_text::<Task>("a").unwrap().status.clone().unwrap();
+    assert_eq!(stored.state(), TaskState::Ready);
+}
+
 #[tokio::test(start_paused = true)]
 async fn tasks_of_a_node_that_is_down_for_a_day_are_orphaned() {
     let running = Running::with(&[("w", State::Down)]).await;

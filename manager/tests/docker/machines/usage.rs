@@ -23,11 +23,11 @@ async fn usage_agrees_with_the_engine_and_a_cpu_load_scales_a_service() {
         &format!("{here} {scaled}"),
         "head -c 20000000 /dev/zero > /dev/shm/fill; until [ -e /load/idle ]; do :; done; exec sleep 9999",
     );
-    create(
-        "greedy",
-        &format!("{here} --limit-memory 8M --restart-delay 1h"),
-        "exec tail /dev/zero",
-    );
+    // An engine misses an OOM kill that happens before the container's start has ended.
+    let small = format!("{here} --limit-memory 8M --restart-delay 1h --mount src=load,dst=/load");
+    let when_told = "until [ -e /load/grow ]; do sleep 1; done";
+    create("greedy", &small, &format!("{when_told}; exec tail /dev/zero"));
+    create("parent", &small, &format!("{when_told}; tail /dev/zero; exec sleep 9999"));
     create(
         "sick",
         &format!(
@@ -35,10 +35,13 @@ async fn usage_agrees_with_the_engine_and_a_cpu_load_scales_a_service() {
         ),
         "exec sleep 9999",
     );
-    create("parent", &format!("{here} --limit-memory 8M"), "tail /dev/zero; exec sleep 9999");
     create("remote", "--constraint node.role==worker", "exec sleep 9999");
 
     a_node_without_skepd_and_its_owners_choice(manager, worker, &token);
+    for service in ["greedy", "parent"] {
+        manager.sh_until(&format!("skep service ls --filter name={service}"), "1/1");
+    }
+    manager.sh_until("skep exec busy.1 touch /load/grow && echo told", "told");
     manager.sh_until("skep service explain greedy", "killed for lack of memory");
     manager.sh_until("skep service explain parent", "killed for lack of memory");
     manager.sh_until("skep service explain sick", "the health check exited with 1: no database");

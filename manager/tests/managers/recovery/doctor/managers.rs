@@ -98,6 +98,12 @@ async fn disks_that_fail() {
             finding: ("disk-hangs", "manager-2"),
             heal: &[OnDisk("fsfreeze --unfreeze"), MayFail(1)],
         },
+        // Without the question for the margin, the next write would come in five minutes.
+        Fault {
+            inject: &[Rest, OnDisk("fsfreeze --freeze"), MayFail(0)],
+            finding: ("disk-hangs", "manager-2"),
+            heal: &[OnDisk("fsfreeze --unfreeze"), MayFail(1)],
+        },
         Fault {
             inject: &[
                 Skep("swarm update --snapshot-interval=50"),

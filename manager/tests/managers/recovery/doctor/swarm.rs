@@ -1,6 +1,6 @@
 //! Three managers with simulated workers, and the steps that break and heal them.
 
-use std::{fs, ops::Range, path::PathBuf, process::Command};
+use std::{fs, ops::Range, path::PathBuf, process::Command, time::Duration};
 
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_proto::skep::DaemonState;
@@ -41,6 +41,8 @@ pub enum Step {
     DeleteLog(usize),
     /// Creates so many configs through a manager.
     Write(usize, usize),
+    /// Leaves the managers alone for so long that their raft group becomes quiet.
+    Rest,
     /// Waits until the leader says that so many managers may fail.
     MayFail(u32),
     /// Replaces the backup folder by a file.
@@ -207,6 +209,7 @@ impl Swarm {
                     create_surely(&self.managers[at], &format!("config-{}", self.written)).await;
                 }
             }
+            Step::Rest => tokio::time::sleep(Duration::from_secs(8)).await,
             Step::MayFail(count) => {
                 wait_for_group(self.asked(), "the margin", |group| {
                     group.tolerated_failures == Some(count)

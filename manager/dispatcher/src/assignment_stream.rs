@@ -1,10 +1,10 @@
 //! The stream of a node's assignments: everything first, then changes.
 //!
 //! A single change is sent at once, unless a burst is in progress. Changes that follow closely are
-//! combined into the next message, so a burst does not cost a message per task. [`super::rate`]
-//! decides when a message is sent.
+//! combined into the next message, so a burst does not cost a message per task. [`super::rate`] and
+//! [`super::unanswered`] decide when a message is sent.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use skep_objects::task::is_on_worker;
@@ -24,6 +24,7 @@ use super::{
     session_stream::Messages,
     sessions::{Session, Signal},
     timing::{DEFERRED_RECHECK_INTERVAL, DRIVER_SECRETS_TIMEOUT, STORM_WAIT_TIMEOUT},
+    unanswered::has_new_task,
     volumes,
 };
 
@@ -64,6 +65,7 @@ impl AssignmentStream {
             self.gather(sent).await?;
         }
         self.wait_for_slot().await?;
+        self.wait_for_permit().await?;
         self.go_on()?;
         let mut dirty = self.queue.take();
         dirty.add(std::mem::take(&mut self.left));
@@ -83,6 +85,7 @@ impl AssignmentStream {
         // An agent stops every task that is missing from its first set: never serve it from a store
         // that is behind.
         self.leadership.write(self.session.node, None).await?;
+        self.wait_for_permit().await?;
         self.go_on()?;
         // The view may include later changes already; their versions show it.
         self.queue.take();
@@ -109,6 +112,12 @@ impl AssignmentStream {
     async fn wait_for_slot(&mut self) -> Result<(), Status> {
         let slot = self.leadership.message_rate.next_slot(self.leadership.now());
         self.wait_until(slot).await
+    }
+
+    /// This must be the last wait before a message, because a permit that is held is replaced.
+    async fn wait_for_permit(&mut self) -> Result<(), Status> {
+        // Boxed, because all streams would otherwise have room for it all the time.
+        until_end(&mut self.signal, Box::pin(self.leadership.unanswered.permit())).await
     }
 
     /// Gathers changes, for longer while many other nodes have some too.
@@ -141,16 +150,7 @@ impl AssignmentStream {
                 Some(until) => sleep_until(until).await,
             }
         };
-        tokio::pin!(waited);
-        loop {
-            tokio::select! {
-                () = &mut waited => return Ok(()),
-                // `self` holds the session, so the sender is alive.
-                _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
-                    return Err(end.into());
-                },
-            }
-        }
+        until_end(signal, pin!(waited)).await
     }
 
     fn go_on(&mut self) -> Result<(), Status> {
@@ -165,12 +165,29 @@ impl AssignmentStream {
     }
 }
 
+/// Waits for a future. Fails when the session ends.
+async fn until_end(
+    signal: &mut watch::Receiver<Signal>,
+    mut waited: impl Future<Output = ()> + Unpin,
+) -> Result<(), Status> {
+    loop {
+        tokio::select! {
+            () = &mut waited => return Ok(()),
+            // The stream holds the session, so the sender is alive.
+            _ = signal.changed() => if let Some(end) = signal.borrow_and_update().end {
+                return Err(end.into());
+            },
+        }
+    }
+}
+
 /// Messages that are made of the store's state whenever something has changed. Ends after the first
 /// error.
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
     compose: fn(&mut S, &View, &mut Dirty, bool) -> Option<T>,
+    causes_report: fn(&T) -> bool,
 ) -> Messages<T> {
     stream::unfold(Some((assigned, sent)), move |state| async move {
         let (mut assigned, mut sent) = state?;
@@ -182,6 +199,12 @@ fn messages<T: Send + 'static, S: Send + 'static>(
             };
             let message = compose(&mut sent, &view, &mut dirty, first);
             assigned.left = dirty;
+            let leadership = &assigned.leadership;
+            if message.as_ref().is_some_and(causes_report) {
+                leadership.unanswered.sent(assigned.session.node, leadership.now());
+            } else {
+                leadership.unanswered.release();
+            }
             if let Some(message) = message {
                 assigned.sent = Some(assigned.leadership.now());
                 return Some((Ok(message), Some((assigned, sent))));
@@ -217,6 +240,7 @@ pub(super) fn assignments(
             }
             message
         },
+        has_new_task,
     )
 }
 
@@ -224,8 +248,13 @@ pub(super) fn assignments(
 /// assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;
-    messages(AssignmentStream::new(leadership, session), node, |node, view, dirty, _| {
-        *dirty = Dirty::default();
-        Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
-    })
+    messages(
+        AssignmentStream::new(leadership, session),
+        node,
+        |node, view, dirty, _| {
+            *dirty = Dirty::default();
+            Some(TasksMessage { tasks: assignment_set::tasks(view, node) })
+        },
+        |_| false,
+    )
 }

@@ -47,6 +47,7 @@ use super::{
         NODE_WRITES_QUEUED_MAX, RECONNECT_TIMEOUT, Registrations, UNKNOWN_GRACE_PERIODS,
         configured_period, jittered, overdue_after, period_for, to_slot,
     },
+    unanswered::Unanswered,
 };
 
 /// One leadership of this manager.
@@ -66,6 +67,7 @@ pub(super) struct Leadership {
     pub metrics: DispatcherMetrics,
     /// Limits the rate of assignment messages.
     pub message_rate: MessageRate,
+    pub unanswered: Unanswered,
     pub listening_time: ListeningTime,
     /// The heartbeat period when the leadership began.
     pub first_period: Duration,
@@ -100,6 +102,7 @@ impl Leadership {
             cluster_info: watch::Sender::default(),
             metrics: config.metrics.clone(),
             message_rate: MessageRate::default(),
+            unanswered: Unanswered::default(),
             listening_time: ListeningTime::default(),
             first_period: period_of(&view),
             has_duplicate_swarm: AtomicBool::new(false),

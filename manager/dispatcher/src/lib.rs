@@ -51,6 +51,7 @@ mod storm;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod unanswered;
 mod volumes;
 
 use std::sync::{

@@ -35,6 +35,7 @@ pub(super) async fn sweep(leadership: &Leadership) {
     loop {
         leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
         ticks.tick().await;
+        leadership.unanswered.expire(leadership.now());
         let now = (Instant::now(), leadership.clock.now());
         let (steady, wall) = (now.0 - last.0, now.1.duration_since(last.1).unwrap_or_default());
         last = now;

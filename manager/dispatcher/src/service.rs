@@ -76,6 +76,7 @@ impl Dispatcher for DispatcherService {
         let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
         leadership.session_or_former(&node, &session_id)?;
+        leadership.unanswered.answered(&node);
 
         let view = leadership.store.view();
         let (mut accepted, mut unassigned) = (Vec::with_capacity(updates.len()), Vec::new());

@@ -3,26 +3,32 @@
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity, title};
 use skep_objects::node::is_ours;
 use skep_proto::{
+    pairing::partner_id,
     skep::{DiagnosisConnection, DiagnosisManager, GossipPort},
     swarmkit::Node,
 };
 
-use super::{Facts, name, objects};
+use super::{Facts, name, objects, pairs::has_stopped_engine};
 
 /// A port that cannot be reached from one manager, while the target answers another.
 pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
     let has_engines = facts
         .tables
         .is_some_and(|tables| tables.all::<Node>().any(|node| !is_ours(node.description.as_ref())));
+    let is_stopped = |manager_id: &str| {
+        let node = |id: &str| facts.tables?.get_text::<Node>(id);
+        let engine = node(manager_id).and_then(|manager| node(partner_id(manager)?));
+        engine.is_some_and(|engine| has_stopped_engine(facts, engine))
+    };
     let mut found = Vec::new();
     let mut tried = 0;
     for (manager, report) in facts.reports() {
         for connection in &report.connections {
             let target = facts.managers.iter().find(|other| other.node_id == connection.node_id);
-            // An unreachable manager has its own finding. The gossip port matters only if there are
-            // engines.
+            // An unreachable manager and a stopped engine have their own findings. The gossip port
+            // matters only if there are engines.
             let is_lost = target.is_some_and(|other| other.report.is_none() && !other.unsupported);
-            if is_lost || connection.gossip && !has_engines {
+            if is_lost || connection.gossip && (!has_engines || is_stopped(&connection.node_id)) {
                 continue;
             }
             tried += 1;
@@ -67,7 +73,7 @@ fn unreachable(
             Id::GossipPort,
             Severity::Warning,
             title!("the gossip port is unreachable"),
-            "Open TCP port 7946 between all nodes: Docker Engines find each other through it.",
+            "Check that Docker runs there, and open TCP port 7946 between all nodes: Docker Engines find each other through it.",
         )
     } else {
         (
@@ -82,6 +88,12 @@ fn unreachable(
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::{
+        pairing::{DAEMON_LABEL, ENGINE_LABEL, labels_mut},
+        skep::NodeReport,
+    };
+    use skep_usage::Reports;
+
     use super::{super::samples::*, *};
 
     fn tried(from: &mut DiagnosisManager, to: &str, gossip: bool, error: &str) {
@@ -109,5 +121,23 @@ mod tests {
         assert_eq!(with_engines(&managers), ["gossip-port Warning"]);
         tried(&mut managers[1], "a", false, "connection refused");
         assert_eq!(with_engines(&managers), ["gossip-port Warning", "swarm-port Problem"]);
+    }
+
+    #[tokio::test]
+    async fn a_stopped_engine_is_not_taken_for_a_closed_port() {
+        let mut managers = [manager("a"), manager("b")];
+        tried(&mut managers[0], "b", true, "connection refused");
+        let (mut daemon, mut partner) = (engine("b"), engine("partner"));
+        labels_mut(&mut daemon).insert(ENGINE_LABEL.into(), id("partner"));
+        labels_mut(&mut partner).insert(DAEMON_LABEL.into(), id("b"));
+        let (_store, view) = stored([daemon, partner]).await;
+        for (problem, findings) in [("", 1), ("its Docker Engine is stopped", 0)] {
+            let reports = Reports::default();
+            let report = NodeReport { problem: problem.into(), ..Default::default() };
+            reports.put(id("b").into(), report);
+            let samples = reports.samples();
+            let all = Facts { tables: Some(&view), samples: Some(&samples), ..facts(&managers) };
+            assert_eq!(ports(&all).len(), findings);
+        }
     }
 }

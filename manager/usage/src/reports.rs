@@ -185,6 +185,12 @@ impl Samples {
         u16::try_from(*report.exposed_ports.get(&task.id)?).ok()
     }
 
+    /// Whether a node repeats earlier samples, because it is idle or its engine does not answer.
+    pub fn is_outdated(&self, node: &Node) -> bool {
+        self.of_node(node)
+            .is_some_and(|report| report.samples_slowly || report.engine_silent_seconds > 0)
+    }
+
     /// Why a node has no samples, and what to do.
     pub fn obstacle(&self, node: &Node) -> Option<&str> {
         match self.of_node(node) {

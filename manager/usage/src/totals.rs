@@ -39,9 +39,12 @@ pub fn totals(
 ) -> GetUsageResponse {
     let mut rows: BTreeMap<&str, UsageRow> = BTreeMap::new();
     let mut obstacles: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut outdated = BTreeSet::new();
     let mut note_obstacle = |node| {
         if let Some(obstacle) = samples.obstacle(node) {
             obstacles.entry(obstacle).or_default().insert(names::hostname(node));
+        } else if samples.is_outdated(node) {
+            outdated.insert(names::hostname(node));
         }
     };
     let is_selected_node = |node: &Node| selection.node.is_none_or(|only| only.id == node.id);
@@ -79,12 +82,13 @@ pub fn totals(
         };
         let row = rows.entry(key).or_insert_with(|| empty_row(group, samples, task, node));
         add_resources(row, task, group != UsageGroup::Node);
-        match samples.of_task(tables, task) {
-            Some(usage) => {
-                *row.usage.get_or_insert_default() += usage;
-                row.sampled_tasks += 1;
-            }
-            None => note_obstacle(node),
+        let usage = samples.of_task(tables, task);
+        if usage.is_none() || samples.is_outdated(node) {
+            note_obstacle(node);
+        }
+        if let Some(usage) = usage {
+            *row.usage.get_or_insert_default() += usage;
+            row.sampled_tasks += 1;
         }
     }
     let mut rows: Vec<UsageRow> = rows.into_values().collect();
@@ -92,7 +96,14 @@ pub fn totals(
     let warning = |(why, nodes): (&str, BTreeSet<&str>)| {
         format!("no usage from {}: {why}", shortened(&Vec::from_iter(nodes)))
     };
-    GetUsageResponse { rows, warnings: obstacles.into_iter().map(warning).collect() }
+    let mut warnings: Vec<String> = obstacles.into_iter().map(warning).collect();
+    if !outdated.is_empty() {
+        warnings.push(format!(
+            "the usage of {} is not current: the Docker Engine there has not answered yet; try again, or run 'skep doctor'",
+            shortened(&Vec::from_iter(outdated))
+        ));
+    }
+    GetUsageResponse { rows, warnings }
 }
 
 /// By name, with slot 2 before slot 10.
@@ -166,4 +177,31 @@ fn amounts(resources: Option<&Resources>) -> [u64; 2] {
     resources.map_or([0; 2], |resources| {
         [resources.nano_cpus, resources.memory_bytes].map(|amount| amount.try_into().unwrap_or(0))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::skep::{ContainerAccess, NodeReport};
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::Reports;
+
+    #[tokio::test]
+    async fn earlier_samples_are_not_shown_as_current() {
+        let (store, id) = (Store::system(), "n".repeat(25));
+        let _solo = lead_alone(&store);
+        store.update(|tx| tx.create(Node { id: id.clone(), ..Default::default() })).await.unwrap();
+        for (samples_slowly, engine_silent_seconds, is_current) in
+            [(false, 0, true), (true, 0, false), (false, 5, false)]
+        {
+            let (reports, access) = (Reports::default(), ContainerAccess::All.into());
+            let report =
+                NodeReport { access, samples_slowly, engine_silent_seconds, ..Default::default() };
+            reports.put(id.as_str().into(), report);
+            let usage =
+                totals(&store.view(), &reports.samples(), UsageGroup::Node, &Selection::default());
+            assert_eq!(usage.warnings.concat().contains("is not current"), !is_current);
+        }
+    }
 }

@@ -1,10 +1,13 @@
 //! What waits while thousands of nodes register.
 
-use skep_proto::swarmkit::AssignmentsRequest;
+use skep_proto::swarmkit::{AssignmentsRequest, UpdateTaskStatusRequest};
 use tokio::time::Instant;
 
 use super::*;
-use crate::timing::{STORM_WAIT_TIMEOUT, reconnect_timeout};
+use crate::{
+    timing::{STORM_WAIT_TIMEOUT, reconnect_timeout},
+    unanswered::{ANSWER_TIMEOUT, UNANSWERED_MAX},
+};
 
 const NODES: usize = 1_500;
 
@@ -49,4 +52,35 @@ async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
     assert_eq!(running.stored("one").0, State::Ready);
     sleep(reconnect_timeout(NODES)).await;
     assert_ne!(running.stored("one").0, State::Ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_tasks_are_sent_only_as_fast_as_nodes_report() {
+    let running = large_swarm().await;
+    let mut streams = Vec::new();
+    for number in 0..NODES {
+        let node = format!("w{number}");
+        let new = task(&format!("t{number}"), &node, TaskState::Assigned);
+        running.store.update(|tx| tx.create(new)).await.unwrap();
+        let session_id = running.session(&node).await.unwrap().next().await.unwrap().session_id;
+        let request = from(&node, AssignmentsRequest { session_id: session_id.clone() });
+        let stream = running.dispatcher.assignments(request).await.unwrap().into_inner();
+        streams.push(stream.map(move |_| (node.clone(), session_id.clone())));
+    }
+    let mut messages = futures::stream::select_all(streams);
+    let mut received = async |time| -> Vec<_> {
+        messages.by_ref().take_until(Box::pin(sleep(time))).collect().await
+    };
+    let first = received(ANSWER_TIMEOUT * 3 / 4).await;
+    assert_eq!(first.len(), UNANSWERED_MAX);
+    for (node, session_id) in &first[..7] {
+        let report = UpdateTaskStatusRequest { session_id: session_id.clone(), updates: vec![] };
+        running.dispatcher.update_task_status(from(node, report)).await.unwrap();
+    }
+    assert_eq!(received(Duration::from_millis(100)).await.len(), 7);
+    assert_eq!(
+        received(ANSWER_TIMEOUT).await.len(),
+        NODES - UNANSWERED_MAX - 7,
+        "the others froze"
+    );
 }

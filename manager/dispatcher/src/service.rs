@@ -99,7 +99,8 @@ impl Dispatcher for DispatcherService {
             }
             let status = with_pull_advice(status, || containers::hostname(&view, task));
             // A prepared task stays so until it is told to start, and its update waits for that.
-            let is_awaited = status.state == task.desired_state;
+            let ready = TaskState::Ready as i32;
+            let is_awaited = status.state == ready && task.desired_state <= ready;
             accepted.push((id, bounded(status), is_awaited));
         }
         drop(view);

@@ -115,17 +115,23 @@ async fn states_that_a_task_passes_through_become_one_write() {
 async fn a_task_that_waits_to_be_started_is_stored_as_ready_at_once() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
-    let prepared =
-        Task { desired_state: TaskState::Ready.into(), ..task("a", "w", TaskState::Assigned) };
-    running.store.update(|tx| tx.create(prepared)).await.unwrap();
-    sleep(seconds(1)).await;
-    let status = Some(TaskStatus { state: TaskState::Ready.into(), ..Default::default() });
-    let updates = vec![TaskStatusUpdate { task_id: "a".into(), status }];
-    let report = UpdateTaskStatusRequest { session_id, updates };
-    running.dispatcher.update_task_status(from("w", report)).await.unwrap();
-    sleep(Duration::from_millis(5)).await;
-    let stored = running.store.view().get_text::<Task>("a").unwrap().status.clone().unwrap();
-    assert_eq!(stored.state(), TaskState::Ready);
+    // The new task of a stop-first update has the first of these desired states.
+    for (id, desired) in [("a", TaskState::Preparing), ("b", TaskState::Ready)] {
+        let new = Task { desired_state: desired.into(), ..task(id, "w", TaskState::Assigned) };
+        running.store.update(|tx| tx.create(new)).await.unwrap();
+        sleep(seconds(1)).await;
+        for (reported, expected) in
+            [(TaskState::Preparing, TaskState::Assigned), (TaskState::Ready, TaskState::Ready)]
+        {
+            let status = Some(TaskStatus { state: reported.into(), ..Default::default() });
+            let updates = vec![TaskStatusUpdate { task_id: id.into(), status }];
+            let report = UpdateTaskStatusRequest { session_id: session_id.clone(), updates };
+            running.dispatcher.update_task_status(from("w", report)).await.unwrap();
+            sleep(Duration::from_millis(5)).await;
+            let stored = running.store.view().get_text::<Task>(id).unwrap().status.clone();
+            assert_eq!(stored.unwrap().state(), expected);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

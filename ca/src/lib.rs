@@ -21,6 +21,7 @@ pub mod certificate;
 pub mod clock;
 pub mod connect;
 mod deprecated;
+pub mod date_watch;
 pub mod distrust;
 pub mod enroll;
 pub mod error_text;
@@ -44,6 +45,7 @@ pub mod unlock;
 pub mod users;
 
 pub use clock::Clock;
+pub use date_watch::DateWatch;
 pub use distrust::Distrust;
 pub use files::CertificateFolder;
 pub use identity::{Identity, Role};

@@ -111,6 +111,11 @@ impl Credentials {
     pub fn validity(&self) -> (SystemTime, SystemTime) {
         (self.chain[0].not_before, self.chain[0].not_after)
     }
+
+    /// Whether `now` is within that period.
+    pub fn is_valid_at(&self, now: SystemTime) -> bool {
+        self.chain[0].is_valid_at(now)
+    }
 }
 
 impl std::fmt::Debug for Credentials {
@@ -162,16 +167,15 @@ impl Inner {
 }
 
 impl SecurityConfig {
-    /// Loads an identity. An expired certificate is accepted if it was valid before, so that a node
-    /// that missed its renewal can start and report the problem. Its handshakes fail until the
-    /// certificate is replaced.
+    /// Loads an identity. A certificate that has expired or is not valid yet is accepted, so that
+    /// the node can start, and replace it or report the problem. Its handshakes fail until then.
     pub fn new(
         root: RootCa,
         credentials: Credentials,
         clock: Clock,
     ) -> Result<SecurityConfig, SecurityError> {
-        let (_, not_after) = credentials.validity();
-        root.verify(credentials.chain(), clock.now().min(not_after))?;
+        let (not_before, not_after) = credentials.validity();
+        root.verify(credentials.chain(), clock.now().max(not_before).min(not_after))?;
         let server_verifier = client::verifier(&root)?;
         let tls_info = tls_info(&root, &credentials);
         let current = Current { credentials, root, server_verifier, tls_info };

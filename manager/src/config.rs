@@ -39,6 +39,7 @@ pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
         engine: EngineHandle::default(),
         backups: Default::default(),
         reserves_disk_space: true,
+        address: Default::default(),
     })
 }
 

@@ -82,6 +82,7 @@ async fn every_served_metric_is_documented() {
         engine: Default::default(),
         backups: Default::default(),
         reserves_disk_space: false,
+        address: Default::default(),
     };
     let shutdown = CancellationToken::new();
     let socket = control_socket::bind(&config.control).unwrap();

@@ -16,6 +16,7 @@ use skep_ctl_base::{
     wait::{Messages, Progress, Wait},
 };
 use skep_ctl_operations::cluster::cluster;
+use skep_diagnosis::{Action, addresses};
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
 use skep_shapes::time::timestamp;
 
@@ -155,15 +156,28 @@ pub(crate) fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(
         ("Reached by", status.advertise_addr.clone()),
         ("Managers", managers.join(", ")),
         ("Engine", status.engine_socket.clone()),
+        ("Warning", lost_address(status).unwrap_or_default()),
         ("Warning", status.engine_problem.clone()),
         ("Gossip port", gossip_port(status)),
         ("Certificate", expiry(status).map(|t| format!("valid until {t}")).unwrap_or_default()),
-        ("What to do", advice(status).unwrap_or_default()),
+        ("What to do", what_to_do(status).unwrap_or_default()),
     ];
     for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
         output.line(format!("{:<13}{value}", format!("{name}:")))?;
     }
     Ok(())
+}
+
+fn lost_address(status: &GetStatusResponse) -> Option<String> {
+    Some(format!("This machine {}", addresses::cause(status.lost_address.as_ref()?)))
+}
+
+/// A lost address comes first, because it causes other errors.
+fn what_to_do(status: &GetStatusResponse) -> Option<String> {
+    let Some(address) = &status.lost_address else { return advice(status) };
+    let remedy = addresses::remedy(address);
+    let parts = std::iter::once(remedy.text).chain(remedy.actions.iter().map(Action::line));
+    Some(parts.collect::<Vec<_>>().join(" "))
 }
 
 /// Who has the port on which Docker Engines find each other.
@@ -202,6 +216,7 @@ pub(crate) fn whole(status: &GetStatusResponse) -> Value {
         "Hostname": status.hostname,
         "ListenAddr": status.listen_addr,
         "AdvertiseAddr": status.advertise_addr,
+        "LostAddr": status.lost_address.as_ref().map_or("", |address| &address.lost),
         "RemoteManagers": managers,
         "CertificateNotAfter": expiry(status),
         "GossipPort": match status.gossip_port() {

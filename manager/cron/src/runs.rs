@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use skep_ca::date_watch::is_from_future;
 use skep_objects::{
     cron::{as_job, set_cronjob_status},
     settings::Overlap,
@@ -204,9 +205,13 @@ impl Job {
 
     /// Ends the run if its tasks have ended, or its time is over.
     fn end_run(&mut self, tables: &Tables) {
-        let Some(started_at) = self.running().map(|run| run.started_at.unwrap_or_default()) else {
-            return;
-        };
+        let now = self.now;
+        let Some(run) = self.running() else { return };
+        // Otherwise its timeout would not end a run that hangs.
+        if run.started_at.is_some_and(|at| is_from_future(at.seconds, now.seconds)) {
+            run.started_at = Some(now);
+        }
+        let started_at = run.started_at.unwrap_or_default();
         let is_over = |timeout: std::time::Duration| {
             let nanos =
                 |time: Timestamp| i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);

@@ -40,7 +40,10 @@ struct Job {
 
 impl Job {
     async fn new(labels: &[(&str, &str)]) -> Job {
-        let clock = Clock::manual(UNIX_EPOCH + Duration::from_secs(START as u64));
+        Job::with_clock(labels, Clock::manual(UNIX_EPOCH + Duration::from_secs(START as u64))).await
+    }
+
+    async fn with_clock(labels: &[(&str, &str)], clock: Clock) -> Job {
         let time = clock.clone();
         let store = Store::new(Arc::new(move || time.now()), StdRng::seed_from_u64(1));
         let _solo = lead_alone(&store);
@@ -228,4 +231,18 @@ mod slow {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_runs_on_time_after_the_date_was_set_back() {
+    let began = tokio::time::Instant::now();
+    let clock = Clock::from_fn(move || {
+        let days_ahead = if began.elapsed() < Duration::from_secs(20) { 80 } else { 0 };
+        UNIX_EPOCH + Duration::from_secs(START as u64 + 60 + days_ahead * 86_400) + began.elapsed()
+    });
+    let job = Job::with_clock(&[("skep.cron", "0 3 * * *")], clock.clone()).await;
+    let timer = crate::run(job.store.clone(), clock);
+    let _ = tokio::time::timeout(Duration::from_secs(3 * 3600), timer).await;
+    let due: Vec<i64> = job.runs().iter().filter_map(|run| Some(run.due_at?.seconds)).collect();
+    assert_eq!(due, [START + 3 * 3600]);
 }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use skep_ca::Clock;
+use skep_ca::{Clock, DateWatch};
 use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::CRONJOB_ENABLE,
@@ -32,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Starts runs while this manager leads. Never returns; safe to drop: the next leader continues
 /// from the store.
 pub async fn run(store: Store, clock: Clock) {
+    let mut date = DateWatch::new(clock.clone());
     loop {
         let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Service, Kind::Cluster]));
         let mut timer = Timer::of(&view);
@@ -52,6 +53,8 @@ pub async fn run(store: Store, clock: Clock) {
                         break;
                     }
                 }
+                // The due times may come from the wrong date.
+                () = date.jumped(), if !timer.due.is_empty() => break,
                 () = due => timer.take_due(clock.now()),
                 () = sleep_until(next_poll), if !timer.polled.is_empty() => {
                     timer.changed.append(&mut timer.polled);

@@ -46,6 +46,10 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let (not_before, not_after) = (certificate.not_before, certificate.not_after);
         Some(Validity { node_id: &node.id, name: names::hostname(node), not_before, not_after })
     }));
+    let early: Vec<&Validity<'_>> = all.iter().filter(|node| node.not_before > facts.now).collect();
+    if !early.is_empty() {
+        return vec![not_valid_yet(&early, facts.now)];
+    }
     let is_late = |node: &&Validity<'_>| is_overdue(node.not_before, node.not_after, facts.now);
     let late: Vec<&Validity<'_>> = all.iter().filter(is_late).collect();
     if late.is_empty() {
@@ -62,7 +66,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         counted(late.len(), "node"),
         shortened(&ends)
     );
-    let advice = "Check the log of these nodes. One whose certificate has expired has to leave and join again.";
+    let advice = "Check the date and the log of these nodes. A worker whose certificate has expired has to leave and join again.";
     let severity = if has_expired { Severity::Problem } else { Severity::Warning };
     vec![
         Finding::new(
@@ -74,6 +78,24 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         )
         .objects(late.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name))),
     ]
+}
+
+fn not_valid_yet(nodes: &[&Validity<'_>], now: SystemTime) -> Finding {
+    let starts: Vec<String> = nodes
+        .iter()
+        .map(|node| format!("{} ({})", node.name, format_rfc3339_seconds(node.not_before)))
+        .collect();
+    let what = format!(
+        "{} with a certificate that is not valid yet at {}: {}",
+        counted(nodes.len(), "node"),
+        format_rfc3339_seconds(now),
+        shortened(&starts)
+    );
+    let advice = "The date is wrong, or was when they were issued. Correct it. A manager's machine \
+                  then replaces its certificates; a worker has to leave and join again.";
+    let title = title!("a node certificate is not valid yet");
+    Finding::new(Id::NodeCertificate, Severity::Problem, title, what, advice)
+        .objects(nodes.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name)))
 }
 
 /// The root certificate: nothing lives longer, and all managers must have the same.
@@ -208,6 +230,13 @@ mod tests {
         report(&mut managers[1]).certificate_not_after = seconds(NOW) - 60;
         let found = with_objects(nodes(&facts(&managers)));
         assert_eq!(found, ["node-certificate Problem: id-a id-b"]);
+    }
+
+    #[test]
+    fn a_certificate_from_a_wrong_date_is_found() {
+        let mut managers = [manager("a"), manager("b")];
+        report(&mut managers[1]).certificate_not_before = seconds(NOW) + 86_400;
+        assert_eq!(with_objects(nodes(&facts(&managers))), ["node-certificate Problem: id-b"]);
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@
 
 mod access;
 mod actions;
+mod addresses;
 mod anonymous_volumes;
 mod backups;
 mod certificates;
@@ -29,6 +30,8 @@ mod pairs;
 mod planned_stops;
 mod plugins;
 mod proxies;
+mod published_ports;
+mod recipients;
 mod restarts;
 mod rollouts;
 mod safe_advice;
@@ -73,10 +76,12 @@ type Check = fn(&Facts<'_>) -> Vec<Finding>;
 
 /// In the order in which findings of the same severity are printed.
 const CHECKS: &[Check] = &[
+    addresses::lost,
     managers::quorum,
     managers::unreachable,
     managers::stalled,
     failures::failures,
+    recipients::refused,
     managers::versions,
     connections::ports,
     clocks::clocks,
@@ -114,6 +119,7 @@ const CHECKS: &[Check] = &[
     plugins::cluster_volumes,
     https::host_names,
     https::routes,
+    published_ports::published_ports,
     sites::sites,
     proxies::options,
     proxies::shared_addresses,

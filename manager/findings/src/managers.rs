@@ -10,7 +10,7 @@ use skep_diagnosis::{
 };
 use skep_proto::skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer};
 
-use super::{Facts, actions, name, objects};
+use super::{Facts, actions, addresses, name, objects};
 
 fn answers(manager: &DiagnosisManager) -> bool {
     manager.report.is_some() || manager.unsupported
@@ -153,7 +153,9 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let (silent, other): (Vec<_>, Vec<_>) =
         facts.managers.iter().filter(|manager| manager.report.is_none()).partition(|m| !answers(m));
-    let of_silent = silent.into_iter().map(|manager| {
+    let unexplained =
+        silent.into_iter().filter(|manager| addresses::of_manager(facts, manager).is_none());
+    let of_silent = unexplained.map(|manager| {
         let what = format!(
             "manager {} at {} does not answer: {}",
             name(manager),

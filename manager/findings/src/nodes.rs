@@ -14,11 +14,12 @@ use skep_proto::{
 };
 
 use super::{
-    Facts, actions, objects,
+    Facts, actions, addresses, objects,
     pairs::{has_frozen_engine, has_stopped_engine},
 };
 
-/// All nodes that are not ready. Managers that do not answer are findings of their own.
+/// All nodes that are not ready. Managers that do not answer, and machines that have lost their
+/// address, are findings of their own.
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let managers: BTreeSet<&str> = facts.managers.iter().map(|m| m.node_id.as_str()).collect();
@@ -27,7 +28,10 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         machines(tables).partition(|node| has_frozen_engine(facts, node));
     let lost =
         others.into_iter().filter(|node| !is_ready(node) && !managers.contains(node.id.as_str()));
-    let (held, down): (Vec<&Node>, Vec<&Node>) = lost.partition(|node| held_reason(node).is_some());
+    let (moved, lost): (Vec<&Node>, Vec<&Node>) =
+        lost.partition(|node| addresses::of_node(facts, node).is_some());
+    let (held, down): (Vec<&Node>, Vec<&Node>) =
+        lost.into_iter().partition(|node| held_reason(node).is_some());
     let mut found = Vec::from_iter(frozen_engines(&frozen));
     if let Some(reason) = held.first().and_then(|node| held_reason(node)) {
         let what = format!(
@@ -69,7 +73,13 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
             .objects(objects::nodes(&stopped)),
         );
     }
-    if !down.is_empty() {
+    let (disconnected, down): (Vec<&Node>, Vec<&Node>) = down.into_iter().partition(|node| {
+        addresses::manager_on(facts, node).is_some_and(|manager| manager.report.is_some())
+    });
+    found.extend(disconnected_engines(&disconnected));
+    if let Some(finding) = addresses::left_behind(facts, &down) {
+        found.push(finding);
+    } else if !down.is_empty() {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
         let advice = if down.len() == 1 {
             "Start it. If it is gone for good, remove it:"
@@ -90,11 +100,23 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
                 .objects(objects::nodes(&down)),
         );
     }
-    if found.is_empty() {
+    if found.is_empty() && moved.is_empty() {
         let what = format!("{} ready", are(machines(tables).count()));
         found.push(Finding::fine(Id::Nodes, what));
     }
     found
+}
+
+/// The managers on these machines answer, so none of them is gone.
+fn disconnected_engines(nodes: &[&Node]) -> Option<Finding> {
+    if nodes.is_empty() {
+        return None;
+    }
+    let what = format!("skepd runs, but the Docker Engine is not connected on {}", shown(nodes));
+    let advice = "See 'skep status' and 'journalctl -u docker' there.";
+    let title = title!("the node is not ready");
+    let finding = Finding::new(Id::NodeDown, severity(nodes), title, what, advice);
+    Some(finding.objects(objects::nodes(nodes)))
 }
 
 fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {

@@ -28,6 +28,7 @@ pub enum Job {
     Check,
     AskWindow,
     Remove,
+    CorrectDates,
 }
 
 /// The names that need a record, as far as there is room.
@@ -49,6 +50,9 @@ pub fn next(
     checked_at: i64,
     now: i64,
 ) -> Option<(i64, Job)> {
+    if schedule::has_wrong_dates(record, now) {
+        return Some((now, Job::CorrectDates));
+    }
     if !sites.is_ordered(record, now) {
         // Traefik would prefer it to the wildcard that replaces it.
         let is_replaced = is_valid(record, now) && sites.is_covered(&record.name, now);
@@ -117,6 +121,11 @@ pub async fn run(
             })
             .await
             .map(drop)
+        }
+        Job::CorrectDates => {
+            modify(&https.store, record, |current| schedule::correct_dates(current, https.now()))
+                .await
+                .map(drop)
         }
         Job::Create | Job::Remove => {
             let written = https.store.update(|tx| -> Result<()> {

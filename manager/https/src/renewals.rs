@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_proto::skep::{AcmeAccount, SiteCertificate};
 use skep_resources::https as stored;
 use skep_store::{Kind, Selector, Tables};
@@ -19,7 +20,7 @@ use crate::{
     Https, changes,
     job::{self, Job},
     schedule::MINUTE,
-    sites::Sites,
+    sites::{Sites, is_valid},
     wildcards,
 };
 
@@ -36,6 +37,7 @@ struct Renewals<'h> {
     workers: Workers<String, JobWorker>,
     permits: BTreeMap<Job, Arc<Semaphore>>,
     checked_at: BTreeMap<String, i64>,
+    date: DateWatch,
 }
 
 pub async fn run(https: &Https) {
@@ -49,6 +51,7 @@ pub async fn run(https: &Https) {
         workers: Workers::new(Activity::HttpsCertificates, BACKOFF),
         permits: BTreeMap::new(),
         checked_at: BTreeMap::new(),
+        date: DateWatch::new(https.clock.clone()),
     };
     let (mut delivered, no_services) = (https.proxies.delivered.subscribe(), BTreeSet::new());
     loop {
@@ -76,12 +79,19 @@ impl Renewals<'_> {
     /// Returns the time at which more is due.
     fn start_due(&mut self, tables: &Tables, account: &AcmeAccount) -> Option<i64> {
         let (sites, now) = (Sites::of(tables), self.https.now());
-        self.checked_at.retain(|name, _| sites.records.contains_key(name));
+        self.checked_at
+            .retain(|name, at| sites.records.contains_key(name) && !is_from_future(*at, now));
+        let is_date_settled = self.date.is_settled();
         let new = job::new_names(&sites, now).into_iter();
         let mut all = Vec::from_iter(new.map(|name| (false, 0, Job::Create, name)));
         for (name, record) in &sites.records {
             let next = job::next(&sites, record, self.checked_at(name), now);
-            all.extend(next.map(|(at, job)| (job::is_failing(record), at, job, name)));
+            let Some((mut at, job)) = next else { continue };
+            let has_expired = record.issued.is_some() && !is_valid(record, now);
+            if job == Job::Remove && has_expired && !is_date_settled {
+                at = at.max(now + MINUTE);
+            }
+            all.push((job::is_failing(record), at, job, name));
         }
         // Names that fail come last.
         all.sort_unstable();

@@ -1,5 +1,6 @@
 //! When a name gets its next order. The numbers follow Let's Encrypt's limits and its advice.
 
+use skep_ca::date_watch::is_from_future;
 use skep_proto::skep::{IssuedCertificate, SiteCertificate};
 
 use crate::{HttpsError, authority::Window};
@@ -19,6 +20,8 @@ pub const CHECK_DELAY: i64 = MINUTE;
 const EARLY_RETRIES_MAX: u32 = 50;
 /// A CA that is busy for longer than this counts as failing.
 const BUSY_TIMEOUT: i64 = HOUR;
+/// The longest time for which a CA's renewal window is not asked for again.
+const WINDOW_CHECK_INTERVAL_MAX: i64 = 12 * HOUR;
 
 pub fn lifetime(issued: &IssuedCertificate) -> i64 {
     issued.not_after.saturating_sub(issued.not_before)
@@ -127,12 +130,11 @@ fn postpone(record: &mut SiteCertificate, cause: &HttpsError, until: i64) {
 
 /// Replaces the certificate, and forgets the order and all failures.
 pub fn note_certificate(record: &mut SiteCertificate, issued: IssuedCertificate) {
-    let left = lifetime(&issued) / if lifetime(&issued) < 10 * DAY { 2 } else { 3 };
     *record = SiteCertificate {
         name: record.name.clone(),
         source: record.source,
         created_at: record.created_at,
-        renew_at: renewal_time(&issued, issued.not_after - left),
+        renew_at: default_renewal_time(&issued),
         issued: Some(issued),
         ..Default::default()
     };
@@ -151,11 +153,85 @@ pub fn note_window(record: &mut SiteCertificate, window: Option<Window>, now: i6
     let offset = i64::from_str_radix(digits, 16).unwrap_or(0) % (times.end - times.start);
     record.renew_at = renewal_time(issued, times.start + offset);
     record.has_window = true;
-    record.window_check_at = now + ask_again_seconds.clamp(MINUTE, 12 * HOUR);
+    record.window_check_at = now + ask_again_seconds.clamp(MINUTE, WINDOW_CHECK_INTERVAL_MAX);
+}
+
+/// Whether the record was written while the date was ahead. Its delays would last until that date.
+pub fn has_wrong_dates(record: &SiteCertificate, now: i64) -> bool {
+    let stored_at = record.issued.as_ref().map_or(0, |issued| issued.stored_at);
+    let window_checked_at = record.window_check_at.saturating_sub(WINDOW_CHECK_INTERVAL_MAX);
+    // Only a limit of the CA is a reason for a longer delay than the backoff.
+    let failed_at = if record.busy_since == 0 { record.retry_at.saturating_sub(DAY) } else { 0 };
+    [record.created_at, record.busy_since, stored_at, window_checked_at, failed_at]
+        .iter()
+        .chain(&record.attempts)
+        .any(|at| is_from_future(*at, now))
+}
+
+/// Forgets the delays that were computed from a wrong date.
+pub fn correct_dates(record: &mut SiteCertificate, now: i64) {
+    record.created_at = record.created_at.min(now);
+    record.attempts.retain(|at| *at <= now);
+    (record.retry_at, record.limited_until, record.busy_since) = (0, 0, 0);
+    record.window_check_at = record.window_check_at.min(now);
+    if let Some(issued) = record.issued.as_mut().filter(|issued| issued.stored_at > now) {
+        issued.stored_at = now;
+        record.renew_at = record.renew_at.min(default_renewal_time(issued));
+    }
+}
+
+fn default_renewal_time(issued: &IssuedCertificate) -> i64 {
+    let left = lifetime(issued) / if lifetime(issued) < 10 * DAY { 2 } else { 3 };
+    renewal_time(issued, issued.not_after - left)
 }
 
 /// Leaves time for retries, and keeps a wrong window or clock from ordering again and again.
 fn renewal_time(issued: &IssuedCertificate, wanted: i64) -> i64 {
     let earliest = issued.stored_at + (lifetime(issued) / 10).clamp(1, 6 * HOUR);
     wanted.min(issued.not_after - lifetime(issued) / 4).max(earliest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 20_000 * DAY;
+    const AHEAD: i64 = NOW + 400 * DAY;
+
+    fn corrected(mut record: SiteCertificate) -> SiteCertificate {
+        assert!(has_wrong_dates(&record, NOW));
+        correct_dates(&mut record, NOW);
+        assert!(!has_wrong_dates(&record, NOW));
+        record
+    }
+
+    fn failed(at: i64) -> SiteCertificate {
+        let mut record = SiteCertificate { failures: 9, ..Default::default() };
+        note_attempt(&mut record, at);
+        note_failure(&mut record, &HttpsError::Refused("no".into()), at);
+        record
+    }
+
+    #[test]
+    fn an_order_that_failed_at_a_wrong_date_is_retried() {
+        assert!(order_at(&corrected(failed(AHEAD))) <= NOW);
+    }
+
+    #[test]
+    fn the_longest_backoff_is_no_wrong_date() {
+        assert!(!has_wrong_dates(&failed(NOW), NOW));
+    }
+
+    #[test]
+    fn a_certificate_that_was_stored_at_a_wrong_date_is_renewed_in_time() {
+        let mut record = SiteCertificate::default();
+        let issued = IssuedCertificate {
+            not_before: NOW,
+            not_after: NOW + 90 * DAY,
+            stored_at: AHEAD,
+            ..Default::default()
+        };
+        note_certificate(&mut record, issued);
+        assert_eq!(order_at(&corrected(record)), NOW + 60 * DAY);
+    }
 }

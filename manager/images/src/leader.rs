@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join_all};
+use skep_ca::DateWatch;
 use skep_proto::skep::{CheckBlobsRequest, SwarmImage};
 use skep_raft_group::MemberState;
 use skep_resources::{Typed as _, get, save, select, swarm_images};
@@ -33,6 +34,7 @@ impl Images {
     pub async fn lead(self) {
         let mut attempts = Attempts::new(Activity::ImageRecords, String::new());
         let mut backoff = Backoff::new(INCOMPLETE);
+        let mut date = DateWatch::new(self.0.config.clock.clone());
         loop {
             let (view, mut changes) = self.store().watch(all_images());
             let has_images = skep_resources::list::<SwarmImage>(&view, &[]).next().is_some();
@@ -42,7 +44,10 @@ impl Images {
             let _ = (&mut group_changed).now_or_never();
             let done = async {
                 let is_complete = self.note_holders().await?;
-                self.remove_expired().await.map(|()| is_complete)
+                if date.is_settled() {
+                    self.remove_expired().await?;
+                }
+                Ok::<_, ImageError>(is_complete)
             };
             let delay = match done.await {
                 Ok(true) => {

@@ -8,7 +8,9 @@ use std::{
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec;
 
-use crate::{backup::schedule::ScheduleStatus, engine::EngineHandle, node::NodeFiles};
+use crate::{
+    address::AddressStatus, backup::schedule::ScheduleStatus, engine::EngineHandle, node::NodeFiles,
+};
 
 /// The port that SwarmKit's managers listen on.
 pub const MANAGER_PORT: u16 = 2377;
@@ -41,6 +43,8 @@ pub struct Config {
     pub engine: EngineHandle,
     /// The state of scheduled backups.
     pub backups: ScheduleStatus,
+    /// The state of the advertised address.
+    pub address: AddressStatus,
 }
 
 impl Config {
@@ -114,12 +118,8 @@ pub fn manager_addr(text: &str) -> Result<String, InvalidValue> {
 }
 
 /// The one address of an interface that others can use: of IPv4 if it has one, else of IPv6.
-fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, InvalidValue> {
-    let link_local = |addr: &IpAddr| match addr {
-        IpAddr::V4(addr) => addr.is_link_local(),
-        IpAddr::V6(addr) => addr.is_unicast_link_local(),
-    };
-    let usable = addrs.iter().filter(|addr| !link_local(addr));
+pub(crate) fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, InvalidValue> {
+    let usable = addrs.iter().filter(|addr| !is_link_local(addr));
     let (v4, v6): (Vec<&IpAddr>, Vec<&IpAddr>) = usable.partition(|addr| addr.is_ipv4());
     match if v4.is_empty() { &v6 } else { &v4 }.as_slice() {
         [addr] => Ok(**addr),
@@ -130,6 +130,23 @@ fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, InvalidValue>
             "the interface {interface} has several addresses, {first} and {second}: name the one to use"
         ))),
     }
+}
+
+pub(crate) fn is_link_local(addr: &IpAddr) -> bool {
+    match addr {
+        IpAddr::V4(addr) => addr.is_link_local(),
+        IpAddr::V6(addr) => addr.is_unicast_link_local(),
+    }
+}
+
+/// The host of `HOST` or `HOST:PORT`, if it is an IP address.
+pub fn ip_of(addr: &str) -> Option<IpAddr> {
+    host_and_port(addr).ok()?.host.parse().ok()
+}
+
+/// Whether the host of `HOST` or `HOST:PORT` is the name of a network interface.
+pub fn names_interface(addr: &str) -> bool {
+    resolved(addr).ok() != host_and_port(addr).ok()
 }
 
 /// Host and port of a text that need not have a port; IPv6 needs brackets only with one.

@@ -187,6 +187,7 @@ async fn member(folder: &Path, name: &str, daemons: &mut Daemons) -> anyhow::Res
         engine: Default::default(),
         backups: Default::default(),
         reserves_disk_space: false,
+        address: Default::default(),
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();

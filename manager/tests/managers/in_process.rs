@@ -75,6 +75,7 @@ impl Member {
             engine: Default::default(),
             backups: Default::default(),
             reserves_disk_space: false,
+            address: Default::default(),
         };
         let shutdown = CancellationToken::new();
         let (daemon, actor) = Daemon::start(config, clock.clone(), shutdown.clone()).unwrap();

@@ -6,6 +6,7 @@ string_enum! {
     /// The kind of a finding. A background activity that keeps failing has the ID of that activity,
     /// which is not in this table.
     Id {
+        AddressLost = "address-lost",
         AdminSockets = "admin-sockets",
         Autolock = "autolock",
         AutoscaleHold = "autoscale-hold",
@@ -66,8 +67,10 @@ string_enum! {
         Ports = "ports",
         ProxyIpv6 = "proxy-ipv6",
         ProxyOptions = "proxy-options",
+        PublishedPorts = "published-ports",
         QuorumLost = "quorum-lost",
         QuorumMargin = "quorum-margin",
+        RecipientRefused = "recipient-refused",
         RootCertificate = "root-certificate",
         RootRotation = "root-rotation",
         RouterCertificate = "router-certificate",

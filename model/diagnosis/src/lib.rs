@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod addresses;
 pub mod certificates;
 pub mod clocks;
 pub mod disk;
@@ -21,7 +22,7 @@ mod string_enum;
 mod title;
 mod wire;
 
-pub use finding::{Finding, Severity};
+pub use finding::{Extent, Finding, Severity};
 pub use id::Id;
 pub use object::{Object, ObjectKind};
 pub use remedy::{Action, ActionKind, Command, Remedy};

@@ -14,6 +14,10 @@ use skep_store::Tables;
 pub const NAME: &str = "default";
 /// Subsystem of the managers' unlock key.
 pub const UNLOCK_KEY_SUBSYSTEM: &str = "swarm-manager";
+/// How long an entry of the blacklist outlives its certificate, in seconds. It allows for clocks
+/// that differ.
+pub const BLACKLIST_GRACE_SECONDS: i64 = 7 * 24 * 60 * 60;
+
 /// The expiry of a blacklist entry that stays for ever: the end of the year 9999. An entry must
 /// have one. Otherwise it is encoded without a value, and a stock manager that reads it panics.
 pub const NEVER: Timestamp = Timestamp { seconds: 253_402_300_799, nanos: 0 };

@@ -94,6 +94,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Daemon/Init", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Daemon/Join", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Daemon/Leave", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Daemon/SetAddress", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Daemon/Unlock", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/CancelDeployments", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/ClearDeployments", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

@@ -187,6 +187,65 @@ pub struct GetStatusResponse {
     /// Why that engine is not paired, and what to do about it.
     #[prost(string, tag = "17")]
     pub engine_problem: ::prost::alloc::string::String,
+    /// Set if the machine no longer has the address that it advertises.
+    #[prost(message, optional, tag = "18")]
+    pub lost_address: ::core::option::Option<LostAddress>,
+}
+/// An advertised IP address that the machine had, and no longer has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostAddress {
+    #[prost(string, tag = "1")]
+    pub lost: ::prost::alloc::string::String,
+    /// The address that has probably replaced it. Empty if there is none.
+    #[prost(string, tag = "2")]
+    pub present: ::prost::alloc::string::String,
+    #[prost(enumeration = "lost_address::Cure", tag = "3")]
+    pub cure: i32,
+}
+/// Nested message and enum types in `LostAddress`.
+pub mod lost_address {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cure {
+        /// The operator runs `skep swarm set-address`.
+        SetAddress = 0,
+        /// The operator changes the options of skepd, which name the address.
+        ChangeOptions = 1,
+        /// The daemon changes to the present address, unless the lost one returns soon.
+        Automatic = 2,
+    }
+    impl Cure {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::SetAddress => "CURE_SET_ADDRESS",
+                Self::ChangeOptions => "CURE_CHANGE_OPTIONS",
+                Self::Automatic => "CURE_AUTOMATIC",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CURE_SET_ADDRESS" => Some(Self::SetAddress),
+                "CURE_CHANGE_OPTIONS" => Some(Self::ChangeOptions),
+                "CURE_AUTOMATIC" => Some(Self::Automatic),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InitRequest {
@@ -282,6 +341,17 @@ pub struct UnlockRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlockResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAddressRequest {
+    /// IP address or interface, without a port; empty: it stays.
+    #[prost(string, tag = "1")]
+    pub advertise_addr: ::prost::alloc::string::String,
+    /// HOST or HOST:PORT of managers. Only for workers.
+    #[prost(string, repeated, tag = "2")]
+    pub remote_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAddressResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetKeysRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -468,6 +538,8 @@ crate::grpc::impl_wire!(LeaveRequest);
 crate::grpc::impl_wire!(LeaveResponse);
 crate::grpc::impl_wire!(UnlockRequest);
 crate::grpc::impl_wire!(UnlockResponse);
+crate::grpc::impl_wire!(SetAddressRequest);
+crate::grpc::impl_wire!(SetAddressResponse);
 crate::grpc::impl_wire!(GetKeysRequest);
 crate::grpc::impl_wire!(GetKeysResponse);
 /// The client of `Daemon`.
@@ -521,6 +593,14 @@ pub mod daemon_client {
         ) -> Result<tonic::Response<super::UnlockResponse>, tonic::Status> {
             self.caller.unary("/skep.v1.Daemon/Unlock", request.into_request()).await
         }
+        /// Changes the address of this machine, or the addresses at which a worker looks for managers. The node keeps its ID and
+        /// its data. Returns when the swarm has the new address, and the paired engine has followed or has failed to.
+        pub async fn set_address(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAddressRequest>,
+        ) -> Result<tonic::Response<super::SetAddressResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/SetAddress", request.into_request()).await
+        }
         /// The cluster's join tokens and unlock key, in the form that a person types.
         pub async fn get_keys(
             &mut self,
@@ -563,6 +643,12 @@ pub mod daemon_server {
             &self,
             request: tonic::Request<super::UnlockRequest>,
         ) -> Result<tonic::Response<super::UnlockResponse>, tonic::Status>;
+        /// Changes the address of this machine, or the addresses at which a worker looks for managers. The node keeps its ID and
+        /// its data. Returns when the swarm has the new address, and the paired engine has followed or has failed to.
+        async fn set_address(
+            &self,
+            request: tonic::Request<super::SetAddressRequest>,
+        ) -> Result<tonic::Response<super::SetAddressResponse>, tonic::Status>;
         /// The cluster's join tokens and unlock key, in the form that a person types.
         async fn get_keys(
             &self,
@@ -602,6 +688,9 @@ pub mod daemon_server {
                 }
                 "/skep.v1.Daemon/Unlock" => {
                     self.0.unary(request, |service, call| T::unlock(service, call))
+                }
+                "/skep.v1.Daemon/SetAddress" => {
+                    self.0.unary(request, |service, call| T::set_address(service, call))
                 }
                 "/skep.v1.Daemon/GetKeys" => {
                     self.0.unary(request, |service, call| T::get_keys(service, call))
@@ -1516,6 +1605,9 @@ pub struct ProxyCommand {
     pub checked_container_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "8")]
     pub checked_port: u32,
+    /// The port of the machine that leads to checked_port. 0 from older leaders, and if the swarm has chosen it.
+    #[prost(uint32, tag = "9")]
+    pub checked_published_port: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SiteChecks {
@@ -3963,6 +4055,77 @@ pub struct NodeReport {
     /// Set while nothing happens on the node: the samples are up to a minute old.
     #[prost(bool, tag = "31")]
     pub samples_slowly: bool,
+    /// As in GetStatusResponse.
+    #[prost(message, optional, tag = "40")]
+    pub lost_address: ::core::option::Option<LostAddress>,
+    /// Set while a setting of the machine keeps other machines from its published ports, or Docker's NAT rules are missing.
+    #[prost(message, optional, tag = "42")]
+    pub port_obstacle: ::core::option::Option<PortObstacle>,
+    /// The proxy's published port as IP:PORT, if it has stopped answering there and still answers within its container.
+    #[prost(string, tag = "41")]
+    pub silent_proxy_address: ::prost::alloc::string::String,
+}
+/// What is wrong with the path from other machines to the published ports of a node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortObstacle {
+    #[prost(enumeration = "port_obstacle::Cause", tag = "1")]
+    pub cause: i32,
+    /// Whether ports with the publish mode "host" are unreachable. Without NAT rules, docker-proxy may serve them.
+    #[prost(bool, tag = "2")]
+    pub blocks_host_ports: bool,
+    #[prost(bool, tag = "3")]
+    pub blocks_ingress_ports: bool,
+    /// If forwarding is off: the sysctl that is 0, and the file that sets it so, if there is one.
+    #[prost(string, tag = "4")]
+    pub sysctl: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub sysctl_file: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `PortObstacle`.
+pub mod port_obstacle {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        ForwardingOff = 1,
+        /// The chain FORWARD drops connections, because Docker's rules that accept them are missing.
+        FilterRulesMissing = 2,
+        NatRulesMissing = 3,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::ForwardingOff => "CAUSE_FORWARDING_OFF",
+                Self::FilterRulesMissing => "CAUSE_FILTER_RULES_MISSING",
+                Self::NatRulesMissing => "CAUSE_NAT_RULES_MISSING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_FORWARDING_OFF" => Some(Self::ForwardingOff),
+                "CAUSE_FILTER_RULES_MISSING" => Some(Self::FilterRulesMissing),
+                "CAUSE_NAT_RULES_MISSING" => Some(Self::NatRulesMissing),
+                _ => None,
+            }
+        }
+    }
 }
 /// The one address that all visitors over IPv6 have at a proxy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6266,6 +6429,27 @@ pub struct DiagnosisReport {
     /// Whether the local engine has not answered, so that is_engine_manager says nothing.
     #[prost(bool, tag = "20")]
     pub is_engine_role_unknown: bool,
+    /// As in GetStatusResponse.
+    #[prost(message, optional, tag = "21")]
+    pub lost_address: ::core::option::Option<LostAddress>,
+    /// Whether this manager has changed its address, and some node has not connected since.
+    #[prost(bool, tag = "22")]
+    pub has_new_address: bool,
+    /// Only in a swarm with receivers of notifications.
+    #[prost(message, optional, tag = "30")]
+    pub leader_gap: ::core::option::Option<LeaderGap>,
+}
+/// The last period in which a manager did not run, or knew no leader.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderGap {
+    /// Unix seconds. The beginning may be up to a minute too early.
+    #[prost(int64, tag = "1")]
+    pub began_at: i64,
+    #[prost(int64, tag = "2")]
+    pub ended_at: i64,
+    /// Whether its machine has booted in that period.
+    #[prost(bool, tag = "3")]
+    pub has_rebooted: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSchedule {
@@ -7122,6 +7306,19 @@ pub struct NotificationReceiver {
     /// Messages that the receiver has not accepted yet, the oldest first.
     #[prost(message, repeated, tag = "8")]
     pub outbox: ::prost::alloc::vec::Vec<Notification>,
+    /// The addresses that the mail server refused when they were last tried. An older leader drops them.
+    #[prost(message, repeated, tag = "9")]
+    pub refused: ::prost::alloc::vec::Vec<RefusedRecipient>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedRecipient {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// The server's reply code, and its enhanced status code if it sent one, as in "550 5.1.1".
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_temporary: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Notification {
@@ -7140,9 +7337,12 @@ pub struct Notification {
     /// The subjects of the items that have begun and are not listed.
     #[prost(string, repeated, tag = "6")]
     pub unlisted_subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If not empty, only these recipients still wait for the mail. An older leader sends it to all again.
+    #[prost(string, repeated, tag = "7")]
+    pub deferred_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A finding, or a failure that has happened once.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NotificationItem {
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
@@ -7171,6 +7371,35 @@ pub struct NotificationItem {
     pub began_at: i64,
     #[prost(int64, tag = "11")]
     pub ended_at: i64,
+    /// How bad it is, compared with other states of the same finding. 0 is the mildest.
+    #[prost(uint32, tag = "12")]
+    pub level: u32,
+    /// What it affects within its objects.
+    #[prost(message, repeated, tag = "13")]
+    pub parts: ::prost::alloc::vec::Vec<NotificationPart>,
+    /// For an item that has ended: what is still wrong with its objects.
+    #[prost(string, tag = "14")]
+    pub remains: ::prost::alloc::string::String,
+    /// For an item that has ended: whether it has only become milder.
+    #[prost(bool, tag = "15")]
+    pub is_improvement: bool,
+    /// For a failed change: whether the service still works, in one sentence.
+    #[prost(string, tag = "16")]
+    pub impact: ::prost::alloc::string::String,
+    /// For a failed change: the task that has failed, and the last line of its log.
+    #[prost(string, tag = "17")]
+    pub failed_task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "18")]
+    pub log_line: ::prost::alloc::string::String,
+}
+/// A host name, a volume or the like that a finding affects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotificationPart {
+    /// One of the item's objects; empty if it has none.
+    #[prost(string, tag = "1")]
+    pub object_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiverSummary {
@@ -10461,6 +10690,18 @@ pub struct ServiceRevision {
     /// Only in replies: the same for revisions that do not differ in the parts which the caller may not see.
     #[prost(uint64, tag = "9")]
     pub hidden_version: u64,
+}
+/// The last spec of a service whose update has completed, or that has worked without one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProvenSpec {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// SHA-256 of its task spec, without constraints and registry credentials.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub containers_digest: ::prost::bytes::Bytes,
+    /// Specs with this version or a higher one were written after the proof.
+    #[prost(uint64, tag = "3")]
+    pub later_version: u64,
 }
 /// What a scheduled job has done.
 #[derive(Clone, PartialEq, ::prost::Message)]

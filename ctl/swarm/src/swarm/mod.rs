@@ -7,6 +7,7 @@ mod join;
 mod join_token;
 mod leave;
 mod membership;
+mod set_address;
 mod unlock;
 mod unlock_key;
 mod update;
@@ -20,6 +21,7 @@ pub enum Command {
     Init(init::Init),
     Join(join::Join),
     Leave(leave::Leave),
+    SetAddress(set_address::SetAddress),
     JoinToken(join_token::JoinToken),
     Unlock(unlock::Unlock),
     UnlockKey(unlock_key::UnlockKey),
@@ -56,6 +58,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Init(init) => init.run(session).await,
         Command::Join(join) => join.run(session).await,
         Command::Leave(leave) => leave.run(session).await,
+        Command::SetAddress(set_address) => set_address.run(session).await,
         Command::JoinToken(join_token) => join_token.run(session).await,
         Command::Unlock(unlock) => unlock.run(session).await,
         Command::UnlockKey(unlock_key) => unlock_key.run(session).await,

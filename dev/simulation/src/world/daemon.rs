@@ -46,6 +46,7 @@ impl DaemonProcess {
             engine: Default::default(),
             backups: Default::default(),
             reserves_disk_space: false,
+            address: Default::default(),
         };
         let shutdown = CancellationToken::new();
         host.enter(|| {

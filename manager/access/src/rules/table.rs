@@ -125,6 +125,7 @@ rules! {
         Join => admin();
         Leave => admin();
         Unlock => admin();
+        SetAddress => admin();
         GetKeys => admin();
     }
     "skep.v1.Deployments" {

@@ -24,6 +24,8 @@ use skep_api::BULK_ALPN;
 use skep_ca::{PeerName, connect};
 use skep_docker::server::engine::Engine;
 use skep_node::{
+    address::AddressState,
+    config::Config,
     daemon::{Daemon, State},
     node::{Node, NodeFiles},
 };
@@ -39,6 +41,7 @@ use crate::{
     overlays,
     pace::Pace,
     proxy::Proxy,
+    published_ports,
     registry::{self, Connections},
     volumes::Volumes,
 };
@@ -60,7 +63,7 @@ async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>, pace
         let serving = match &*states.borrow_and_update() {
             State::Active(node) => {
                 pace.activate();
-                serve(node, config, &daemon.config().state_dir, proxy.clone(), pace.clone()).boxed()
+                serve(node, config, daemon.config(), proxy.clone(), pace.clone()).boxed()
             }
             _ => pending().boxed(),
         };
@@ -76,10 +79,11 @@ async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>, pace
 fn serve(
     node: &Arc<Node>,
     config: &EngineConfig,
-    state_dir: &Path,
+    daemon: &Config,
     proxy: Arc<Proxy>,
     pace: Pace,
 ) -> impl Future<Output = ()> + use<> {
+    let state_dir: &Path = &daemon.state_dir;
     let (engine, access) = (Engine::new(&config.socket), config.access);
     let images = Arc::new(Images::new(engine.clone(), NodeFiles::new(state_dir).task_images()));
     let can_probe = access != ContainerAccess::None;
@@ -88,6 +92,7 @@ fn serve(
         overlays: can_probe.then(OverlayReport::default),
         ..Default::default()
     });
+    let lost_address = report_lost_address(daemon.address.watch(), report.clone());
     let (plan, plans) = watch::channel(OverlayPlan::default());
     let probes = overlays::run(engine.clone(), plans, report.clone());
     let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
@@ -140,13 +145,29 @@ fn serve(
     async move {
         tokio::join!(
             links,
+            lost_address,
             probes,
             site_checks,
+            published_ports::run(report.clone()),
             registry,
             sampler::run(engine, report, &pace),
             images.observe(&pace),
             volumes.observe(&pace)
         );
+    }
+}
+
+/// The other managers cannot ask a machine that has lost its address, but it can tell them.
+async fn report_lost_address(
+    mut address: watch::Receiver<AddressState>,
+    report: watch::Sender<NodeReport>,
+) {
+    address.mark_changed();
+    while address.changed().await.is_ok() {
+        let lost = address.borrow_and_update().lost.clone();
+        report.send_if_modified(|report| {
+            std::mem::replace(&mut report.lost_address, lost.clone()) != lost
+        });
     }
 }
 

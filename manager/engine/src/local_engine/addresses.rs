@@ -8,7 +8,7 @@ use skep_node::engine::EngineAddresses;
 use super::step::EngineInfo;
 
 /// Below the engine's data folder.
-const STATE_FILE: &str = "swarm/docker-state.json";
+pub const STATE_FILE: &str = "swarm/docker-state.json";
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -26,6 +26,7 @@ pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
     let state: StateFile = serde_json::from_slice(&json).ok()?;
     let listen_ip = state.listen_addr.parse().ok().map(|addr: SocketAddr| addr.ip());
     Some(EngineAddresses {
+        advertise_ip: engine.swarm.node_addr.parse().ok(),
         listen_ip: listen_ip.filter(|ip| *ip != Ipv4Addr::UNSPECIFIED),
         data_path_ip: state.data_path_addr.parse().or_else(|_| engine.swarm.node_addr.parse()).ok(),
     })

@@ -18,6 +18,7 @@ use tracing::info;
 
 use super::{
     EngineConfig, Problem, join, pair,
+    repair::{Repair, Restart},
     step::{self, EngineInfo, Step},
     unit,
 };
@@ -44,6 +45,7 @@ pub struct Follower {
     config: EngineConfig,
     engine: Engine,
     membership: Membership,
+    repair: Repair,
     opt_in_hint: Once,
 }
 
@@ -55,6 +57,7 @@ impl Follower {
             config,
             engine,
             membership: Membership::default(),
+            repair: Repair::default(),
             opt_in_hint: Once::new(),
         }
     }
@@ -64,7 +67,12 @@ impl Follower {
         self.membership.engine_id.clone()
     }
 
-    pub async fn pass(&mut self, options: &Mutex<EngineJoinOptions>) -> Result<(), Problem> {
+    /// With `may_restart`, the operator allows a restart of the engine and its containers.
+    pub async fn pass(
+        &mut self,
+        options: &Mutex<EngineJoinOptions>,
+        may_restart: bool,
+    ) -> Result<(), Problem> {
         // The token is for one join as a worker. An engine that the operator takes out of the swarm
         // later stays out.
         let is_token_spent = |node: Arc<Node>| {
@@ -81,6 +89,7 @@ impl Follower {
             Err(_) if !self.follows() && self.membership.engine_id.is_none() => return Ok(()),
             info => info?,
         };
+        let info = self.repaired(info, may_restart).await?;
         let status = self.daemon.status();
         if !status.node_id.is_empty() && status.node_id != self.membership.daemon_id {
             let daemon_id = status.node_id.clone();
@@ -121,6 +130,33 @@ impl Follower {
                 }
             }
         }
+    }
+
+    /// Repairs the engine if it needs that, and returns what it says afterwards.
+    async fn repaired(
+        &mut self,
+        mut info: EngineInfo,
+        may_restart: bool,
+    ) -> Result<EngineInfo, Problem> {
+        let Some(node) = self.node() else { return Ok(info) };
+        let restart = if may_restart {
+            self.repair = Repair::default();
+            Restart::Requested
+        } else if self.follows() {
+            Restart::WithoutContainers
+        } else {
+            Restart::Never
+        };
+        let address = self.daemon.config().address.get();
+        let mut has_restarted = false;
+        while self.repair.pass(&node, &address, &self.config.socket, &info, restart).await? {
+            info = engine_info(&self.engine).await?;
+            has_restarted = true;
+        }
+        if has_restarted && !info.swarm.is_active() {
+            return Err(Problem::Pending { error: info.swarm.error });
+        }
+        Ok(info)
     }
 
     async fn join(

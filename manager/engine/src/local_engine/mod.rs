@@ -10,11 +10,20 @@ mod follower;
 mod join;
 mod pair;
 mod problem;
+mod repair;
 mod stale_vxlan;
 mod step;
 pub(crate) mod unit;
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -44,6 +53,8 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long `init`, `join` and `leave` wait for the engine. After that it follows in the
 /// background.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
+/// The same for `set-address`, for which the engine stops its containers and starts again.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Which engine the daemon pairs with, and how.
 #[derive(Clone, Debug)]
@@ -107,24 +118,41 @@ struct PairedEngine {
     options: Mutex<EngineJoinOptions>,
     /// Counts the requests for a pass.
     requests: watch::Sender<u64>,
+    /// Whether the next pass may restart the engine although it has containers.
+    may_restart: AtomicBool,
     outcome: watch::Sender<Outcome>,
 }
 
 impl PairedEngine {
     fn new(config: EngineConfig) -> PairedEngine {
-        let (options, requests, outcome) = Default::default();
-        PairedEngine { config, options, requests, outcome }
+        let (options, requests, may_restart, outcome) = Default::default();
+        PairedEngine { config, options, requests, may_restart, outcome }
+    }
+
+    /// Requests a pass, and waits for its end.
+    async fn request_pass(&self, limit: Duration) {
+        self.requests.send_modify(|requests| *requests += 1);
+        let wanted = *self.requests.borrow();
+        let mut outcome = self.outcome.subscribe();
+        let done = outcome.wait_for(|outcome| outcome.requests >= wanted);
+        if timeout(limit, done).await.is_err() {
+            self.outcome
+                .send_modify(|outcome| outcome.problem = Some(Problem::TimedOut.to_string()));
+        }
     }
 
     /// Makes the engine follow the daemon. Returns when the daemon has ended; safe to drop.
     async fn run(&self, daemon: &Daemon, pace: &Pace) {
         let mut follower = Follower::new(daemon.clone(), self.config.clone());
         let (mut state, mut requested) = (daemon.watch_state(), self.requests.subscribe());
+        let mut address = daemon.config().address.watch();
         let mut retry_delay = RETRY_DELAY;
         loop {
             state.mark_unchanged();
+            address.mark_unchanged();
             let requests = *requested.borrow_and_update();
-            let result = follower.pass(&self.options).await;
+            let may_restart = self.may_restart.swap(false, Ordering::SeqCst);
+            let result = follower.pass(&self.options, may_restart).await;
             let (delay, next) = match &result {
                 Ok(()) => (CHECK_INTERVAL, RETRY_DELAY),
                 Err(Problem::OldLeader) => (LEADER_CHECK_INTERVAL, RETRY_DELAY),
@@ -147,6 +175,7 @@ impl PairedEngine {
             tokio::select! {
                 () = pace.wait(delay, idle_delay) => {}
                 _ = requested.changed() => {}
+                _ = address.changed() => {}
                 changed = state.changed() => if changed.is_err() {
                     return;
                 }
@@ -187,14 +216,12 @@ impl LocalEngine for PairedEngine {
     }
 
     async fn follow(&self) {
-        self.requests.send_modify(|requests| *requests += 1);
-        let wanted = *self.requests.borrow();
-        let mut outcome = self.outcome.subscribe();
-        let done = outcome.wait_for(|outcome| outcome.requests >= wanted);
-        if timeout(FOLLOW_TIMEOUT, done).await.is_err() {
-            self.outcome
-                .send_modify(|outcome| outcome.problem = Some(Problem::TimedOut.to_string()));
-        }
+        self.request_pass(FOLLOW_TIMEOUT).await;
+    }
+
+    async fn follow_addresses(&self) {
+        self.may_restart.store(true, Ordering::SeqCst);
+        self.request_pass(RESTART_TIMEOUT).await;
     }
 
     fn problem(&self) -> Option<String> {

@@ -25,7 +25,7 @@ use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
 /// Timeout for the call, which is one write.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The engine's node key, below its data folder. A worker's key is not encrypted.
-const ENGINE_KEY: &str = "swarm/certificates/swarm-node.key";
+pub const ENGINE_KEY: &str = "swarm/certificates/swarm-node.key";
 
 /// Sends the request in the name of this node.
 pub async fn send(node: &Node, request: PairRequest) -> Result<(), Status> {

@@ -7,6 +7,8 @@ use tonic::{Code, Status};
 
 use skep_node::node::NodeError;
 
+use super::repair::Fault;
+
 /// Why the engine is not paired.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
@@ -48,6 +50,14 @@ pub enum Problem {
     Key { path: PathBuf, error: String },
     #[error("Pairing with the Docker Engine failed, and is retried: {0}")]
     Leader(String),
+    #[error(
+        "The Docker Engine {0}. Restart it, which also restarts its containers: systemctl restart docker"
+    )]
+    NeedsRestart(Fault),
+    #[error("The Docker Engine {0}. skepd repairs that if it lasts")]
+    AwaitsRepair(Fault),
+    #[error("The Docker Engine {fault}, and skepd cannot repair that: {error}")]
+    NotRepaired { fault: Fault, error: String },
     #[error(transparent)]
     Api(#[from] ApiError),
 }

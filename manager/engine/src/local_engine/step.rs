@@ -11,6 +11,8 @@ use skep_proto::skep::{DaemonState, GetStatusResponse};
 pub struct EngineInfo {
     pub swarm: EngineSwarm,
     pub docker_root_dir: PathBuf,
+    pub containers_running: u64,
+    pub containers_paused: u64,
 }
 
 /// What the engine reports about its own swarm.
@@ -32,6 +34,16 @@ impl EngineSwarm {
     pub fn is_inactive(&self) -> bool {
         matches!(self.local_node_state.as_str(), "" | "inactive")
     }
+
+    /// Whether the engine has had a session since its start.
+    pub fn is_active(&self) -> bool {
+        self.local_node_state == "active"
+    }
+
+    /// Whether the engine's node has stopped with an error.
+    pub fn has_failed(&self) -> bool {
+        self.local_node_state == "error"
+    }
 }
 
 /// A manager that the engine knows.
@@ -40,6 +52,8 @@ impl EngineSwarm {
 pub struct RemoteManager {
     #[serde(rename = "NodeID")]
     pub node_id: String,
+    #[serde(rename = "Addr")]
+    pub addr: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

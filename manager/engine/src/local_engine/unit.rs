@@ -1,20 +1,44 @@
 //! The engine's systemd units.
 
-use std::{path::Path, process::Command};
+use std::{
+    io,
+    path::Path,
+    process::{Command, Output},
+};
 
+use anyhow::{Context as _, ensure};
 use tokio::task::spawn_blocking;
 
 /// Whether the operator has stopped the engine while systemd still holds its socket. A connection
 /// would start it again, so background work must not connect.
 pub async fn is_stopped(socket: &Path) -> bool {
-    let is_system_socket =
-        ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()));
-    if !is_system_socket || !Path::new("/run/systemd/system").exists() {
+    if !has_unit(socket) {
         return false;
     }
-    let mut states = Command::new("systemctl");
-    // With this variable, systemctl would report its exit status as that of the daemon.
-    states.env_remove("NOTIFY_SOCKET").args(["is-active", "docker.socket", "docker.service"]);
-    let Ok(Ok(output)) = spawn_blocking(move || states.output()).await else { return false };
+    let states = systemctl(&["is-active", "docker.socket", "docker.service"]).await;
+    let Ok(output) = states else { return false };
     matches!(&output.stdout[..], b"active\ninactive\n" | b"active\ndeactivating\n")
+}
+
+/// Whether this is the socket of the engine that systemd runs.
+pub fn has_unit(socket: &Path) -> bool {
+    let is_system_socket =
+        ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()));
+    is_system_socket && Path::new("/run/systemd/system").exists()
+}
+
+/// Restarts that engine, unless the operator has stopped it. Returns when it has started.
+pub async fn restart() -> anyhow::Result<()> {
+    let output = systemctl(&["try-restart", "docker.service"]).await;
+    let output = output.context("cannot run systemctl")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "restarting Docker failed: {}", error.trim());
+    Ok(())
+}
+
+async fn systemctl(arguments: &[&str]) -> io::Result<Output> {
+    let mut command = Command::new("systemctl");
+    // With this variable, systemctl would report its exit status as that of the daemon.
+    command.env_remove("NOTIFY_SOCKET").args(arguments);
+    spawn_blocking(move || command.output()).await?
 }

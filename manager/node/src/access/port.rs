@@ -4,7 +4,7 @@ use std::{
     net::IpAddr,
     pin::pin,
     sync::{Arc, OnceLock, Weak},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
@@ -20,7 +20,6 @@ use skep_objects::names;
 use skep_proto::swarmkit::Node;
 use skep_resources::users;
 use skep_work::Activity;
-use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -56,7 +55,7 @@ pub struct UserPort {
 
 struct Tls {
     hosts: Vec<String>,
-    made_at: Instant,
+    made_at: SystemTime,
     config: Arc<ServerConfig>,
 }
 
@@ -113,19 +112,19 @@ impl skep_api::listener::UserPort for UserPort {
         let authority = users::authority(&access.store.view()).ok()??;
         let hosts = hosts(access, &authority.hosts);
         let mut tls = self.tls.lock();
-        if tls
-            .as_ref()
-            .is_none_or(|tls| tls.hosts != hosts || tls.made_at.elapsed() >= RENEWAL_INTERVAL)
-        {
-            let config = UserCa::open(&authority)
-                .and_then(|ca| ca.server_config(&hosts, access.clock.now()));
+        let now = access.clock.now();
+        // A certificate from a date that was ahead is not valid yet.
+        let is_fresh =
+            |tls: &Tls| now.duration_since(tls.made_at).is_ok_and(|age| age < RENEWAL_INTERVAL);
+        if tls.as_ref().is_none_or(|tls| tls.hosts != hosts || !is_fresh(tls)) {
+            let config = UserCa::open(&authority).and_then(|ca| ca.server_config(&hosts, now));
             let config = config
                 .inspect_err(
                     |error| warn!(failing = Activity::UserCertificate.id(), %error, "cannot accept users"),
                 )
                 .ok()?;
             Activity::UserCertificate.succeeded();
-            *tls = Some(Tls { hosts, made_at: Instant::now(), config });
+            *tls = Some(Tls { hosts, made_at: now, config });
         }
         tls.as_ref().map(|tls| tls.config.clone())
     }

@@ -17,6 +17,7 @@ use std::{
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use skep_backup::{NewFile, Passphrase, Writer};
+use skep_ca::date_watch::TOLERANCE_SECONDS;
 use skep_work::{Activity, Attempts, Failure};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -159,6 +160,10 @@ impl Schedule {
         if !manager.leads() {
             return Ok(());
         }
+        // After a long gap the date may be wrong, and the new backup must replace no other.
+        let gap_max =
+            self.every.saturating_add(Duration::from_secs(TOLERANCE_SECONDS.unsigned_abs()));
+        let follows_gap = newest.as_ref().is_some_and(|file| is_due(file.time, now, gap_max));
         if is_early || newest.is_some_and(|file| !is_due(file.time, now, self.every)) {
             // The last attempt may have written its backup, and failed to delete the old ones.
             if is_retry {
@@ -168,7 +173,8 @@ impl Schedule {
             return Ok(());
         }
         let began = Instant::now();
-        let file = self.write(&manager, node.identity().cluster_id.as_str(), now).await?;
+        let file =
+            self.write(&manager, node.identity().cluster_id.as_str(), now, follows_gap).await?;
         *written = Some(began);
         status.update(|state| {
             state.newest = Some(file.time);
@@ -178,19 +184,22 @@ impl Schedule {
         Ok(())
     }
 
-    /// Writes a backup, and deletes old ones once it was verified.
+    /// Writes a backup, and deletes old ones once it was verified, unless it `keeps_all`.
     async fn write(
         &self,
         manager: &Manager,
         cluster: &str,
         now: SystemTime,
+        keeps_all: bool,
     ) -> anyhow::Result<BackupFile> {
         let capture = manager.backups().capture().await?;
         let cluster = cluster.to_owned();
         self.blocking(move |schedule| {
             let path = schedule.folder.join(name(&cluster, now));
             let bytes = schedule.save(capture, &path)?;
-            schedule.delete_old(&cluster, now)?;
+            if !keeps_all {
+                schedule.delete_old(&cluster, now)?;
+            }
             Ok(BackupFile { path, time: now, bytes })
         })
         .await

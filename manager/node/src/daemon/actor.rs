@@ -1,19 +1,26 @@
 //! The actor: processes the operator's requests, and notices when the node stops by itself.
 
+mod address;
+
 use std::{future::pending, sync::Arc, time::Duration};
 
 use skep_ca::{Clock, UnlockKey};
 use skep_proto::swarmkit::node_spec;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
+use self::address::AddressTimer;
 use super::{
     DaemonError, ListenAddr, State,
     request::{InitOptions, JoinOptions, Request, RestoreRequest},
     reserve::{Reserve, is_disk_full},
 };
 use crate::{
+    address::Origin,
     config::{Address, Config},
     node::{
         FolderLock, JoinPlan, Node, NodeError, NodeExit, NodeFiles, NodeTask, StartMode,
@@ -23,14 +30,14 @@ use crate::{
 
 /// How long a node may take to stop, hand-over of leadership included.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// The interval at which a node that a full disk has stopped is started again.
+/// The interval at which a node that a full disk or a wrong date has stopped is started again.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the reserve of disk space is completed.
 const RESERVE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A node that a full disk has stopped.
+/// A node that a full disk or a wrong date has stopped.
 #[derive(Clone)]
-struct WaitingForRoom {
+struct Waiting {
     /// A manager that was unlocked must not need the operator again.
     unlock_key: Option<UnlockKey>,
     /// Whether the start that has failed was to drop the other members.
@@ -49,7 +56,8 @@ pub(super) struct Actor {
     state: watch::Sender<State>,
     running: Option<Running>,
     reserve: Reserve,
-    waiting: Option<WaitingForRoom>,
+    waiting: Option<Waiting>,
+    address_timer: AddressTimer,
     /// Keeps other daemons off the state folder.
     _lock: FolderLock,
 }
@@ -72,18 +80,26 @@ impl Actor {
             running: None,
             reserve,
             waiting: None,
+            address_timer: AddressTimer::new(),
             _lock: lock,
         })
     }
 
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {
+        // The start waits for a listen address that is missing. The status has to say why.
+        self.check_address().await;
         tokio::select! {
             () = self.resume() => {}
             () = shutdown.cancelled() => {}
         }
+        // Checks of the address must not postpone the other timer.
+        let mut kept_deadline = None;
         loop {
-            self.fill_reserve();
-            let pause = if self.waiting.is_some() { REOPEN_INTERVAL } else { RESERVE_INTERVAL };
+            let deadline = kept_deadline.take().unwrap_or_else(|| {
+                self.fill_reserve();
+                let pause = if self.waiting.is_some() { REOPEN_INTERVAL } else { RESERVE_INTERVAL };
+                Instant::now() + pause
+            });
             let ended = async {
                 match &mut self.running {
                     Some(running) => running.task.ended().await,
@@ -96,7 +112,11 @@ impl Actor {
                     () = self.node_ended(exit) => {}
                     () = shutdown.cancelled() => break,
                 },
-                () = tokio::time::sleep(pause) => tokio::select! {
+                () = sleep_until(self.address_timer.next_check) => tokio::select! {
+                    () = self.follow_address() => kept_deadline = Some(deadline),
+                    () = shutdown.cancelled() => break,
+                },
+                () = sleep_until(deadline) => tokio::select! {
                     () = self.reopen() => {}
                     () = shutdown.cancelled() => break,
                 },
@@ -124,7 +144,7 @@ impl Actor {
         };
         let state = opened.unwrap_or_else(|error| {
             error!(%error, "cannot load the state folder");
-            self.failed(error.to_string(), None, self.config.force_new_cluster)
+            self.failed_to_open(&error, None, self.config.force_new_cluster)
         });
         info!(state = state.name(), "daemon is up");
         self.state.send_replace(state);
@@ -137,21 +157,34 @@ impl Actor {
         unlock_key: Option<UnlockKey>,
         force_new_cluster: bool,
     ) -> State {
-        self.waiting =
-            is_disk_full(&error).then_some(WaitingForRoom { unlock_key, force_new_cluster });
+        self.waiting = is_disk_full(&error).then_some(Waiting { unlock_key, force_new_cluster });
         State::Failed(error)
     }
 
-    /// Starts a node that a full disk has stopped, as a restart of the daemon would: the log is
+    /// The state after a failed start. A wrong date is waited out too.
+    fn failed_to_open(
+        &mut self,
+        error: &DaemonError,
+        unlock_key: Option<UnlockKey>,
+        force_new_cluster: bool,
+    ) -> State {
+        if matches!(error, DaemonError::Node(NodeError::RootNotValidNow(_))) {
+            self.waiting = Some(Waiting { unlock_key, force_new_cluster });
+            return State::Failed(error.to_string());
+        }
+        self.failed(error.to_string(), unlock_key, force_new_cluster)
+    }
+
+    /// Starts a node that has been waiting, as a restart of the daemon would: the log is
     /// read and written anew, so nothing rests on a write or a sync that has failed.
     async fn reopen(&mut self) {
-        let Some(WaitingForRoom { unlock_key, force_new_cluster }) = self.waiting.clone() else {
+        let Some(Waiting { unlock_key, force_new_cluster }) = self.waiting.clone() else {
             return;
         };
         let state = loop {
             match self.open(unlock_key.clone(), force_new_cluster).await {
                 Ok(state) => {
-                    info!("the node continues after a full disk");
+                    info!("the node continues after a full disk or a wrong date");
                     self.waiting = None;
                     break state;
                 }
@@ -204,6 +237,7 @@ impl Actor {
 
     fn active(&mut self, node: Arc<Node>, task: NodeTask) -> State {
         self.waiting = None;
+        self.address_timer = AddressTimer::new();
         self.running = Some(Running { node: Arc::clone(&node), task });
         State::Active(node)
     }
@@ -221,6 +255,10 @@ impl Actor {
             }
             Request::Restore(request, listen, reply) => {
                 let result = self.restore(*request, listen).await;
+                let _ = reply.send(result);
+            }
+            Request::SetAddress { options, engine_ip, reply } => {
+                let result = self.set_address(options, engine_ip).await;
                 let _ = reply.send(result);
             }
             Request::Leave { force, reply } => {
@@ -266,7 +304,8 @@ impl Actor {
         options.cluster.check()?;
         let config = self.of_only_manager(options.advertise, options.availability)?;
         self.save_listen(options.listen)?;
-        self.enter(&config, StartMode::NewCluster(options.cluster)).await
+        let named = if options.advertises_interface { Origin::Interface } else { Origin::Fixed };
+        self.enter(&config, StartMode::NewCluster(options.cluster), named).await
     }
 
     async fn restore(
@@ -277,7 +316,7 @@ impl Actor {
         self.check_outside()?;
         let config = self.of_only_manager(request.advertise, request.availability)?;
         self.save_listen(listen)?;
-        self.enter(&config, StartMode::Restore(Box::new(request.plan))).await
+        self.enter(&config, StartMode::Restore(Box::new(request.plan)), Origin::Fixed).await
     }
 
     async fn join(&mut self, options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
@@ -285,7 +324,7 @@ impl Actor {
         let config = self.with_overrides(options.advertise, options.availability);
         let plan = JoinPlan::new(options.remotes, &options.token)?;
         self.save_listen(options.listen)?;
-        self.enter(&config, StartMode::Join(plan)).await
+        self.enter(&config, StartMode::Join(plan), Origin::Fixed).await
     }
 
     /// Every start of the node reads the listen address from the state folder.
@@ -320,12 +359,19 @@ impl Actor {
         }
     }
 
-    /// Starts a new node. After a failure its files are deleted.
-    async fn enter(&mut self, config: &Config, mode: StartMode) -> Result<Arc<Node>, DaemonError> {
+    /// Starts a new node. After a failure its files are deleted. `named` is the origin of the
+    /// advertised address if `config` has one.
+    async fn enter(
+        &mut self,
+        config: &Config,
+        mode: StartMode,
+        named: Origin,
+    ) -> Result<Arc<Node>, DaemonError> {
         self.files.allow_auto_engine()?;
         self.state.send_replace(State::Pending);
         match Node::start(config, self.files.clone(), self.clock.clone(), mode).await {
             Ok((node, task)) => {
+                self.record_first_address(&node, config, named);
                 let state = self.active(Arc::clone(&node), task);
                 self.state.send_replace(state);
                 Ok(node)
@@ -433,8 +479,7 @@ impl Actor {
             }
             Err(DaemonError::InvalidUnlockKey) => Err(DaemonError::InvalidUnlockKey),
             Err(error) => {
-                let state =
-                    self.failed(error.to_string(), Some(key), self.config.force_new_cluster);
+                let state = self.failed_to_open(&error, Some(key), self.config.force_new_cluster);
                 self.state.send_replace(state);
                 Err(error)
             }

@@ -41,6 +41,9 @@ pub enum DaemonError {
         /// The effect on the swarm, and what to do.
         detail: String,
     },
+    /// The node has its new addresses, and its engine has not.
+    #[error("skepd has changed its addresses. {0}")]
+    EngineNotMoved(String),
     /// The request is invalid.
     #[error("{0}")]
     InvalidArgument(String),

@@ -1,6 +1,6 @@
 //! The handle on a daemon: passes requests to the actor, and lets the paired engine follow them.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use skep_ca::{Clock, UnlockKey};
@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::{
     DaemonError, ListenAddr, State,
     actor::Actor,
-    request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest},
+    request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest, SetAddressOptions},
 };
 use crate::{
     backup::schedule::ScheduleStatus,
@@ -23,6 +23,9 @@ use crate::{
 
 /// Maximum number of queued requests; they are processed one at a time.
 const REQUESTS_MAX: usize = 16;
+/// How long a node may take to reach the swarm after a change of address. It includes an election
+/// with SwarmKit's timing.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A handle on a running daemon; clones share it.
 #[derive(Clone)]
@@ -128,6 +131,23 @@ impl Daemon {
         let ip = self.engine_addresses().await.and_then(|member| member.listen_ip);
         let listen = ListenAddr { ip, port: None };
         self.ask(|reply| Request::Restore(Box::new(request), listen, reply)).await
+    }
+
+    /// Changes the addresses of the node, and then those of its engine, which restarts for that.
+    pub async fn set_address(&self, options: SetAddressOptions) -> Result<(), DaemonError> {
+        let engine_ip = self.engine_addresses().await.and_then(|engine| engine.advertise_ip);
+        let node = self.ask(|reply| Request::SetAddress { options, engine_ip, reply }).await?;
+        if !node.wait_until_connected(RECONNECT_TIMEOUT).await {
+            return Err(DaemonError::Node(NodeError::TimedOut {
+                what: "a connection to the swarm",
+                seconds: RECONNECT_TIMEOUT.as_secs(),
+                hint: "the addresses are saved. Check that the managers run and can be reached, \
+                       then repeat the command",
+            }));
+        }
+        let Some(engine) = self.engine() else { return Ok(()) };
+        engine.follow_addresses().await;
+        engine.problem().map_or(Ok(()), |problem| Err(DaemonError::EngineNotMoved(problem)))
     }
 
     /// Leaves the cluster and deletes the node's state.

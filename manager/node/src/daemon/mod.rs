@@ -18,6 +18,6 @@ mod status;
 pub use self::listen::ListenAddr;
 pub use error::DaemonError;
 pub use handle::Daemon;
-pub use request::{InitOptions, JoinOptions, RestoreRequest};
+pub use request::{InitOptions, JoinOptions, RestoreRequest, SetAddressOptions};
 pub use service::{DaemonService, advertise, availability};
 pub use state::State;

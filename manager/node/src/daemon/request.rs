@@ -1,6 +1,6 @@
 //! The requests that change the daemon's state.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use skep_ca::UnlockKey;
 use skep_proto::swarmkit::node_spec;
@@ -17,6 +17,8 @@ use crate::{
 pub struct InitOptions {
     /// Overrides the configured advertise address.
     pub advertise: Option<Address>,
+    /// Whether the operator has named an interface, and not its address.
+    pub advertises_interface: bool,
     /// Drop all other managers from the cluster.
     pub force_new_cluster: bool,
     /// Overrides the configured availability.
@@ -56,12 +58,24 @@ pub struct RestoreRequest {
     pub plan: RestorePlan,
 }
 
+/// Options of `swarm set-address`.
+#[derive(Clone, Debug, Default)]
+pub struct SetAddressOptions {
+    /// The address to advertise from now on.
+    pub advertise: Option<IpAddr>,
+    /// Whether the operator has named an interface, and not its address.
+    pub advertises_interface: bool,
+    /// `host:port` of managers that a worker is to try.
+    pub remotes: Vec<String>,
+}
+
 pub(super) type Reply<T> = oneshot::Sender<Result<T, DaemonError>>;
 
 pub(super) enum Request {
     Init(Box<InitOptions>, Reply<Arc<Node>>),
     Join(Box<JoinOptions>, Reply<Arc<Node>>),
     Restore(Box<RestoreRequest>, ListenAddr, Reply<Arc<Node>>),
+    SetAddress { options: SetAddressOptions, engine_ip: Option<IpAddr>, reply: Reply<Arc<Node>> },
     Leave { force: bool, reply: Reply<()> },
     Unlock(UnlockKey, Reply<()>),
 }

@@ -7,16 +7,18 @@ use skep_proto::{
     prost_types,
     skep::{
         GetKeysRequest, GetKeysResponse, GetStatusRequest, GetStatusResponse, InitRequest,
-        InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, UnlockRequest,
-        UnlockResponse, daemon_server,
+        InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, SetAddressRequest,
+        SetAddressResponse, UnlockRequest, UnlockResponse, daemon_server,
     },
     swarmkit::node_spec,
 };
 use tonic::{Request, Response, Status};
 
-use super::{Daemon, DaemonError, InitOptions, JoinOptions, ListenAddr, State, recovery};
+use super::{
+    Daemon, DaemonError, InitOptions, JoinOptions, ListenAddr, SetAddressOptions, State, recovery,
+};
 use crate::{
-    config::{Address, advertised, manager_addr},
+    config::{Address, advertised, manager_addr, names_interface},
     node::NewClusterOptions,
 };
 
@@ -29,6 +31,7 @@ impl From<DaemonError> for Status {
         match error {
             DaemonError::AlreadyInSwarm
             | DaemonError::EngineInSwarm
+            | DaemonError::EngineNotMoved(_)
             | DaemonError::NotInSwarm
             | DaemonError::Locked
             | DaemonError::NotLocked
@@ -76,6 +79,14 @@ pub fn advertise(text: &str) -> Result<Option<Address>, Status> {
     addr.map(Some).map_err(|error| Status::invalid_argument(format!("{error}: {text:?}")))
 }
 
+fn remotes(addrs: &[String]) -> Result<Vec<String>, Status> {
+    let manager = |addr: &String| {
+        manager_addr(addr)
+            .map_err(|error| Status::invalid_argument(format!("manager address {addr:?}: {error}")))
+    };
+    addrs.iter().map(manager).collect()
+}
+
 fn duration(name: &str, value: Option<prost_types::Duration>) -> Result<Option<Duration>, Status> {
     let Some(value) = value else { return Ok(None) };
     match Duration::try_from(value) {
@@ -120,6 +131,7 @@ impl daemon_server::Daemon for DaemonService {
         };
         let options = InitOptions {
             advertise: advertise(&request.advertise_addr)?,
+            advertises_interface: names_interface(&request.advertise_addr),
             force_new_cluster: request.force_new_cluster,
             availability: availability(&request.availability)?,
             data_path_addr: request.data_path_addr,
@@ -144,14 +156,8 @@ impl daemon_server::Daemon for DaemonService {
                 "a join needs the addresses of 1 to {JOIN_REMOTES_MAX} managers"
             )));
         }
-        let manager = |addr: &String| {
-            manager_addr(addr).map_err(|error| {
-                Status::invalid_argument(format!("manager address {addr:?}: {error}"))
-            })
-        };
-        let remotes = request.remote_addrs.iter().map(manager).collect::<Result<_, _>>()?;
         let options = JoinOptions {
-            remotes,
+            remotes: remotes(&request.remote_addrs)?,
             token: request.token,
             advertise: advertise(&request.advertise_addr)?,
             availability: availability(&request.availability)?,
@@ -165,6 +171,34 @@ impl daemon_server::Daemon for DaemonService {
             cluster_id: identity.cluster_id.to_string(),
             role: identity.role.organizational_unit().into(),
         }))
+    }
+
+    async fn set_address(
+        &self,
+        request: Request<SetAddressRequest>,
+    ) -> Result<Response<SetAddressResponse>, Status> {
+        let SetAddressRequest { advertise_addr, remote_addrs } = request.into_inner();
+        if advertise_addr.is_empty() && remote_addrs.is_empty() {
+            return Err(Status::invalid_argument("name the address of this node or of a manager"));
+        }
+        if remote_addrs.len() > JOIN_REMOTES_MAX {
+            let text = format!("name at most {JOIN_REMOTES_MAX} managers");
+            return Err(Status::invalid_argument(text));
+        }
+        let ip = |addr: Address| {
+            addr.host.parse().ok().filter(|_| addr.port.is_none()).ok_or_else(|| {
+                Status::invalid_argument(format!(
+                    "{advertise_addr:?}: name an IP address or a network interface, without a port"
+                ))
+            })
+        };
+        let options = SetAddressOptions {
+            advertise: advertise(&advertise_addr)?.map(ip).transpose()?,
+            advertises_interface: names_interface(&advertise_addr),
+            remotes: remotes(&remote_addrs)?,
+        };
+        self.daemon.set_address(options).await?;
+        Ok(Response::new(SetAddressResponse {}))
     }
 
     async fn leave(

@@ -13,6 +13,7 @@ impl Daemon {
             hostname: config.hostname.clone(),
             listen_addr: config.listen_or_default().to_string(),
             advertise_addr: config.configured_advertise().unwrap_or_default(),
+            lost_address: config.address.get().lost,
             ..Default::default()
         };
         let state = match self.state() {

@@ -22,6 +22,7 @@ use tokio::{
 
 use super::connections;
 use crate::{
+    address::AddressStatus,
     backup::schedule::ScheduleStatus,
     engine::EngineHandle,
     leader::LeaderServices,
@@ -50,6 +51,8 @@ pub struct Reporter {
     pub engine: EngineHandle,
     /// The state of scheduled backups.
     pub backups: ScheduleStatus,
+    /// The state of the advertised address.
+    pub address: AddressStatus,
 }
 
 /// The parts of a manager that its report reads.
@@ -86,12 +89,15 @@ impl Reporter {
             self.engine.socket_mounts.report()
         );
         let backups = self.backups.get();
+        let address = self.address.get();
         let mut report = DiagnosisReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node_id: self.node_id(),
             machine: Some(machine),
             connections,
             socket_mounts,
+            lost_address: address.lost,
+            has_new_address: address.awaits_nodes,
             is_engine_manager: is_engine_manager == Some(true),
             is_engine_role_unknown: is_engine_manager.is_none(),
             engine_problem: self
@@ -109,7 +115,7 @@ impl Reporter {
             ..Default::default()
         };
         if let Some((security, key_file)) = &self.node {
-            let (not_before, not_after) = security.credentials().validity();
+            let (not_before, not_after) = key_file.credentials().validity();
             report.certificate_not_before = seconds(not_before);
             report.certificate_not_after = seconds(not_after);
             report.root_digest = security.root().digest().to_string();
@@ -123,6 +129,7 @@ impl Reporter {
             if request.metrics {
                 report.metrics = metrics::render_manager(&raft, &view, &manager.services);
             }
+            report.leader_gap = manager.services.notifier.leader_gap();
             report.raft = Some(raft);
         }
         // Last, because the asking manager compares it with its own time of receipt.

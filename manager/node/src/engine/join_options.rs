@@ -23,9 +23,11 @@ pub struct EngineJoinOptions {
     pub token: Zeroizing<String>,
 }
 
-/// The addresses of an engine that is in a swarm. They are fixed until it leaves.
+/// The addresses of an engine that is in a swarm. It reads them only when it starts.
 #[derive(Clone, Debug, Default)]
 pub struct EngineAddresses {
+    /// The address by which other nodes reach it.
+    pub advertise_ip: Option<IpAddr>,
     /// `None` if it listens on all IPv4 addresses.
     pub listen_ip: Option<IpAddr>,
     /// The address for the traffic of overlay networks.

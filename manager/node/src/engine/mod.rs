@@ -35,6 +35,10 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// Waits until the engine has followed the daemon's current state, or has failed to.
     async fn follow(&self);
 
+    /// Like [`follow`](Self::follow), but restarts the engine and its containers if it needs that
+    /// to use the daemon's addresses.
+    async fn follow_addresses(&self);
+
     /// Why the engine is not paired, and what to do.
     fn problem(&self) -> Option<String>;
 

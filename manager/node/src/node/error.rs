@@ -30,6 +30,9 @@ pub enum NodeError {
     /// Keys, certificates or enrolment.
     #[error("{0}")]
     Identity(String),
+    /// The root certificate is not valid at this machine's date.
+    #[error("{0}")]
+    RootNotValidNow(String),
     /// The remote listener.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
@@ -119,6 +122,7 @@ impl From<NodeError> for Status {
             }
             NodeError::Files { .. }
             | NodeError::Identity(_)
+            | NodeError::RootNotValidNow(_)
             | NodeError::Listen { .. }
             | NodeError::Raft(_)
             | NodeError::Ended(_) => Code::Internal,

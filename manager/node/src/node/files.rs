@@ -6,6 +6,8 @@
 //! <state>/state.json      the managers that the node knows
 //! <state>/port            the port that the manager last listened on (see port)
 //! <state>/listen-ip       the address of `--listen-addr`, if the node was given one
+//! <state>/address.json    the advertised address, and the former ones (see address)
+//! <state>/last-seen       its time says when the manager last knew a leader (see skep-notify)
 //! <state>/task-images     the images that tasks have used here (see skep-engine)
 //! <state>/auto-engine     there if an engine found by `--engine auto` may join (see local_engine)
 //! <state>/joining         there while a manager asks for admission and has no log yet
@@ -29,6 +31,7 @@ use skep_ca::{UnlockKey, files::CertificateFolder};
 use skep_host::FileLock;
 
 use super::NodeError;
+use crate::address::AddressRecord;
 
 /// The version of the layout that this program reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
@@ -140,6 +143,28 @@ impl NodeFiles {
 
     fn listen_ip(&self) -> PathBuf {
         self.state.join("listen-ip")
+    }
+
+    /// The record of the advertised address. `None` if it is missing or damaged: the daemon then
+    /// writes a new one, with an address that it does not change by itself.
+    pub(crate) fn read_address(&self) -> Option<AddressRecord> {
+        serde_json::from_str(&read_small(&self.address()).ok()?).ok()
+    }
+
+    /// Replaces that record atomically, or deletes it.
+    pub(crate) fn write_address(&self, record: Option<&AddressRecord>) -> Result<(), NodeError> {
+        let path = self.address();
+        let Some(record) = record else { return remove(&path, fs::remove_file(&path)) };
+        let json =
+            serde_json::to_string(record).map_err(|error| failed(&path, error.to_string()))?;
+        let new = path.with_extension("json.new");
+        self.write_line(new.clone(), &json)?;
+        let renamed = fs::rename(new, &path).and_then(|()| File::open(&self.state)?.sync_all());
+        renamed.map_err(|error| failed(&path, format!("cannot be written: {error}")))
+    }
+
+    fn address(&self) -> PathBuf {
+        self.state.join("address.json")
     }
 
     /// The record of the images that tasks have used. It stays when the node leaves.
@@ -280,6 +305,7 @@ impl NodeFiles {
         self.end_join()?;
         remove(&self.port(), fs::remove_file(self.port()))?;
         remove(&self.listen_ip(), fs::remove_file(self.listen_ip()))?;
+        self.write_address(None)?;
         // The certificate goes last, because it marks the node as existing.
         let certificates = self.state.join("certificates");
         remove(&self.remotes(), fs::remove_file(self.remotes()))?;

@@ -44,6 +44,7 @@ use self::{
 use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, remote::Remote};
 use crate::{
     access::{Access, port::UserPort},
+    address::AddressStatus,
     backup::capture::BackupSource,
     backup::schedule::ScheduleStatus,
     diagnosis::{DiagnosisService, Reporter},
@@ -67,6 +68,8 @@ pub struct ManagerConfig {
     pub engine: EngineHandle,
     /// The state of scheduled backups.
     pub backups: ScheduleStatus,
+    /// The state of the advertised address.
+    pub address: AddressStatus,
     /// The remote listener, bound.
     pub remote: Remote,
     /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills
@@ -190,6 +193,7 @@ impl Manager {
             raft_dir,
             engine,
             backups,
+            address,
             remote,
             advertise,
             availability,
@@ -204,6 +208,7 @@ impl Manager {
             manager: None,
             engine,
             backups,
+            address,
         };
         let frontend =
             Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;

@@ -30,6 +30,7 @@ mod services;
 mod start;
 mod stock_payloads;
 mod supervise;
+mod temporary_certificate;
 mod timing;
 mod watchdog;
 
@@ -41,7 +42,7 @@ use std::{
 use skep_agent::Remotes;
 use skep_allocator::ipam::DefaultPools;
 use skep_ca::{
-    Identity, JoinToken, KeyFile, PeerName, Role, SecurityConfig, UnlockKey,
+    Credentials, Identity, JoinToken, KeyFile, PeerName, Role, SecurityConfig, UnlockKey,
     connect::{ConnectError, Dial},
 };
 use skep_input::InvalidValue;
@@ -62,6 +63,7 @@ pub use port::FALLBACK_PORT;
 pub use raft_admin::RaftAdminService;
 pub use restore::{RestorePlan, rehearse};
 pub use start::NodeTask;
+pub use temporary_certificate::NotReplaced;
 
 use crate::leader::defaults;
 
@@ -352,6 +354,40 @@ impl Node {
         known.unwrap_or_else(|| self.advertise.clone())
     }
 
+    /// Like [`advertised_addr`](Self::advertised_addr), but a new address counts before the raft
+    /// group has stored it.
+    pub fn intended_addr(&self) -> String {
+        if !self.advertise.is_empty() && is_specific(&self.advertise) {
+            self.advertise.clone()
+        } else {
+            self.advertised_addr()
+        }
+    }
+
+    /// Waits until the raft group has the address of this manager, or this worker has a session.
+    /// Returns whether that happened in time.
+    pub async fn wait_until_connected(&self, limit: Duration) -> bool {
+        let Some(manager) = self.manager() else { return self.wait_for_session(limit).await };
+        let mut statuses = manager.raft().watch_status();
+        let stored = statuses.wait_for(|status| {
+            let own = status.members.get(status.own);
+            let is_wanted = |addr: &str| addr == self.advertise || !is_specific(&self.advertise);
+            status.leader.is_some() && own.is_some_and(|member| is_wanted(&member.addr))
+        });
+        tokio::time::timeout(limit, stored).await.is_ok_and(|stored| stored.is_ok())
+    }
+
+    /// A temporary certificate for the paired engine, whose own is not valid at this date.
+    pub fn temporary_engine_certificate(
+        &self,
+        old: &Credentials,
+    ) -> Result<Credentials, NotReplaced> {
+        // Without a leader, the store may lack the removal of the engine's node.
+        let manager = self.manager().filter(|manager| manager.has_leader());
+        let view = manager.ok_or(NotReplaced::NoLeader)?.view();
+        temporary_certificate::for_engine(&view, self.identity(), old, self.security.clock().now())
+    }
+
     /// Adds the node's part of the daemon's status.
     pub fn describe(&self, status: &mut GetStatusResponse) {
         let identity = self.identity();
@@ -394,9 +430,9 @@ impl Node {
     }
 
     /// Why the certificate is invalid by this machine's clock. All connections fail then, with less
-    /// helpful errors.
+    /// helpful errors. A temporary certificate does not count, because the clock may be wrong.
     fn invalid_certificate(&self) -> Option<String> {
-        let (not_before, not_after) = self.security.credentials().validity();
+        let (not_before, not_after) = self.key_file.credentials().validity();
         let now = self.security.clock().now();
         let time = |time: SystemTime| humantime::format_rfc3339_seconds(time);
         let what = match now {

@@ -14,14 +14,16 @@ use skep_ca::{
     Clock, Credentials, Identity, JoinToken, Kek, KeyFile, NodeKey, Role, RootCa, SecurityConfig,
     UnlockKey,
     enroll::{self, EnrollError},
+    files::RootFileError,
     key_file::{KeyFileError, KeyFileState},
+    root::RootError,
 };
 use skep_objects::cluster::DEFAULT_DATA_PATH_PORT;
 use skep_proto::{
     ids::{ClusterId, NodeId},
     swarmkit::{self, JoinTokens, RemoveNodeRequest},
 };
-use tokio::{net::UdpSocket, task::JoinHandle};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tracing::{info, warn};
@@ -37,6 +39,7 @@ use super::{
     supervise::{self, FirstManager, Parts},
 };
 use crate::{
+    address::default_route,
     config::{Address, Config, host_and_port},
     leader::defaults::ClusterSeed,
 };
@@ -242,7 +245,7 @@ impl NodeStarter<'_> {
         let folder = self.files.certificates();
         let now = self.clock.now();
         let opened = blocking(move || {
-            let root = folder.read_root(now).map_err(|error| NodeError::Identity(chain(&error)))?;
+            let root = folder.read_root(now).map_err(root_error)?;
             let opened = match KeyFile::open(&folder).map_err(key_file_error)? {
                 KeyFileState::Locked(locked) => match unlock_key {
                     Some(key) => match locked.unlock(&key) {
@@ -280,15 +283,24 @@ impl NodeStarter<'_> {
             let own = own
                 .filter(|known| is_specific(&known.addr))
                 .and_then(|known| host_and_port(&known.addr).ok());
+            let moved = self.files.read_address().filter(|record| record.overrides_group);
+            let moved_to =
+                moved.map(|record| record.ip).filter(|_| self.config.advertise.is_none());
             // The only member of a new group has no leader that could fill in its host.
             let towards = known.first().filter(|_| own.is_some() || !force_new_cluster);
             let ip = self.advertise_ip(towards.map(|known| known.addr.as_str())).await?;
             let (remote, has_changed) =
                 self.port_binder(&security).for_restart(own.as_ref()).await?;
             let advertise = self.advertise(ip, remote.addr);
-            let advertise = match own {
+            let advertise = match (moved_to, own) {
+                (Some(ip), own) => {
+                    let port = own.and_then(|own| own.port).filter(|_| !has_changed);
+                    SocketAddr::new(ip, port.unwrap_or(remote.addr.port())).to_string()
+                }
                 // Only an address with a specific host is announced to the group.
-                Some(own) if (has_changed || force_new_cluster) && !is_specific(&advertise) => {
+                (None, Some(own))
+                    if (has_changed || force_new_cluster) && !is_specific(&advertise) =>
+                {
                     Address { port: None, ..own }.with_default_port(remote.addr.port())
                 }
                 _ => advertise,
@@ -382,20 +394,8 @@ impl NodeStarter<'_> {
         if towards.is_some() {
             return Ok(Some(host(listen)));
         }
-        // Connecting a UDP socket sends nothing; it only looks up the route. The address is
-        // reserved for documentation (RFC 5737), so it has the default route.
-        let route = async {
-            let socket = UdpSocket::bind((listen, 0)).await?;
-            let probe: SocketAddr = if listen.is_ipv6() {
-                (std::net::Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into()
-            } else {
-                (std::net::Ipv4Addr::new(192, 0, 2, 1), 9).into()
-            };
-            socket.connect(probe).await?;
-            socket.local_addr()
-        };
-        match route.await {
-            Ok(addr) => Ok(Some(host(addr.ip()))),
+        match default_route(listen).await {
+            Ok(ip) => Ok(Some(host(ip))),
             Err(error) => Err(NodeError::Advertise {
                 reason: format!("the machine has no default route: {error}"),
             }),
@@ -447,6 +447,15 @@ fn host(ip: std::net::IpAddr) -> String {
     match ip {
         std::net::IpAddr::V4(ip) => ip.to_string(),
         std::net::IpAddr::V6(ip) => format!("[{ip}]"),
+    }
+}
+
+fn root_error(error: RootFileError) -> NodeError {
+    match error {
+        RootFileError::Root { source: RootError::NotValidNow(_), .. } => {
+            NodeError::RootNotValidNow(chain(&error))
+        }
+        _ => NodeError::Identity(chain(&error)),
     }
 }
 

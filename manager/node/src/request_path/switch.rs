@@ -58,6 +58,7 @@ impl Switch {
             manager: None,
             engine: self.0.daemon.config().engine.clone(),
             backups: self.0.daemon.schedule_status().clone(),
+            address: self.0.daemon.config().address.clone(),
         }))
     }
 }

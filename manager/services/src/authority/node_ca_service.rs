@@ -7,7 +7,7 @@ use skep_objects::cluster;
 use skep_proto::{
     ids::{Id, NodeId},
     swarmkit::{
-        IssueNodeCertificateRequest, IssueNodeCertificateResponse, Node,
+        Certificate, IssueNodeCertificateRequest, IssueNodeCertificateResponse, Node,
         NodeCertificateStatusRequest, NodeCertificateStatusResponse, issuance_status::State,
         node_ca_server::NodeCa, node_spec,
     },
@@ -74,7 +74,10 @@ impl NodeCa for NodeCaService {
                     };
                     let mut node = Node::clone(node);
                     let csr = request.csr.clone();
-                    node.certificate = Some(entry(&node_id, node.role, csr, State::Renew));
+                    // The signer continues the validity of the previous certificate.
+                    let certificate = node.certificate.unwrap_or_default().certificate;
+                    let request = entry(&node_id, node.role, csr, State::Renew);
+                    node.certificate = Some(Certificate { certificate, ..request });
                     tx.update(node)?
                 }
                 CertificateRequest::First { role, availability } => {

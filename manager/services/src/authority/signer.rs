@@ -38,6 +38,8 @@ struct Task {
     node_id: NodeId,
     csr: Bytes,
     role: Role,
+    /// The chain that is renewed; empty for a new node.
+    previous: Bytes,
 }
 
 /// The result for a request.
@@ -157,6 +159,10 @@ impl Signer {
 
     /// Signs a batch of requests. Returns whether to continue at once.
     async fn answer_some(&mut self) -> bool {
+        // The root may have been unusable only because the date was wrong.
+        if self.signers.is_none() {
+            self.apply_cluster(cluster::get(&self.store.view()));
+        }
         let Some(signers) = self.signers.clone() else { return false };
         let tasks: Vec<Task> = self.pending.values().take(SIGN_BATCH).cloned().collect();
         let answers = sign(signers, tasks, self.security.identity()).await;
@@ -214,7 +220,12 @@ fn task(node: &Arc<Node>) -> Option<(NodeId, Task)> {
     }
     let node_id: NodeId = node.id.parse().ok()?;
     let certificate = node.certificate.as_ref()?;
-    let task = Task { node_id, csr: certificate.csr.clone(), role: certificate.role().into() };
+    let task = Task {
+        node_id,
+        csr: certificate.csr.clone(),
+        role: certificate.role().into(),
+        previous: certificate.certificate.clone(),
+    };
     Some((node_id, task))
 }
 
@@ -239,7 +250,11 @@ async fn sign(signers: Arc<Signers>, tasks: Vec<Task>, own: Identity) -> Vec<Ans
     }
     let signing = move || {
         let sign = |task: Task| {
-            let signed = signers.sign_locally(&Csr::from_pem(task.csr.clone()), identity(&task));
+            let signed = signers.sign_locally(
+                &Csr::from_pem(task.csr.clone()),
+                identity(&task),
+                &task.previous,
+            );
             (task, signed)
         };
         tasks.into_iter().map(sign).collect()

@@ -1,13 +1,13 @@
 //! The current signer: external CAs for the target root, or else the key in the cluster object.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use skep_ca::{
     Clock, Csr, Identity, RootCa, SecurityConfig,
     certificate::Certificate,
     external::{ExternalCas, ExternalError},
-    root::{IssueError, RootError},
+    root::{IssueError, LEAF_LIFETIME_DEFAULT, LEAF_LIFETIME_MIN, RootError},
 };
 use skep_proto::{
     prost_types,
@@ -63,7 +63,7 @@ impl Signers {
             intermediates: rotation
                 .map(|rotation| rotation.cross_signed_ca_cert.clone())
                 .unwrap_or_default(),
-            lifetime: duration(config.node_cert_expiry.as_ref()),
+            lifetime: lifetime(config.node_cert_expiry.as_ref()),
             clock: clock.clone(),
         })
     }
@@ -74,13 +74,33 @@ impl Signers {
     }
 
     /// Signs with the local key. Takes a few hundred microseconds of CPU.
-    pub(super) fn sign_locally(&self, csr: &Csr, identity: Identity) -> Result<Bytes, SignError> {
-        self.root.issue(csr, identity, self.lifetime, self.clock.now()).map_err(|error| match error
-        {
+    pub(super) fn sign_locally(
+        &self,
+        csr: &Csr,
+        identity: Identity,
+        previous: &[u8],
+    ) -> Result<Bytes, SignError> {
+        let now = self.clock.now();
+        let backdating = self.backdating(previous, now);
+        let issued = self.root.issue(csr, identity, self.lifetime + backdating, now - backdating);
+        issued.map_err(|error| match error {
             // The key may come, or an external CA.
             IssueError::NoSigner => SignError::Later(error.to_string()),
             error => SignError::Never(with_source(&error)),
         })
+    }
+
+    /// The age of the previous certificate. The new one is valid from that time on too, because a
+    /// date that is ahead makes nodes renew, and they must still connect when it is corrected.
+    fn backdating(&self, previous: &[u8], now: SystemTime) -> Duration {
+        // The intermediate of a rotation was not valid at that time.
+        let chain = Certificate::from_pem(previous).ok().filter(|_| self.intermediates.is_empty());
+        let Some(not_after) = chain.and_then(|chain| Some(chain.first()?.not_after)) else {
+            return Duration::ZERO;
+        };
+        self.lifetime
+            .saturating_sub(not_after.duration_since(now).unwrap_or_default())
+            .min(LEAF_LIFETIME_DEFAULT)
     }
 
     /// Has an external CA sign. Safe to drop.
@@ -90,7 +110,7 @@ impl Signers {
         identity: Identity,
     ) -> Result<Bytes, SignError> {
         let Some(external) = &self.external else {
-            return self.sign_locally(csr, identity);
+            return self.sign_locally(csr, identity, &[]);
         };
         let mut chain = match external.issue(csr, identity).await {
             Ok(chain) => chain.to_vec(),
@@ -132,9 +152,10 @@ fn urls_for(
     Ok(matching.map(|ca| ca.url.clone()).collect())
 }
 
-/// An invalid value counts as zero, which selects the default.
-fn duration(value: Option<&prost_types::Duration>) -> Duration {
-    value.and_then(|value| Duration::try_from(*value).ok()).unwrap_or_default()
+/// An invalid value selects the default.
+fn lifetime(value: Option<&prost_types::Duration>) -> Duration {
+    let lifetime = value.and_then(|value| Duration::try_from(*value).ok());
+    lifetime.filter(|lifetime| *lifetime >= LEAF_LIFETIME_MIN).unwrap_or(LEAF_LIFETIME_DEFAULT)
 }
 
 pub(super) fn with_source(error: &dyn std::error::Error) -> String {

@@ -2,17 +2,18 @@
 
 use std::{
     cell::Cell,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 
 use futures::future::join_all;
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_ca::{Clock, RootCa};
-use skep_node::node::Node;
-use skep_proto::swarmkit::{
-    GetNodeRequest, ListConfigsRequest, NodeRole, RemoveNodeRequest, UpdateNodeRequest,
-};
+use skep_node::{daemon::State, node::Node};
+use skep_proto::swarmkit::ListConfigsRequest;
 use skep_testkit::{skepd_process::SETTLE_LIMIT, wait::until};
 
 use crate::managers::{
@@ -25,6 +26,7 @@ const EXPIRY: Duration = Duration::from_secs(3600);
 /// Time after which a certificate has been renewed, and before it expires.
 const RENEWED_BY: Duration = Duration::from_secs(45 * 60);
 const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Workers that renew at the same time; `SKEP_TEST_RENEWALS=1000` for the long run.
 fn renewals() -> usize {
@@ -69,24 +71,11 @@ async fn wait_for_configs(member: &Member, count: usize) {
     .unwrap();
 }
 
-/// `skep node demote`, and after the node has left the raft group, `skep node rm --force`.
-async fn demote_and_remove(manager: &Member, node_id: &str) {
-    let control = manager.control_client();
-    until("the demotion to be accepted", SETTLE_LIMIT, async || {
-        let request = GetNodeRequest { node_id: node_id.to_owned() };
-        let node = control.clone().get_node(request).await?.into_inner().node.unwrap();
-        let mut spec = node.spec.unwrap();
-        spec.set_desired_role(NodeRole::Worker);
-        let node_version = node.meta.and_then(|meta| meta.version);
-        let request =
-            UpdateNodeRequest { node_id: node_id.to_owned(), node_version, spec: Some(spec) };
-        control.clone().update_node(request).await
-    })
-    .await
-    .unwrap();
-    until("the node to be removed", SETTLE_LIMIT, async || {
-        let request = RemoveNodeRequest { node_id: node_id.to_owned(), force: true };
-        control.clone().remove_node(request).await
+/// Waits until the node has stored a certificate that is valid at its date.
+async fn wait_for_valid_certificate(member: &Member) {
+    until("a valid certificate", SETTLE_LIMIT, async || match member.status().await.error {
+        error if error.is_empty() => Ok(()),
+        error => Err(error),
     })
     .await
     .unwrap();
@@ -94,10 +83,10 @@ async fn demote_and_remove(manager: &Member, node_id: &str) {
 
 /// "Certificates expired", for one node.
 #[tokio::test]
-async fn a_manager_with_an_expired_certificate_reports_it_and_joins_again() {
+async fn a_manager_replaces_its_expired_certificate() {
     let clock = Clock::shifted(Duration::ZERO);
     let (mut members, nodes) = three_managers(&clock).await;
-    let late = nodes[2].identity().node_id.to_string();
+    let late = nodes[2].identity();
     members[2].stop().await;
     for _ in 0..2 {
         let ends = [&nodes[0], &nodes[1]].map(|node| node.certificate_not_after());
@@ -106,23 +95,17 @@ async fn a_manager_with_an_expired_certificate_reports_it_and_joins_again() {
         wait_for_renewal(&nodes[1], ends[1]).await;
     }
     members[2].restart(&clock).await;
-    let error = members[2].status().await.error;
-    assert!(error.starts_with("this node's certificate expired: it ended "), "{error}");
-
-    demote_and_remove(&members[0], &late).await;
-    members[2].daemon().leave(true).await.unwrap();
-    let token = nodes[0].keys().await.unwrap().manager_join_token;
-    let rejoined = members[2].join(&nodes[0], &token).await.unwrap();
-    assert_ne!(rejoined.identity().node_id.to_string(), late);
+    wait_for_valid_certificate(&members[2]).await;
+    assert_eq!(members[2].node().identity(), late);
     wait_for_configs(&members[2], 1).await;
 }
 
-/// "Certificates expired", for all managers.
+/// "Certificates expired", for all managers, and for longer than a week.
 #[tokio::test]
 async fn expired_managers_renew_with_their_clocks_set_back() {
     let (mut members, nodes) = three_managers(&Clock::shifted(HOUR)).await;
     drop(nodes);
-    let too_late = Clock::shifted(HOUR + 2 * RENEWED_BY);
+    let too_late = Clock::shifted(8 * DAY);
     join_all(members.iter_mut().map(Member::stop)).await;
     for member in &mut members {
         member.restart(&too_late).await;
@@ -149,6 +132,70 @@ async fn expired_managers_renew_with_their_clocks_set_back() {
         member.write(&format!("after-{place}")).await;
     }
     wait_for_configs(&members[0], 4).await;
+}
+
+/// A clock that is as many days ahead as the counter says.
+fn settable_clock(days: u32) -> (Clock, Arc<AtomicU32>) {
+    let days = Arc::new(AtomicU32::new(days));
+    let shown = days.clone();
+    (Clock::from_fn(move || SystemTime::now() + DAY * shown.load(Ordering::SeqCst)), days)
+}
+
+/// The only manager, which runs at day 400 and has renewed its certificate then.
+async fn manager_with_wrong_date() -> (Member, Clock, Arc<AtomicU32>) {
+    let (clock, days) = settable_clock(0);
+    let mut manager = Member::start("manager", &clock).await;
+    manager.found(90 * DAY).await;
+    manager.stop().await;
+    days.store(400, Ordering::SeqCst);
+    manager.restart(&clock).await;
+    wait_for_valid_certificate(&manager).await;
+    (manager, clock, days)
+}
+
+#[tokio::test]
+async fn a_certificate_from_a_wrong_date_is_replaced_at_the_start() {
+    let (mut manager, clock, days) = manager_with_wrong_date().await;
+    let identity = manager.node().identity();
+    manager.stop().await;
+    days.store(0, Ordering::SeqCst);
+    manager.restart(&clock).await;
+    wait_for_valid_certificate(&manager).await;
+    assert_eq!(manager.node().identity(), identity);
+}
+
+#[tokio::test]
+async fn a_certificate_from_a_wrong_date_is_replaced_without_a_restart() {
+    let (manager, _, days) = manager_with_wrong_date().await;
+    days.store(0, Ordering::SeqCst);
+    assert!(!manager.node().key_file().credentials().is_valid_at(SystemTime::now()));
+    wait_for_valid_certificate(&manager).await;
+}
+
+#[tokio::test]
+async fn a_worker_that_has_renewed_at_a_wrong_date_keeps_a_valid_certificate() {
+    let clock = Clock::shifted(Duration::ZERO);
+    let manager = Member::start("manager", &clock).await;
+    let node = manager.found(90 * DAY).await;
+    let worker = Member::start("worker", &clock).await;
+    let worker = worker.join(&node, &node.keys().await.unwrap().worker_join_token).await.unwrap();
+    let end = worker.certificate_not_after();
+    clock.advance(80 * DAY);
+    wait_for_renewal(&worker, end).await;
+    assert!(worker.security().credentials().is_valid_at(SystemTime::now()));
+}
+
+#[tokio::test]
+async fn a_manager_that_starts_before_its_root_was_made_continues_at_the_right_date() {
+    let (clock, days) = settable_clock(1);
+    let mut manager = Member::start("manager", &clock).await;
+    manager.found(90 * DAY).await;
+    manager.stop().await;
+    days.store(0, Ordering::SeqCst);
+    manager.restart(&clock).await;
+    assert!(matches!(manager.daemon().state(), State::Failed(_)));
+    days.store(1, Ordering::SeqCst);
+    wait_for_valid_certificate(&manager).await;
 }
 
 /// A machine whose clock is behind can join a swarm that was founded just now.

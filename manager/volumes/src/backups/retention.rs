@@ -1,6 +1,7 @@
 //! Which backups are kept, and which ones are suspiciously small. Pure.
 
 use jiff::{Timestamp, tz::TimeZone};
+use skep_ca::date_watch::is_from_future;
 use skep_objects::backups::Retention;
 use skep_proto::skep::Backup;
 
@@ -22,8 +23,11 @@ pub fn has_shrunk(previous: &Backup, new: &Backup) -> bool {
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
 ///
-/// Only periods with a backup count, so nothing expires while backups fail.
+/// Only periods with a backup count, so nothing expires while backups fail. A backup with a
+/// date in the future is kept, and takes no other's place.
 pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+    let is_dated = |backup: &&Backup| !is_from_future(backup.created_at, now);
+    let series: Vec<&Backup> = series.iter().copied().filter(is_dated).collect();
     let mut is_kept = vec![false; series.len()];
     is_kept.iter_mut().take(keep.last.max(1) as usize).for_each(|kept| *kept = true);
     type Period = fn(i64) -> i64;
@@ -92,6 +96,14 @@ mod tests {
     fn the_backup_before_a_much_smaller_one_stays_for_a_month() {
         assert_eq!(left(35, "last=1", 5), [34, 5, 4]);
         assert_eq!(left(36, "last=1", 5), [35]);
+    }
+
+    #[test]
+    fn a_backup_from_a_wrong_date_makes_no_other_expire() {
+        let series =
+            [81, 1, 0].map(|day| Backup { created_at: START + day * DAY, ..Default::default() });
+        let keep = Retention::parse("daily=2").unwrap();
+        assert!(expired(&Vec::from_iter(&series), keep, START + DAY).is_empty());
     }
 
     #[test]

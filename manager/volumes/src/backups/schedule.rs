@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
 use skep_objects::{containers::service, quote::bare};
 use skep_proto::skep::{
@@ -28,8 +29,6 @@ const CLEANUP_SCHEDULE: &str = "30 5 * * *";
 const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
 const FIRST_RETRY_SECONDS: i64 = 5 * 60;
 const RETRY_SECONDS_MAX: i64 = 6 * 3600;
-/// A clock that goes back by less does not make a run due twice.
-const CLOCK_TOLERANCE_SECONDS: i64 = 3600;
 
 /// A run, and when it is due.
 struct Plan {
@@ -39,6 +38,7 @@ struct Plan {
 
 pub async fn run(backups: &Backups) {
     let mut attempts = Attempts::new(Activity::BackupRuns, "the schedule".to_owned());
+    let mut date = DateWatch::new(backups.clock.clone());
     loop {
         let repositories = Selector::any([select::<BackupRepository>(&[""; 0])]);
         let (view, mut changes) = backups.volumes.store.watch(repositories);
@@ -49,7 +49,7 @@ pub async fn run(backups: &Backups) {
             let _ = changes.next().await;
             continue;
         }
-        match backups.start_due_runs().await {
+        match backups.start_due_runs(date.is_settled()).await {
             Ok(()) => attempts.succeeded(),
             Err(error) => attempts.failed(Failure::new("cannot start backups; retrying", error)),
         };
@@ -58,7 +58,8 @@ pub async fn run(backups: &Backups) {
 }
 
 impl Backups {
-    async fn start_due_runs(&self) -> Result<()> {
+    /// A cleanup that is due waits until the date has settled.
+    async fn start_due_runs(&self, is_date_settled: bool) -> Result<()> {
         let (store, now) = (&self.volumes.store, self.now());
         let view = store.view();
         let found = skep_host::spawn_blocking(move || {
@@ -70,7 +71,10 @@ impl Backups {
                 !stays && !planned.contains(&status.key())
             });
             plans.retain(|plan| {
-                !is_being_restored(&open, plan) && !changes(&view, plan, now).is_empty()
+                let changes = changes(&view, plan, now);
+                let is_due = changes.iter().any(|(_, is_due)| *is_due);
+                let waits = is_due && plan.run.kind() == Kind::Cleanup && !is_date_settled;
+                !is_being_restored(&open, plan) && !changes.is_empty() && !waits
             });
             (plans, others)
         });
@@ -175,9 +179,12 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
 
 /// Brings a status up to the present time, and returns whether a run is due.
 fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64) -> bool {
-    if status.schedule != plan.schedule || status.handled_at > now + CLOCK_TOLERANCE_SECONDS {
+    if status.schedule != plan.schedule || is_from_future(status.handled_at, now) {
         status.schedule.clone_from(&plan.schedule);
         (status.handled_at, status.overdue_at) = (now, overdue_after(schedule, now));
+    }
+    if is_from_future(status.failed_at, now) {
+        status.failed_at = now;
     }
     let first_due = schedule.next(status.handled_at).filter(|due| *due <= now);
     if let Some(first) = first_due {
@@ -289,6 +296,12 @@ mod tests {
     fn a_missed_backup_is_made_later_unless_it_stops_tasks() {
         assert_eq!(due(Mode::Files, false, [0, 5000, 5001].into_iter()), [5000]);
         assert_eq!(due(Mode::Stop, false, [0, 5000, 5001].into_iter()), [0; 0]);
+    }
+
+    #[test]
+    fn a_backup_that_failed_at_a_wrong_date_is_retried() {
+        let minutes = [0, 900_000].into_iter().chain(0..10);
+        assert_eq!(due(Mode::Files, true, minutes), [900_000, 5]);
     }
 
     #[test]

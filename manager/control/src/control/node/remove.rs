@@ -2,7 +2,7 @@
 //! transaction.
 
 use skep_ca::certificate::Certificate;
-use skep_objects::cluster;
+use skep_objects::cluster::{self, BLACKLIST_GRACE_SECONDS};
 use skep_proto::{
     ids::{NodeId, TaskId},
     prost_types::Timestamp,
@@ -15,10 +15,6 @@ use skep_raft_group::RaftGroup;
 use skep_store::{By, Refusal, Tx};
 
 use super::super::{ControlService, errors::ControlError, id_of, wanted};
-
-/// How long an entry of the blacklist outlives the certificate that it shuts out, in seconds:
-/// clocks may differ.
-const BLACKLIST_GRACE_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 /// Removes a node that is no manager any more, and is down or removed by force.
 pub(in super::super) async fn remove(

@@ -190,6 +190,9 @@ impl Frontend {
         let plugins = &self.reporter.engine.plugins;
         let services =
             LeaderServices::new(&store, &group, &security, &clock, &random, plugins, &stop);
+        let last_seen = skep_notify::LastSeenFile::new(&self.reporter.state_dir);
+        let watching = services.notifier.clone().watch_leader(last_seen);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
         let history = skep_usage::History::default();
         let recording =
             history.clone().record(store.clone(), services.reports.clone(), clock.clone());

@@ -64,6 +64,7 @@ impl Supervisor {
             raft_dir: files.raft(),
             engine: config.engine.clone(),
             backups: config.backups.clone(),
+            address: config.address.clone(),
             remote,
             advertise,
             availability: config.availability,

@@ -32,6 +32,7 @@ use super::{
     manager::{ManagerStart, ManagerTask},
     remote::Remote,
     removal::removed_from_cluster,
+    temporary_certificate,
 };
 use crate::config::Config;
 
@@ -164,6 +165,12 @@ impl Supervisor {
             Arc::clone(&managers),
             renewals.clone(),
         ));
+        let replacing = tokio::spawn(temporary_certificate::run(
+            security.clone(),
+            self.parts.key_file.clone(),
+            self.manager.subscribe(),
+            renewals.clone(),
+        ));
         let session = agent.watch();
         let agent_task = tokio::spawn({
             let stop = self.agent_stop.clone();
@@ -195,6 +202,7 @@ impl Supervisor {
             exit => exit,
         };
         renewing.abort();
+        replacing.abort();
         self.agent_stop.cancel();
         // Its end is only a matter of closing a connection.
         let _ = agent_task.await;

@@ -1,0 +1,33 @@
+//! What `skep doctor` and `skep status` say about a machine that has lost its address.
+
+use skep_proto::skep::{LostAddress, lost_address::Cure};
+
+use crate::{Action, Remedy};
+
+/// The cause, as the rest of a sentence that begins with the machine's name.
+pub fn cause(address: &LostAddress) -> String {
+    let LostAddress { lost, present, .. } = address;
+    match present.as_str() {
+        "" => format!("no longer has its advertised address {lost}"),
+        _ => format!("no longer has its advertised address {lost}, and has {present} now"),
+    }
+}
+
+/// What to do on that machine.
+pub fn remedy(address: &LostAddress) -> Remedy {
+    let present = if address.present.is_empty() { "ADDRESS" } else { &address.present };
+    let (text, actions) = match address.cure() {
+        Cure::Automatic => ("Wait a minute: skepd changes to the new address.", Vec::new()),
+        Cure::SetAddress => (
+            "Give the machine its address back, or run this on it. It keeps all data, and restarts \
+             Docker there:",
+            vec![Action::run(["skep", "swarm", "set-address", present])],
+        ),
+        Cure::ChangeOptions => (
+            "Give the machine its address back, or correct SKEP_ADVERTISE and SKEP_LISTEN in its \
+             /etc/default/skepd and run this on it. It keeps all data:",
+            vec![Action::run(["systemctl", "restart", "skepd"])],
+        ),
+    };
+    Remedy { text: text.to_owned(), actions }
+}

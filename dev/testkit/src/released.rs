@@ -79,6 +79,14 @@ impl Release {
         self.state.name()
     }
 
+    /// Whether its version is this major and minor one, or a later one.
+    pub fn is_at_least(&self, version: [u32; 2]) -> bool {
+        let output = Command::new(self.skep_program()).arg("--version").output().unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
+        let numbers = printed.trim_start_matches("skep ").split('.').take(2);
+        Vec::from_iter(numbers.map(|number| number.parse::<u32>().unwrap()))[..] >= version[..]
+    }
+
     /// Its `skepd`.
     pub fn skepd(&self) -> PathBuf {
         self.programs.join("skepd")

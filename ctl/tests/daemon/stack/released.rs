@@ -32,8 +32,8 @@ async fn check_recorded(release: &ReleasedState, old_skep: &Path, manager: &Skep
     let migrated = async |manager: &Skepd| {
         let listed = manager.control_client().list_resources(ListResourcesRequest::default()).await;
         let resources = listed.map_err(|status| status.to_string())?.into_inner().resources;
-        let deployments =
-            resources.iter().filter(|resource| resource.kind == Deployment::KIND).count();
+        let deployments = resources.iter().filter_map(|found| skep_resources::decode(found).ok());
+        let deployments = deployments.filter(|found: &Deployment| found.stack == "shop").count();
         let found = resources
             .iter()
             .find(|resource| resource.kind == ClusterSettings::KIND)
@@ -122,20 +122,27 @@ async fn released_and_new_command_lines_share_one_history() {
     }
 }
 
-/// A released leader would split the data of a project, and cannot remove its volumes.
-fn check_projects_are_refused(operator: &Operator) {
+/// The first version whose leader keeps the data of a project together, and removes its volumes.
+const PROJECTS_SINCE: [u32; 2] = [0, 5];
+
+/// Projects with data are deployed and removed, or refused if the leader is too old for them.
+fn check_projects(operator: &Operator, leader: &Release) {
+    let is_supported = leader.is_at_least(PROJECTS_SINCE);
     let check = |words: &str| {
         let output = block_in_place(|| operator.command(words).output()).unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains("upgrade all managers"), "{said}");
+        let found = (output.status.success(), said.contains("upgrade all managers"));
+        assert_eq!(found, (is_supported, !is_supported), "{words}: {said}");
     };
-    for mount in ["data:/data", "/srv/data:/data"] {
+    for (project, mount) in [("named", "data:/data"), ("bound", "/srv/data:/data")] {
         let service = format!("{{image: 'app:1', volumes: ['{mount}']}}");
         let file = format!("services: {{a: {service}, b: {service}}}\nvolumes: {{data: }}\n");
         operator.write("data.yaml", &file);
-        check("up --detach -f data.yaml -p data");
+        check(&format!("up --detach -f data.yaml -p {project}"));
+        if !is_supported {
+            assert_eq!(operator.run(&format!("service ls --quiet --filter name={project}_")), "");
+        }
     }
-    assert_eq!(operator.run("service ls --quiet --filter name=data_"), "");
     operator.write("plain.yaml", "services: {a: {image: 'app:1'}}");
     operator.run("up --detach -f plain.yaml -p plain");
     check("down --volumes -p plain");
@@ -156,8 +163,8 @@ async fn under_a_released_leader_commands_run_deployments_and_a_new_leader_conti
         let operator = Operator::new(upgraded);
         deploy_pairs(&Operator::new(&cluster.managers[leader]), 5);
 
-        check_projects_are_refused(&operator);
-        check_projects_are_refused(&Operator::new(&cluster.managers[leader]));
+        check_projects(&operator, &release);
+        check_projects(&Operator::new(&cluster.managers[leader]), &release);
 
         let mut client = operator.deploy("shop", 1).env("START", "500ms").spawn().unwrap();
         let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();

@@ -320,7 +320,7 @@ async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() 
             root("stack allow own sysctls").unwrap();
             let is_refused = root("stack disallow own sysctls")
                 .is_err_and(|why| why.contains("skep raft transfer"));
-            assert_eq!(is_refused, leader == "older" && release.name().starts_with("0ce8e15"));
+            assert_eq!(is_refused, leader == "older" && !release.is_at_least([0, 4]));
         }
     }
 }

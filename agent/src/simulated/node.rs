@@ -19,7 +19,7 @@ use skep_proto::{
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    task::{Ran, SimulatedTask, TaskInfo},
+    task::{Ran, SimulatedTask, TaskInfo, repeated_after_restart},
     task_logs,
     timers::Timers,
     witness::Witness,
@@ -151,18 +151,22 @@ impl SimulatedNode {
     }
 
     fn assign_one(&self, state: &mut State, id: TaskId, task: &Task, now: Instant) {
-        match state.tasks.get_mut(&id) {
+        let wall = self.config.clock.now();
+        let repeated = match state.tasks.get_mut(&id) {
             Some(known) => {
+                let was_wanted = known.lifecycle.desired() < TaskState::Shutdown;
                 known.lifecycle.desire(task.desired_state());
-                let end = known.forgotten_end(task, self.config.clock.now());
-                if let (Some(status), Some(reporter)) = (end, &state.reporter) {
-                    reporter.report(id, status);
-                }
+                let stopping = known.repeated_in_stop(wall).filter(|_| was_wanted);
+                known.forgotten_end(task, wall).or(stopping)
             }
             None => {
                 state.tasks.insert(id, SimulatedTask::new(id, task, self.config.seed));
                 self.arrivals.send_modify(|count| *count += 1);
+                repeated_after_restart(task, wall)
             }
+        };
+        if let (Some(status), Some(reporter)) = (repeated, &state.reporter) {
+            reporter.report(id, status);
         }
         self.advance(state, id, now);
     }

@@ -17,6 +17,9 @@ use crate::lifecycle::{Lifecycle, Step, Work, message};
 /// Exit code of a container killed by SIGTERM.
 const STOPPED_EXIT_CODE: i32 = 143;
 
+/// The exit code that an engine reports for a running container when it stops waiting for it.
+const UNKNOWN_EXIT_CODE: i32 = -1;
+
 /// Properties of a task that do not change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskInfo {
@@ -108,6 +111,13 @@ impl SimulatedTask {
         let is_alive = |status: &TaskStatus| status.state() <= TaskState::Running;
         (self.has_arrived_ended && assigned.status.as_ref().is_some_and(is_alive))
             .then(|| self.status(wall, None))
+    }
+
+    /// The status that an engine sends again while it stops a running task, with the current time.
+    pub fn repeated_in_stop(&self, wall: SystemTime) -> Option<TaskStatus> {
+        let is_stopping = self.lifecycle.state() == TaskState::Running
+            && self.lifecycle.step() == Step::Work(Work::Stop);
+        is_stopping.then(|| self.status(wall, Some((UNKNOWN_EXIT_CODE, String::new()))))
     }
 
     /// Advances the task as far as possible.
@@ -218,6 +228,18 @@ impl SimulatedTask {
             ..Default::default()
         }
     }
+}
+
+/// The status that an engine sends again after its restart, with the current time: that of each
+/// ended task that has a container.
+pub(super) fn repeated_after_restart(task: &Task, wall: SystemTime) -> Option<TaskStatus> {
+    let status = task.status.as_ref().filter(|status| status.runtime_status.is_some())?;
+    (TaskState::Complete..=TaskState::Failed).contains(&status.state()).then(|| TaskStatus {
+        timestamp: Some(wall.into()),
+        applied_by: String::new(),
+        applied_at: None,
+        ..status.clone()
+    })
 }
 
 /// The error of a task that managers consider started, but that this node does not have, because it

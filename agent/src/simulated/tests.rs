@@ -2,17 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use skep_ca::Clock;
 use skep_proto::swarmkit::{
-    Annotations, Assignment, AssignmentChange, ContainerSpec, LogSelector, LogSubscriptionOptions,
-    NodeDescription, Secret, SecretReference, Task, TaskSpec,
+    Annotations, Assignment, AssignmentChange, ContainerSpec, ContainerStatus, LogSelector,
+    LogSubscriptionOptions, NodeDescription, Secret, SecretReference, Task, TaskSpec,
     TaskState::{self, *},
     TaskStatus,
     assignment::Item,
     assignment_change::AssignmentAction,
     task_spec::Runtime,
+    task_status::RuntimeStatus,
     update_task_status_request::TaskStatusUpdate,
 };
 use tokio::time::Instant;
@@ -288,4 +289,41 @@ async fn an_end_that_a_restore_has_undone_is_reported() {
     let reports =
         tokio::time::timeout(Duration::from_secs(1), bench.reporter.next()).await.unwrap();
     assert_eq!(reports[0].status.as_ref().unwrap().state(), Rejected);
+}
+
+impl Bench {
+    /// The states and exit codes that were reported since the last call.
+    fn reported(&self) -> Vec<(TaskState, i32)> {
+        let updates = self.reporter.next().now_or_never().unwrap_or_default();
+        let statuses = updates.into_iter().filter_map(|update| update.status);
+        let exit_code = |status: &TaskStatus| match &status.runtime_status {
+            Some(RuntimeStatus::Container(container)) => container.exit_code,
+            None => 0,
+        };
+        statuses.map(|status| (status.state(), exit_code(&status))).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_stops_slowly_is_reported_as_running_once_more() {
+    let bench = Bench::new();
+    bench.complete(vec![task("t", "stop=3s", Assigned, Running)]);
+    assert_eq!(bench.reported(), [(Running, 0)]);
+    bench.update(task("t", "", Running, Shutdown));
+    assert_eq!(bench.reported(), [(Running, -1)]);
+    after(Duration::from_secs(4)).await;
+    assert_eq!(bench.reported(), [(Shutdown, 143)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_restart_an_ended_task_is_reported_again_if_it_has_a_container() {
+    let container = ContainerStatus { exit_code: 3, ..Default::default() };
+    for (container, expected) in [(Some(container), vec![(Failed, 3)]), (None, vec![])] {
+        let Item::Task(mut ended) = task("t", "", Failed, Shutdown) else { unreachable!() };
+        ended.status.get_or_insert_default().runtime_status =
+            container.map(RuntimeStatus::Container);
+        let bench = Bench::new();
+        bench.complete(vec![Item::Task(ended)]);
+        assert_eq!(bench.reported(), expected);
+    }
 }

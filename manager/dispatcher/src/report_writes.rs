@@ -5,7 +5,10 @@
 //! control loops and users wait for them. Several writes are in flight; each reads the head of the
 //! store, which includes the earlier ones.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use skep_objects::{task::has_ended, task_end};
@@ -193,7 +196,8 @@ fn write_task(
 fn was_node_away(leadership: &Leadership, task: &Task, now: &Timestamp) -> bool {
     let session = task.node_id.parse().ok().and_then(|node| leadership.sessions.of(&node));
     let age = session.and_then(|session| Some(session.registered_at.get()?.elapsed()));
-    let silent_for = between(&task_end::status_time(task).into(), now);
+    let now = SystemTime::try_from(*now).unwrap_or(UNIX_EPOCH);
+    let silent_for = task_end::elapsed(task_end::status_time(task), now);
     age.is_some_and(|age| age <= FIRST_REPORTS_TIMEOUT && age < silent_for)
 }
 

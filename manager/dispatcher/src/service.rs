@@ -97,6 +97,12 @@ impl Dispatcher for DispatcherService {
                 tracing::warn!(%node, task = %id, state = status.state, "a node reports a state that is not known here");
                 continue;
             }
+            tracing::trace!(
+                task = %id,
+                state = status.state().as_str_name(),
+                time = status.timestamp.as_ref().map(tracing::field::display),
+                "a node reports a status"
+            );
             let status = with_pull_advice(status, || containers::hostname(&view, task));
             // A prepared task stays so until it is told to start, and its update waits for that.
             let ready = TaskState::Ready as i32;

@@ -2,7 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use skep_objects::{swarm_images::Name, task::is_new_status};
+use skep_objects::{
+    swarm_images::Name,
+    task::{has_ended, is_new_status},
+};
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
     prost_types::Timestamp,
@@ -137,17 +140,25 @@ pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h s
 }
 
 /// The task with the reported status, signed and dated; `None` if nothing changes.
+///
+/// The times stay those at which the task reached its state, or ended. Engines send a status again
+/// with the current time, and decisions rest on when a task started and when it crashed.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
     let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
     if is_final || !is_new_status(task, reported) {
         return None;
     }
-    // A report may have no time, as when a node that runs no tasks rejects one.
-    let timestamp = reported.timestamp.or(Some(at));
+    let (timestamp, applied_at) = match &task.status {
+        Some(old) if old.state == reported.state || has_ended(task) => {
+            (old.timestamp, old.applied_at)
+        }
+        _ => (reported.timestamp, None),
+    };
     let status = TaskStatus {
-        timestamp,
+        // A report may have no time, as when a node that runs no tasks rejects one.
+        timestamp: timestamp.or(Some(at)),
         applied_by: by.to_owned(),
-        applied_at: Some(at),
+        applied_at: applied_at.or(Some(at)),
         ..reported.clone()
     };
     Some(Task { status: Some(status), ..task.clone() })
@@ -202,6 +213,24 @@ mod tests {
         let reported = status(TaskState::Running, "started");
         let once = with_status(&task, &reported, "m1", NOW).unwrap();
         assert_eq!(with_status(&once, &reported, "m1", NOW), None);
+    }
+
+    #[test]
+    fn a_status_that_is_sent_again_keeps_its_times() {
+        use TaskState::*;
+        let later = Timestamp { seconds: 2_000, nanos: 0 };
+        for (first, again, expected) in [
+            (status(Running, "m"), status(Running, "m"), None),
+            (status(Running, "m"), status(Running, "other"), Some(NOW)),
+            (status(Shutdown, "m"), status(Failed, "m"), Some(NOW)),
+            (status(Running, "m"), status(Failed, "m"), Some(later)),
+        ] {
+            let task = with_status(&Task::default(), &first, "m1", NOW).unwrap();
+            let again = TaskStatus { timestamp: Some(later), ..again };
+            let written = with_status(&task, &again, "m1", later).and_then(|task| task.status);
+            let times = written.map(|status| (status.timestamp, status.applied_at));
+            assert_eq!(times, expected.map(|at| (Some(at), Some(at))), "{first:?} {again:?}");
+        }
     }
 
     #[test]

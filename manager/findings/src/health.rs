@@ -9,7 +9,7 @@ use skep_objects::{
     service::is_job,
     slot_failures::{failure_times, starting_since},
     task::{has_ended, is_alive, is_on_lost_node, restart_delay, state},
-    task_end::{creation_time, run_time, status_time},
+    task_end::{creation_time, elapsed, run_time, status_time},
     update_phase::UpdatePhase,
 };
 use skep_proto::{
@@ -183,7 +183,7 @@ impl Subject<'_> {
     }
 
     fn since(&self, time: SystemTime) -> Duration {
-        self.now.duration_since(time).unwrap_or_default()
+        elapsed(time, self.now)
     }
 }
 

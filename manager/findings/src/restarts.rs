@@ -10,7 +10,7 @@ use skep_objects::{
     names,
     slot_failures::{FAILURES_MAX, failure_times, keeps_failing},
     task::{created_at, is_alive, state},
-    task_end::{has_crashed, status_time},
+    task_end::{elapsed, has_crashed, status_time},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};
@@ -76,7 +76,7 @@ pub fn repeated_failures<'t>(
     tried.dedup();
     crashed.retain(|task| tried.contains(&task.spec_version));
 
-    let is_recent = |time: &SystemTime| now < *time + FAILURE_WINDOW;
+    let is_recent = |time: &SystemTime| elapsed(*time, now) < FAILURE_WINDOW;
     let stored = crashed.iter().map(|task| status_time(task)).filter(is_recent).count();
     let inherited = alive.iter().flat_map(|task| failure_times(task)).filter(is_recent).count();
     let recent = stored.max(inherited);

@@ -1,7 +1,8 @@
 //! A slot restarts with the last spec that ran well in it, until a task of a newer one has passed
 //! its monitor time there. So a bad release that was left alone does not take over at a reboot.
 //!
-//! The evidence is the task that ran well, which the history keeps while it is needed.
+//! The spec comes from a task, which the history keeps while it is needed. Specs are ordered by
+//! their versions, and none counts that is older than the last one with a `proof`.
 
 use std::{
     sync::Arc,
@@ -15,13 +16,17 @@ use skep_objects::{
     slot_failures::failure_times,
     successor::{REPLACES_LABEL, predecessor},
     task::{id, is_wanted, state},
-    task_end::{creation_time, has_exited, is_recorded, run_time, running_since},
+    task_end::{creation_time, has_exited, is_recorded, run_time},
     task_source::TaskSource,
     update_phase::UpdatePhase,
 };
-use skep_proto::swarmkit::{
-    Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState, task_spec::Runtime,
+use skep_proto::{
+    skep::ProvenSpec,
+    swarmkit::{
+        Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState, task_spec::Runtime,
+    },
 };
+use skep_resources::proven_spec;
 use skep_store::{By, Tables};
 
 use super::{
@@ -29,6 +34,7 @@ use super::{
     change::Change,
     dirty::{has_same_containers, is_of_other_spec},
     nodes::{Eligibility, meets_constraints},
+    proof,
     restart::{may_restart, node_of},
     slot::{Decision, SlotState},
     task::Slot,
@@ -49,25 +55,98 @@ pub(super) struct LastGood<'a> {
     pub task: &'a Task,
 }
 
-/// The last task that ran well in a slot. `tasks` are all of its tasks.
+/// The order of specs, the oldest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Release {
+    /// The spec that has proved itself.
+    Proven,
+    /// A spec of this version, which was written after that.
+    Later(u64),
+    /// The current spec. After a rollback, it has a lower version than those before it.
+    Current,
+}
+
+/// How good a task is as the source of a slot's spec. The fields are compared in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_spec_worked: bool,
+    release: Release,
+    has_task_worked: bool,
+}
+
+/// The task with the newest spec that ran well in a slot. `tasks` are all of its tasks, oldest
+/// first. `None` also if the proof cannot be read, because any of them may be too old then.
 pub(super) fn last_good_task<'a>(
+    tables: &Tables,
     service: &Service,
     tasks: &[&'a Arc<Task>],
     now: SystemTime,
 ) -> Option<&'a Task> {
+    let proven = proven_spec::get(tables, &service.id).ok()?;
     let monitor = UpdatePlan::of(service).monitor;
-    let rank = |task: &'a Task| {
-        let (ran, is_earlier) = (run_time(task, now), task.spec_version != service.spec_version);
-        let is_proven = ran >= if is_earlier { monitor.min(EARLIER_MONITOR_MAX) } else { monitor };
-        // An earlier task that was cut short is better than none.
-        let has_not_failed = is_earlier && !has_exited(task) && failure_times(task).is_empty();
-        let counts = task.desired_state < TaskState::Remove as i32
-            && !ran.is_zero()
-            && (is_proven || has_not_failed);
-        counts.then_some(((is_proven, running_since(task)), task))
+    let mut best: Option<(Rank, &Task)> = None;
+    // The highest version among the later tasks that count.
+    let mut later_version = None;
+    for task in tasks.iter().rev().filter(|task| task.desired_state < TaskState::Remove as i32) {
+        let is_superseded = later_version > Some(version(task));
+        let Some(rank) = rank(service, proven.as_ref(), task, is_superseded, monitor, now) else {
+            continue;
+        };
+        later_version = later_version.max(Some(version(task)));
+        if best.is_none_or(|(best, _)| rank > best) {
+            best = Some((rank, task));
+        }
+    }
+    best.map(|(_, task)| task)
+}
+
+/// `None` if the slot must not return to the task's spec. `is_superseded`: a later task of the slot
+/// has a newer spec.
+fn rank(
+    service: &Service,
+    proven: Option<&ProvenSpec>,
+    task: &Task,
+    is_superseded: bool,
+    monitor: Duration,
+    now: SystemTime,
+) -> Option<Rank> {
+    let ran = run_time(task, now);
+    let is_current = task.spec_version == service.spec_version;
+    let monitor = if is_current { monitor } else { monitor.min(EARLIER_MONITOR_MAX) };
+    let has_task_worked = !ran.is_zero() && ran >= monitor;
+    // An earlier task that was cut short is better than none.
+    let has_not_failed =
+        !is_current && !ran.is_zero() && !has_exited(task) && failure_times(task).is_empty();
+    let is_later = proven.is_none_or(|proven| version(task) >= proven.later_version);
+    let is_proven =
+        proven.is_some_and(|proven| proof::has_containers(proven, task.spec.as_deref()));
+    let release = if has_task_worked && is_current && !is_superseded {
+        Release::Current
+    } else if is_later && (has_task_worked || has_not_failed) {
+        Release::Later(version(task))
+    } else if is_proven {
+        Release::Proven
+    } else {
+        return None;
     };
-    let ranked = tasks.iter().filter_map(|task| rank(task));
-    ranked.max_by_key(|(rank, _)| *rank).map(|(_, task)| task)
+    Some(Rank { has_spec_worked: has_task_worked || is_proven, release, has_task_worked })
+}
+
+fn version(task: &Task) -> u64 {
+    task.spec_version.unwrap_or_default().index
+}
+
+/// A task of the proven spec on another node, for a node of a global service that has missed it.
+fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'a Task> {
+    if !is_global(service) || proof::is_recorded(tables, service) {
+        return None;
+    }
+    let proven = proven_spec::get(tables, &service.id).ok()??;
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).take(SAMPLE_MAX);
+    tasks.map(|task| &**task).find(|task| {
+        task.spec_version != service.spec_version
+            && proof::has_containers(&proven, task.spec.as_deref())
+    })
 }
 
 impl<'a> LastGood<'a> {
@@ -82,7 +161,9 @@ impl<'a> LastGood<'a> {
         if is_job(service) || tasks.iter().all(|task| task.spec_version == service.spec_version) {
             return None;
         }
-        let good = LastGood { tables, service, task: last_good_task(service, tasks, now)? };
+        let task = last_good_task(tables, service, tasks, now)
+            .or_else(|| proven_task_elsewhere(tables, service))?;
+        let good = LastGood { tables, service, task };
         let is_useful = good.is_outdated(good.task) && !good.differs_only_in_shared_ports();
         (is_useful && can_run_again(tables, good.task)).then_some(good)
     }
@@ -214,7 +295,7 @@ impl<'a> SlotState<'a> {
                 return false;
             }
         } else if self.must_return(&good, failed, healthy)
-            && slot.tasks.last().is_some_and(|last| may_restart(last, &slot.tasks))
+            && slot.tasks.last().is_none_or(|last| may_restart(last, &slot.tasks))
         {
             self.wanted().iter().for_each(|task| restart.desire(task, TaskState::Shutdown));
             slot.create(TaskState::Ready, rng, &mut restart);

@@ -26,6 +26,7 @@ mod observe;
 pub mod pins;
 mod plan;
 mod predict;
+mod proof;
 mod reaper;
 mod reconcile_state;
 mod records;
@@ -56,7 +57,10 @@ pub use self::{
         rebalance_on_return,
     },
     nodes::{has_matching_node, is_eligible},
-    predict::{PredictedSlot, Restart, SlotChange, empty_slot_reason, predict, restart_of},
+    predict::{
+        Crashes, PredictedSlot, Restart, SlotChange, crashes_before, empty_slot_reason, predict,
+        restart_of,
+    },
     records::{record_new_spec, remove_obsolete_records},
     restart::NoRestartReason,
     slot::is_current_run,

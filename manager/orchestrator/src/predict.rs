@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use skep_objects::{
     cron::{as_job, is_scheduled},
+    slot_failures::{failure_times, is_recent_failure},
     task::{ended_by_itself, has_ended, is_wanted, state},
+    task_end::{has_crashed, status_time},
 };
 use skep_proto::{
     ids::ServiceId,
@@ -117,6 +119,35 @@ pub fn restart_of<'t>(tables: &'t Tables, task: &Task) -> Option<Restart<'t>> {
     }
     let due_at = UnixMicros::created(task).after(delay_after(failed, task, tables));
     Some(Restart { failed, due_at: due_at.into() })
+}
+
+/// The tasks of one spec that have recently crashed in a slot.
+#[derive(Clone, Debug)]
+pub struct Crashes<'t> {
+    /// There were at least so many.
+    pub count: usize,
+    /// When the last one ended.
+    pub last_at: SystemTime,
+    /// That task, unless the history has deleted it.
+    pub last: Option<&'t Task>,
+}
+
+/// The recent crashes of the task's spec in its slot; `None` if there are none.
+pub fn crashes_before<'t>(tables: &'t Tables, task: &Task, now: SystemTime) -> Option<Crashes<'t>> {
+    let service = tables.get_text::<Service>(&task.service_id)?;
+    let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
+    let mut stored = tasks_at(tables, at);
+    stored.retain(|other| {
+        other.spec == task.spec
+            && other.job_iteration == task.job_iteration
+            && has_crashed(other)
+            && is_recent_failure(status_time(other), now)
+    });
+    let mut inherited = failure_times(task);
+    inherited.retain(|time| is_recent_failure(*time, now));
+    let last = stored.last().map(|last| &***last);
+    let last_at = inherited.last().copied().max(last.map(status_time))?;
+    Some(Crashes { count: stored.len().max(inherited.len()), last_at, last })
 }
 
 fn predicted(change: SlotChange, slot: Slot, task: Option<&Arc<Task>>) -> PredictedSlot {

@@ -5,19 +5,19 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::labels;
 use skep_proto::{
     ids::ResourceId,
-    skep::{Autoscaling, Canary, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, Canary, JobSchedule, ProvenSpec, ServiceRevision},
     swarmkit::{Resource, Service},
 };
 use skep_resources::{RecordError, Typed, name};
 use skep_store::{Action, By, Kind, Object as _, Select, Selector, Store, Tables, Tx};
 
-use crate::revisions;
+use crate::{proof, revisions};
 
 /// Pause before a retry after a refused write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Stores the revision that a service has left, and its canary update or the end of one. For the
-/// transaction that has replaced `old` by `new`.
+/// Stores the revision that a service has left and whether it has proved itself, and its canary
+/// update or the end of one. For the transaction that has replaced `old` by `new`.
 pub fn record_new_spec(
     tx: &mut Tx,
     old: &Service,
@@ -25,6 +25,7 @@ pub fn record_new_spec(
     canary: Option<&Canary>,
 ) -> Result<(), RecordError> {
     revisions::keep(tx, old, new)?;
+    proof::record_replaced(tx, old, new)?;
     if labels::has(old, labels::AUTOSCALE_MAX) && !labels::has(new, labels::AUTOSCALE_MAX) {
         skep_resources::delete_damaged::<Autoscaling>(tx, &[&old.id])?;
     }
@@ -87,5 +88,6 @@ fn obsolete(tables: &Tables, group: &[&str]) -> BTreeSet<ResourceId> {
         .chain(of_kind::<Autoscaling>(tables, group))
         .chain(of_kind::<Canary>(tables, group))
         .chain(of_kind::<JobSchedule>(tables, group))
+        .chain(of_kind::<ProvenSpec>(tables, group))
         .collect()
 }

@@ -128,8 +128,8 @@ fn restarts(task: &Task, tasks: &[&Arc<Task>]) -> Restarts {
     let mut restarts = Restarts::default();
     let mut before: Option<&Task> = None;
     let of_spec = |other: &&&Arc<Task>| is_of_same_spec(other, task);
-    let up_to = |other: &&&Arc<Task>| UnixMicros::created(other) <= UnixMicros::created(task);
-    for other in tasks.iter().filter(of_spec).take_while(up_to) {
+    let count = tasks.iter().position(|other| other.id == task.id).map_or(tasks.len(), |at| at + 1);
+    for other in tasks[..count].iter().filter(of_spec) {
         match (Restarts::told_by(other), before) {
             (Some(told), _) => restarts = told,
             (None, Some(before)) => follow(&mut restarts, before, UnixMicros::created(other)),

@@ -6,6 +6,7 @@ use rand::RngCore;
 use skep_objects::{
     service::{is_global, is_job},
     task::{CREATED, is_wanted, state},
+    task_end::WRONG_DATE_MIN,
     task_source::TaskSource,
 };
 use skep_proto::{
@@ -101,10 +102,38 @@ pub(super) fn tasks_at(tables: &Tables, at: SlotId) -> Vec<&Arc<Task>> {
 }
 
 /// Sorts tasks by age, oldest first. Of tasks with the same timestamp the wanted one is newer, then
-/// the one in the earlier state, because it replaces the other.
+/// the one in the earlier state, because it replaces the other. Tasks that were created under a
+/// wrong date come first, or they would be the newest until that date has come.
 pub(super) fn sort_by_age(tasks: &mut [&Arc<Task>]) {
     if tasks.len() > 1 {
-        let age = |task: &Task| (UnixMicros::created(task), is_wanted(task), Reverse(state(task)));
+        let metas = tasks.iter().filter_map(|task| task.meta);
+        let last_write = metas.max_by_key(|meta| meta.version.unwrap_or_default().index);
+        let written_at = last_write.and_then(|meta| meta.updated_at).map(UnixMicros::from);
+        let age = |task: &Task| {
+            let created = UnixMicros::created(task);
+            let has_right_date = written_at.is_none_or(|at| created.since(at) < WRONG_DATE_MIN);
+            (has_right_date, created, is_wanted(task), Reverse(state(task)))
+        };
         tasks.sort_by(|a, b| age(a).cmp(&age(b)).then_with(|| a.id.cmp(&b.id)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Meta, Version};
+
+    use super::*;
+
+    #[test]
+    fn a_task_that_was_created_under_a_wrong_date_is_not_the_newest() {
+        let task = |id: &str, seconds: i64, index: u64| {
+            let at = Some(Timestamp { seconds, nanos: 0 });
+            let meta = Meta { version: Some(Version { index }), created_at: at, updated_at: at };
+            Arc::new(Task { id: id.into(), meta: Some(meta), ..Default::default() })
+        };
+        let all = [task("last", 200, 3), task("ahead", 7_000_000, 2), task("first", 100, 1)];
+        let mut tasks = Vec::from_iter(&all);
+        sort_by_age(&mut tasks);
+        assert_eq!(tasks.last().unwrap().id, "last");
     }
 }

@@ -7,7 +7,7 @@ use skep_proto::swarmkit::Task;
 
 use crate::{
     task::{has_ended, label},
-    task_end::{creation_time, has_crashed, run_time, status_time},
+    task_end::{creation_time, elapsed, has_crashed, run_time, status_time},
 };
 
 /// Label of a task: when the last tasks of its slot and spec crashed, in Unix milliseconds.
@@ -22,7 +22,7 @@ const FORGET_DELAY: Duration = Duration::from_secs(60 * 60);
 
 /// Gives a new task the failures of `earlier`, the last task of its slot with the same spec.
 pub fn inherit(new: &mut Task, earlier: &Task, now: SystemTime) {
-    let is_recent = |time: &SystemTime| *time + FORGET_DELAY > now;
+    let is_recent = |time: &SystemTime| is_recent_failure(*time, now);
     let mut times = failure_times(earlier);
     if !times.last().is_some_and(is_recent) {
         times.clear();
@@ -49,6 +49,11 @@ pub fn failure_times(task: &Task) -> Vec<SystemTime> {
     times(task, FAILURES_LABEL).collect()
 }
 
+/// Whether a failure at this time is not forgotten yet.
+pub fn is_recent_failure(time: SystemTime, now: SystemTime) -> bool {
+    elapsed(time, now) < FORGET_DELAY
+}
+
 /// Since when the slot of a task that does not run yet has tried to start one.
 pub fn starting_since(task: &Task) -> SystemTime {
     times(task, STARTING_SINCE_LABEL).next().unwrap_or_else(|| creation_time(task))
@@ -60,7 +65,8 @@ pub fn keeps_failing(task: &Task, now: SystemTime) -> bool {
     let times = failure_times(task);
     let gaps = times.windows(2).filter_map(|pair| pair[1].duration_since(pair[0]).ok());
     let longest = gaps.max().unwrap_or_default().min(FORGET_DELAY);
-    times.len() >= FAILURES_MAX && times.last().is_some_and(|last| now < *last + 2 * longest)
+    times.len() >= FAILURES_MAX
+        && times.last().is_some_and(|last| elapsed(*last, now) < 2 * longest)
 }
 
 fn times<'t>(task: &'t Task, name: &str) -> impl Iterator<Item = SystemTime> + use<'t> {
@@ -101,6 +107,7 @@ mod tests {
             (&[160, 320, 480], 900, false),
             (&[160, 320, 9000], 9001, false),
             (&[10, 20, 30, 40, 50], 55, true),
+            (&[90_010, 90_020, 90_030], 55, false),
         ] {
             let task = after_failures(failures);
             assert_eq!(keeps_failing(&task, at(now)), expected, "{failures:?} at {now}");

@@ -27,7 +27,8 @@ pub fn state(task: &Task) -> i32 {
 }
 
 /// Whether a node's report changes the task. A task's state never goes back, so late reports of
-/// earlier states do not.
+/// earlier states do not. Nor does a new time alone: an engine sends a status again with the current
+/// time when it is told to stop the task, and after its own restart.
 pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     fn unstamped(status: &TaskStatus) -> impl PartialEq {
         let TaskStatus {
@@ -44,9 +45,7 @@ pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     }
     let new = TaskStatus::default();
     let stored = task.status.as_ref().unwrap_or(&new);
-    // A report without a time gets one when it is stored.
-    let has_new_time = reported.timestamp.is_some() && reported.timestamp != stored.timestamp;
-    reported.state >= stored.state && (has_new_time || unstamped(reported) != unstamped(stored))
+    reported.state >= stored.state && unstamped(reported) != unstamped(stored)
 }
 
 /// Whether the task should run, now or later, or run to completion.

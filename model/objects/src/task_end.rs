@@ -24,6 +24,10 @@ const INTERRUPTED_LABEL: &str = "skep.interrupted";
 /// That is not the intention if both the run and the restart delay are shorter than this.
 const REGULAR_RUN_MIN: Duration = Duration::from_secs(10);
 
+/// A stored time that is this far ahead was written under a wrong date. The clocks of managers
+/// differ by much less.
+pub const WRONG_DATE_MIN: Duration = Duration::from_secs(60 * 60);
+
 /// Labels `new`, which is `old` with its next status, if the task has ended with that.
 pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
     if has_ended(old) || !has_ended(new) || new.desired_state() == TaskState::Remove {
@@ -50,9 +54,7 @@ pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
 
 /// For how long the task has been running, or was; zero only if it never ran, or that is unknown.
 pub fn run_time(task: &Task, now: SystemTime) -> Duration {
-    let between = |from: SystemTime, to: SystemTime| {
-        to.duration_since(from).unwrap_or_default().max(Duration::from_millis(1))
-    };
+    let between = |from, to| elapsed(from, to).max(Duration::from_millis(1));
     let Some(status) = &task.status else { return Duration::ZERO };
     match (status.state(), label(task, RAN_LABEL)) {
         (TaskState::Running, _) => between(status_time(task), now),
@@ -69,14 +71,12 @@ pub fn run_time(task: &Task, now: SystemTime) -> Duration {
     }
 }
 
-/// When a task that has run began to.
-pub fn running_since(task: &Task) -> SystemTime {
-    let at = status_time(task);
-    if has_ended(task) && state(task) != TaskState::Orphaned as i32 {
-        at.checked_sub(run_time(task, at)).unwrap_or(at)
-    } else {
-        at
-    }
+/// The time since a stored time of a task. One that was written under a wrong date counts as long
+/// ago. Otherwise it would stay recent until that date has come.
+pub fn elapsed(time: SystemTime, now: SystemTime) -> Duration {
+    now.duration_since(time).unwrap_or_else(|ahead| {
+        if ahead.duration() >= WRONG_DATE_MIN { ahead.duration() } else { Duration::ZERO }
+    })
 }
 
 /// Whether the end of the task was labelled. Stock and older leaders do not do that.
@@ -151,6 +151,14 @@ mod tests {
             meta: Some(Meta { created_at: Some(Timestamp::default()), ..Default::default() }),
             status: Some(TaskStatus { state: state.into(), applied_at, ..Default::default() }),
             ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_time_that_is_far_ahead_counts_as_long_ago() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        for (time, seconds) in [(90, 10), (130, 0), (100_100, 100_000)] {
+            assert_eq!(elapsed(at(time), at(100)).as_secs(), seconds, "{time}");
         }
     }
 

@@ -3,10 +3,10 @@
 
 use skep_proto::{
     canary::{awaits_promotion, is_holding, step_message},
-    swarmkit::{Service, Task, update_status::UpdateState},
+    swarmkit::{Service, Task, update_config::FailureAction, update_status::UpdateState},
 };
 
-use crate::{task::created_at, task_end::has_exited};
+use crate::{service::update_config, task::created_at, task_end::has_exited};
 
 /// Where the last update of a service stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,21 @@ impl UpdatePhase {
     /// Whether the last change was a rollback.
     pub fn is_rollback(self) -> bool {
         matches!(self, Self::RollingBack | Self::RollbackFailed | Self::RolledBack)
+    }
+}
+
+/// Whether an update of the service can complete although new tasks fail.
+pub fn tolerates_failures(service: &Service) -> bool {
+    update_config(service).is_some_and(|config| {
+        config.failure_action() == FailureAction::Continue || config.max_failure_ratio > 0.0
+    })
+}
+
+/// Whether tasks of an earlier spec may be running.
+pub fn may_run_other_spec(service: &Service) -> bool {
+    match UpdatePhase::of(service) {
+        UpdatePhase::None => false,
+        phase => !phase.has_ended() || tolerates_failures(service),
     }
 }
 

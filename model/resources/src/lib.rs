@@ -23,6 +23,7 @@ pub mod engine_keys;
 pub mod https;
 pub mod job_schedule;
 mod notifications;
+pub mod proven_spec;
 mod read;
 pub mod revision;
 pub mod settings;

@@ -2,7 +2,7 @@
 
 use skep_objects::names::hostname;
 use skep_proto::{
-    skep::{Autoscaling, Canary, ClusterVolumeRecord, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, Canary, ClusterVolumeRecord, JobSchedule, ProvenSpec, ServiceRevision},
     swarmkit::{Node, Resource, Service, Task, Volume},
 };
 use skep_resources::Typed as _;
@@ -28,6 +28,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
             Canary::KIND,
             ClusterVolumeRecord::KIND,
             JobSchedule::KIND,
+            ProvenSpec::KIND,
             ServiceRevision::KIND,
         ]
         .contains(kind)

@@ -19,6 +19,7 @@ mod leaving;
 mod liveness;
 mod placement;
 mod quorum_margin;
+mod releases;
 mod replicas;
 mod revisions;
 mod schedules;
@@ -48,6 +49,7 @@ pub struct Invariants {
     https: https::Https,
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
+    releases: releases::Releases,
     secrets: secrets::Secrets,
     slots: slots::Slots,
     leaving: leaving::Leaving,
@@ -75,6 +77,7 @@ impl Invariants {
                     self.restored_tasks.extend(new.all::<Task>().map(|task| task.id.clone()));
                     (self.leaving, self.schedules, self.sticky, self.data_groups) =
                         Default::default();
+                    self.releases = Default::default();
                 }
                 Some((old, _)) if old.version() != new.version() => {
                     self.check_change(world, &old, new)?;
@@ -106,6 +109,7 @@ impl Invariants {
         named("leaving", self.leaving.check(change))?;
         named("autoscaling", self.autoscaling.check(change))?;
         named("canaries", canaries::check(change))?;
+        named("releases", self.releases.check(change))?;
         named("revisions", revisions::check(change))?;
         named("schedules", self.schedules.check(change))?;
         named("jobs", jobs::check(change))

@@ -54,7 +54,7 @@ impl Release {
     fn script(self) -> &'static str {
         match self {
             Release::Fast => WORKING_SCRIPTS[0],
-            Release::Slow => "prepare=1500ms start=500ms stop=1s jitter=0.3",
+            Release::Slow => "prepare=1500ms start=500ms stop=2s jitter=0.3",
             Release::Missing => "prepare=500ms fail=prepare",
             Release::TooLarge => "start=1ms",
             Release::Unhealthy => "start=500ms fail=start",

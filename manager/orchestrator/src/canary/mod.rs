@@ -38,6 +38,7 @@ pub use self::{
 use crate::{
     last_good::{last_good_task, on_excluded_node},
     nodes::is_eligible,
+    proof,
     slot::replicas,
     task::{SlotId, tasks_at},
     unix_micros::UnixMicros,
@@ -131,12 +132,12 @@ pub(crate) fn service_at(tables: &Tables, at: SlotId, now: Timestamp) -> Option<
             return Some(SlotService::stable(&Arc::new(good.service())));
         }
     }
-    if !has_canary && !keeps_previous_spec(service) {
+    if !has_canary && !keeps_previous_spec(tables, service) {
         return Some(SlotService::current(service));
     }
     let tasks = tasks_at(tables, at);
     let has_worked_here = || {
-        last_good_task(service, &tasks, now)
+        last_good_task(tables, service, &tasks, now)
             .is_some_and(|task| task.spec_version == service.spec_version)
     };
     let is_reached = slots::is_canary(tables, service, &tasks) || !has_canary && has_worked_here();
@@ -145,8 +146,10 @@ pub(crate) fn service_at(tables: &Tables, at: SlotId, now: Timestamp) -> Option<
 
 /// Whether an update has failed, and the slots that it has not reached restart with the previous
 /// spec.
-fn keeps_previous_spec(service: &Service) -> bool {
-    UpdatePhase::of(service) == UpdatePhase::Failed && can_run_previous_spec(service)
+fn keeps_previous_spec(tables: &Tables, service: &Service) -> bool {
+    UpdatePhase::of(service) == UpdatePhase::Failed
+        && can_run_previous_spec(service)
+        && !proof::is_recorded(tables, service)
 }
 
 /// The previous spec cannot run with other ports, which all tasks of a service share.

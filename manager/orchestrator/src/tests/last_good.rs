@@ -1,10 +1,11 @@
 //! Bad releases that are left alone, and reboots during good ones.
 
-use skep_objects::{labels, slot_failures::keeps_failing};
+use skep_objects::{labels, slot_failures::keeps_failing, task::has_ended};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{
-        GlobalService, ServiceSpec, TaskState,
+        GlobalService, ServiceSpec, Task, TaskState,
+        node_spec::Availability,
         node_status::State,
         service_spec::Mode,
         update_config::{FailureAction, UpdateOrder},
@@ -13,7 +14,7 @@ use skep_proto::{
 };
 
 use super::world::{
-    Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode,
+    Image, World, image, replicated, seconds, set_image, set_label, wire_seconds, with_mode,
 };
 
 const NODES: [&str; 2] = ["n1", "n2"];
@@ -162,4 +163,89 @@ async fn no_release_returns_from_before_the_last_good_one() {
     world.set_state("n2", State::Ready).await;
     world.pass(seconds(60)).await;
     assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2", "v3"));
+}
+
+const CRASHES: Image = Image::Ends(std::time::Duration::from_secs(1), TaskState::Failed);
+
+async fn release(world: &mut World, id: ServiceId, image: &str) {
+    world.update_with_canary(id, |spec| set_image(spec, image)).await;
+    world.pass(seconds(60)).await;
+}
+
+/// Gives the ended tasks of an image the current time, as stock and older leaders do when an engine
+/// sends a status again.
+async fn date_again(world: &World, id: ServiceId, of_image: &str) {
+    let mut tasks = world.tasks(id);
+    tasks.retain(|task| has_ended(task) && image(task) == of_image);
+    assert!(!tasks.is_empty());
+    let change = |tx: &mut skep_store::Tx| {
+        let now = Some(tx.now());
+        for task in &tasks {
+            let mut task = Task::clone(task);
+            task.status.get_or_insert_default().applied_at = now;
+            let labels = &mut task.annotations.get_or_insert_default().labels;
+            labels.insert("skep.ran".into(), "6000".into());
+            tx.update(task)?;
+        }
+        Ok(())
+    };
+    world.write(change).await;
+}
+
+#[tokio::test]
+async fn the_time_of_a_status_does_not_bring_back_an_older_release() {
+    let (mut world, id) = serving(replicated(1), CRASHES).await;
+    release(&mut world, id, "v2").await;
+    date_again(&world, id, "v1").await;
+    release(&mut world, id, "bad").await;
+    assert_eq!(world.running_images(id), "v2");
+}
+
+#[tokio::test]
+async fn a_release_that_was_rolled_back_does_not_return() {
+    let (mut world, id) = serving(replicated(1), CRASHES).await;
+    release(&mut world, id, "v2").await;
+    world.roll_back(id).await;
+    world.pass(seconds(60)).await;
+    release(&mut world, id, "bad").await;
+    assert_eq!(world.running_images(id), "v1");
+}
+
+#[tokio::test]
+async fn a_failed_rollback_returns_to_the_release_that_it_has_replaced() {
+    let (mut world, id) = serving(replicated(1), CRASHES).await;
+    release(&mut world, id, "v2").await;
+    world.images.insert("v1".into(), CRASHES);
+    world.roll_back(id).await;
+    world.pass(seconds(60)).await;
+    let found = (world.update_state(id), world.running_images(id));
+    assert_eq!(found, (UpdateState::RollbackPaused, "v2".into()));
+}
+
+#[tokio::test]
+async fn a_node_that_has_missed_an_update_gets_it_after_two_bad_releases() {
+    let (mut world, id) = serving(global(), Image::Unhealthy).await;
+    world.set_state("n2", State::Down).await;
+    for image in ["v2", "bad", "worse"] {
+        release(&mut world, id, image).await;
+    }
+    world.set_state("n2", State::Ready).await;
+    world.pass(seconds(60)).await;
+    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2", "v2"));
+}
+
+#[tokio::test]
+async fn a_completed_update_is_not_rolled_back_when_it_fails_on_a_node_that_has_missed_it() {
+    let mut spec = global();
+    spec.update.get_or_insert_default().set_failure_action(FailureAction::Rollback);
+    let (mut world, id) = serving(spec, CRASHES).await;
+    world.set_availability("n2", Availability::Pause).await;
+    release(&mut world, id, "v2").await;
+    world.images.insert("v2".into(), Image::Unhealthy);
+    world.set_availability("n2", Availability::Active).await;
+    world.pass(seconds(60)).await;
+    world.add_node("n3").await;
+    world.pass(seconds(60)).await;
+    assert_eq!(world.update_state(id), UpdateState::Paused);
+    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1", "v2"));
 }

@@ -2,16 +2,16 @@
 
 use skep_objects::labels::{CANARY, STICKY};
 use skep_proto::{
-    skep::{Canary, ServiceRevision, StickySlot},
+    skep::{Canary, ProvenSpec, ServiceRevision, StickySlot},
     sticky::pinned_node,
     swarmkit::TaskState,
 };
 use skep_resources::{
-    revision,
+    proven_spec, revision,
     testing::{Flaw, store_unreadable},
 };
 
-use super::world::{World, image, replicated, seconds, set_image, set_label};
+use super::world::{Image, World, image, replicated, seconds, set_image, set_label};
 use crate::{canary, revisions, sticky};
 
 #[tokio::test]
@@ -79,5 +79,25 @@ async fn a_revision_keeps_its_number_and_a_newer_one_is_never_pruned() {
         }
         let numbers = revision::numbers(&world.store.view(), "web");
         assert_eq!((numbers.len(), numbers.contains(&1)), (9, flaw == Flaw::Newer));
+    }
+}
+
+#[tokio::test]
+async fn no_old_release_returns_without_a_readable_proof_and_an_update_repairs_a_damaged_one() {
+    for flaw in Flaw::ALL {
+        let mut world = World::of(1).await;
+        world.images.insert("bad".into(), Image::Unhealthy);
+        let web = world.add_service("web", replicated(1)).await;
+        world.pass(seconds(30)).await;
+        world.update_with_canary(web, |spec| set_image(spec, "bad")).await;
+        let record = ProvenSpec { service_id: "web".into(), ..Default::default() };
+        world.write(|tx| store_unreadable(tx, &record, flaw)).await;
+        world.pass(seconds(30)).await;
+        assert_eq!(world.running_images(web), "", "{flaw:?}");
+
+        world.update_with_canary(web, |spec| set_image(spec, "v2")).await;
+        world.pass(seconds(30)).await;
+        assert_eq!(world.running_images(web), "v2");
+        assert_eq!(proven_spec::get(&world.store.view(), "web").is_ok(), flaw == Flaw::Damaged);
     }
 }

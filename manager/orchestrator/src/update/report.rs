@@ -1,7 +1,7 @@
 //! Writes the state of an update into its service's status.
 //! The texts are SwarmKit's, which tools show.
 
-use skep_objects::spec_change::stored_spec;
+use skep_objects::{spec_change::stored_spec, update_phase::UpdatePhase};
 use skep_proto::{
     ids::{ServiceId, TaskId},
     prost_types::Timestamp,
@@ -15,8 +15,8 @@ use skep_resources::RecordError;
 use skep_scheduler::STOP_FIRST;
 use skep_store::{Tables, Tx};
 
-use super::config::is_aborted;
-use crate::{canary, records::record_new_spec};
+use super::config::{is_aborted, is_paused};
+use crate::{canary, proof, records::record_new_spec};
 
 /// The message of an update that is under way.
 pub(crate) const IN_PROGRESS: &str = "update in progress";
@@ -74,7 +74,11 @@ pub(in super::super) fn write(
         }
         // Only a step is complete, which the supervisor reports.
         UpdateOutcome::Completed if skep_resources::canary::is_in_progress(tx, &service) => {}
-        UpdateOutcome::Completed => complete(&mut service, now),
+        UpdateOutcome::Completed if is_paused(&service) => {}
+        UpdateOutcome::Completed => {
+            proof::record_completed(tx, &service)?;
+            complete(&mut service, now);
+        }
     }
     store(tx, service)
 }
@@ -97,6 +101,12 @@ pub(super) fn fail(
         FailureAction::Rollback if service.update_status.is_none() => return Ok(()),
         FailureAction::Rollback if skep_resources::canary::is_in_progress(tx, &service) => {
             return canary::abort_with_stack(tx, &service, failure);
+        }
+        // A node has missed the update, which has completed on the others, perhaps months ago.
+        FailureAction::Rollback
+            if UpdatePhase::of(&service).has_ended() && proof::is_recorded(tx, &service) =>
+        {
+            format!("{failure}: the update had completed before, so it is not rolled back")
         }
         FailureAction::Rollback if service.previous_spec.is_some() => {
             return roll_back(tx, service, format!("update rolled back due to {failure}"));
@@ -149,7 +159,6 @@ fn complete(service: &mut Service, now: Timestamp) {
     let Some(status) = &mut service.update_status else { return };
     let (state, message) = match status.state() {
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed"),
-        UpdateState::RollbackPaused | UpdateState::Paused => return,
         _ => (UpdateState::Completed, "update completed"),
     };
     status.set_state(state);

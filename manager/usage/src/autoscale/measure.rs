@@ -8,6 +8,7 @@ use skep_objects::{
     cluster::{self, PROMETHEUS_URL_LABEL},
     containers::{is_running, tasks_of},
     task::is_alive,
+    task_end::elapsed,
 };
 use skep_orchestrator::{MetricQuery, QueryError};
 use skep_proto::swarmkit::{Node, Service, Task};
@@ -106,8 +107,7 @@ impl Meter<'_> {
     fn is_warm(&self, task: &Task) -> bool {
         let started =
             task.status.as_ref().and_then(|status| SystemTime::try_from(status.applied_at?).ok());
-        started
-            .is_none_or(|started| self.now.duration_since(started).is_ok_and(|age| age >= WARM_UP))
+        started.is_none_or(|started| elapsed(started, self.now) >= WARM_UP)
     }
 
     async fn query(&self, query: &str, target: f64, current: u64) -> Measured {

@@ -20,7 +20,7 @@ use skep_proto::{
     moves::{DRAIN_LABEL, Drain},
     swarmkit::{
         Annotations, Cluster, ClusterSpec, JobStatus, Node, NodeSpec, NodeStatus,
-        OrchestrationConfig, Service, ServiceSpec, Task, TaskState, Version,
+        OrchestrationConfig, Service, ServiceSpec, Task, TaskState, UpdateStatus, Version,
         node_spec::Availability, node_status::State, service_spec::Mode,
         update_status::UpdateState,
     },
@@ -246,6 +246,28 @@ impl World {
             let canary = canary::begin(tx, &old, &mut new, tx.version(), tx.now()).unwrap();
             let new = tx.update(new)?;
             record_new_spec(tx, &old, &new, canary.as_ref())
+        })
+        .await;
+    }
+
+    /// Swaps the two specs, as a manual rollback does.
+    pub async fn roll_back(&self, id: ServiceId) {
+        let old = self.service(id);
+        self.write_records(|tx| {
+            let status = UpdateStatus {
+                state: UpdateState::RollbackStarted.into(),
+                started_at: Some(tx.now()),
+                ..Default::default()
+            };
+            let new = tx.update(Service {
+                spec: old.previous_spec.clone(),
+                spec_version: old.previous_spec_version,
+                previous_spec: old.spec.clone(),
+                previous_spec_version: old.spec_version,
+                update_status: Some(status),
+                ..Service::clone(&old)
+            })?;
+            record_new_spec(tx, &old, &new, None)
         })
         .await;
     }

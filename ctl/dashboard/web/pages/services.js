@@ -6,7 +6,7 @@
 import { generalActions } from '../actions/services.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
-import { replicas, serviceHealth } from '../health.js';
+import { isCurrent, replicas, serviceHealth } from '../health.js';
 import { choice, filterField, heading, imageName, labelText, matcher, status, when } from '../parts.js';
 import { isSingle, isUnchecked } from '../problems.js';
 import { chosen, path } from '../route.js';
@@ -22,11 +22,17 @@ export const portText = (service) =>
     .map((port) => `${port.published || '…'}→${port.target}${port.protocol === 'tcp' ? '' : `/${port.protocol}`}`)
     .join(', ');
 
-/** The image that runs. During an update, that may not be the one of the spec yet. @param {Service} service */
-function runningImage({ id, image, update }) {
-  const running = update?.phase ? tasksOfService(id).filter((task) => task.state === RUNNING) : [];
-  if (!running.length || running.some((task) => task.image === image)) return imageName(image);
-  return [imageName(running[0].image), h('small', null, h('bdi', null, image.split('/').at(-1)), ' is not running')];
+/** The image that runs. After a failed update, that is not the one of the spec. @param {Service} service */
+function runningImage({ id, image, update, version }) {
+  const running = update ? tasksOfService(id).filter((task) => task.state === RUNNING && isCurrent(task)) : [];
+  const old = running.filter((task) => task.image !== image);
+  const name = (/** @type {string} */ text) => h('bdi', null, text.split('/').at(-1));
+  if (old.length && old.length === running.length)
+    return [imageName(old[0].image), h('small', null, name(image), ' is not running')];
+  if (old.length) return [imageName(image), h('small', null, `${old.length} still on `, name(old[0].image))];
+  // A new build or a new secret leaves the name of the image as it is.
+  const isUnchanged = running.length > 0 && running.every((task) => task.version !== version);
+  return update?.phase && isUnchanged ? [imageName(image), h('small', null, 'no task is updated')] : imageName(image);
 }
 
 /** @type {Column<Service>[]} */

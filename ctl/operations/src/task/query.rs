@@ -15,7 +15,7 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 /// Managers take no more values of one filter in a request.
-const FILTER_VALUES_MAX: usize = 1000;
+pub const FILTER_VALUES_MAX: usize = 1000;
 
 /// The tasks that `filters` name.
 pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Failure> {
@@ -24,7 +24,7 @@ pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>
 
 /// Like [`list`], but in pages, and with at least the fields that a table shows. Stock and older
 /// managers, and those without a leader, return one page.
-pub(crate) async fn brief_pages(
+pub async fn brief_pages(
     connection: &Connection,
     filters: Filters,
 ) -> Result<BoxStream<'static, Result<Vec<Task>, Failure>>, Failure> {

@@ -14,11 +14,14 @@ use skep_ctl_base::{
     stored::{self, Shown as _},
 };
 use skep_ctl_operations::task::{self, Listing, without_digest};
+use skep_objects::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Service, list_service_statuses_response::ServiceStatus,
     list_tasks_request::Filters, service_spec::Mode,
 };
 use skep_shapes as shapes;
+
+use super::old_images::OldImages;
 
 /// List services
 #[derive(Debug, clap::Args)]
@@ -71,23 +74,38 @@ impl List {
             .retain(|s| modes.is_empty() || modes.iter().any(|m| m.eq_ignore_ascii_case(word(s))));
         services.sort_by_cached_key(|service| (natural(service.name()), service.id().to_owned()));
         let statuses = self.statuses(&session, &services).await?;
-        let cut = self.options.format == Format::Table && !self.options.quiet && !self.no_trunc;
-        let rows: Vec<Value> = services
-            .iter()
-            .map(|service| {
-                let mut row = service.row();
-                row["Replicas"] = running(service, &statuses).into();
-                if self.options.format == Format::Table && awaits_next_run(service, &statuses) {
-                    row["Replicas"] = "scheduled".into();
-                }
-                if cut {
-                    row["ID"] = short_id(&service.id).into();
-                    row["Image"] = row["Image"].as_str().map(without_digest).into();
-                }
-                row
-            })
-            .collect();
+        let listed = if self.options.quiet { &[] } else { &services[..] };
+        let old_images = OldImages::of(&session.connection, listed).await?;
+        let row = |service: &Service| self.row(service, &statuses, old_images.get(&service.id));
+        let rows = Vec::from_iter(services.iter().map(row));
         session.output.list(Service::COLUMNS, &rows, &self.options)
+    }
+
+    /// Only tables have notes and truncated values: scripts parse the other formats.
+    fn row(&self, service: &Service, statuses: &[ServiceStatus], old: Option<&OldImages>) -> Value {
+        let mut row = service.row();
+        let replicas = running(service, statuses);
+        row["Replicas"] = replicas.as_str().into();
+        row["OldImages"] = old.map(OldImages::names).unwrap_or_default().into();
+        if self.options.format != Format::Table || self.options.quiet {
+            return row;
+        }
+        row["Replicas"] = match UpdatePhase::of(service) {
+            _ if awaits_next_run(service, statuses) => "scheduled".into(),
+            UpdatePhase::Failed => format!("{replicas} (update paused)").into(),
+            UpdatePhase::RollbackFailed => format!("{replicas} (rollback paused)").into(),
+            _ => replicas.into(),
+        };
+        let wanted = row["Image"].as_str().unwrap_or_default().to_owned();
+        let image = if self.no_trunc { &wanted } else { without_digest(&wanted) };
+        row["Image"] = match old {
+            Some(old) => format!("{image} ({})", old.note(&wanted, !self.no_trunc)).into(),
+            None => image.into(),
+        };
+        if !self.no_trunc {
+            row["ID"] = short_id(&service.id).into();
+        }
+        row
     }
 
     async fn statuses(
@@ -124,7 +142,6 @@ impl Tasks {
     }
 }
 
-/// Only tables show this: scripts parse the numbers.
 fn awaits_next_run(service: &Service, statuses: &[ServiceStatus]) -> bool {
     let is_running =
         |status: &ServiceStatus| status.service_id == service.id && status.running_tasks > 0;

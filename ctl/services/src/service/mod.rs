@@ -10,6 +10,7 @@ mod inspect;
 pub(crate) mod list;
 mod lists;
 mod logs;
+mod old_images;
 mod options;
 mod parse;
 mod ports;

@@ -175,7 +175,7 @@ impl Explained<'_> {
 
     /// Explains a task that is not waiting for a node.
     fn elsewhere(&mut self, task: &Task) -> reason::Reason {
-        let mut reason = reason::reason(self.tables, task);
+        let mut reason = reason::reason(self.tables, task, self.now);
         if let Some(moved) = moved::moved(self.tables, &mut self.moves, task) {
             reason.text = format!("{}; {moved}", reason.text);
         }

@@ -1,6 +1,6 @@
 //! The reason for a task's state in one sentence, with hints. For pending tasks see `placement`.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use skep_input::duration::duration_text;
 use skep_objects::{
@@ -9,8 +9,9 @@ use skep_objects::{
     plugins::driver_secrets,
     settings::ServiceSettings,
     task::{self, is_wanted},
+    task_end::elapsed,
 };
-use skep_orchestrator::{NoRestartReason, Restart, empty_slot_reason};
+use skep_orchestrator::{NoRestartReason, Restart, crashes_before, empty_slot_reason, is_dirty};
 use skep_proto::{
     leaving,
     lost_nodes::{LOST_AFTER_LABEL, held_reason},
@@ -23,6 +24,8 @@ use skep_store::Tables;
 /// Parts of errors that the Docker Engine reports.
 const MISSING_ADDRESS_ERROR: &str = "node is missing network attachments";
 const VXLAN_EXISTS_ERROR: &str = "error creating vxlan interface: file exists";
+
+const LOGS_HINT: &str = "check its logs with `skep service logs`";
 
 /// A reason with hints.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,8 +47,8 @@ impl Reason {
 }
 
 /// Explains a task that is not waiting for a node.
-pub fn reason(tables: &Tables, task: &Task) -> Reason {
-    let mut reason = of_state(tables, task);
+pub fn reason(tables: &Tables, task: &Task, now: SystemTime) -> Reason {
+    let mut reason = of_state(tables, task, now);
     let service = tables.get_text::<Service>(&task.service_id);
     if let Some(last) = empty_slot_reason(tables, task).and_then(|why| not_replaced(service?, why))
     {
@@ -55,7 +58,7 @@ pub fn reason(tables: &Tables, task: &Task) -> Reason {
     reason
 }
 
-fn of_state(tables: &Tables, task: &Task) -> Reason {
+fn of_state(tables: &Tables, task: &Task, now: SystemTime) -> Reason {
     let state = TaskState::try_from(task::state(task)).unwrap_or_default();
     if let Some(reason) = lost_node(tables, task, state) {
         return reason;
@@ -101,7 +104,7 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
             "it counts as running when its health check succeeds; if this lasts, check its logs",
         ),
         TaskState::Running => match (is_wanted(task), leaving::delay(task)) {
-            (true, _) => Reason::of("nothing to do"),
+            (true, _) => running(tables, task, now),
             (false, Some(delay)) => Reason::of(format!(
                 "it gets no new requests, and is stopped after the drain delay of {delay}"
             )),
@@ -112,6 +115,30 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
         TaskState::Failed | TaskState::Rejected => ended("it", state, err),
         TaskState::Orphaned => Reason::of("its node was down for 24 hours, or was removed"),
         TaskState::Remove => Reason::of("it will be removed"),
+    }
+}
+
+/// A task that runs, and should. Its slot may be in a crash loop, or have missed an update.
+fn running(tables: &Tables, task: &Task, now: SystemTime) -> Reason {
+    if let Some(crashes) = crashes_before(tables, task, now) {
+        let ago = duration_text(Duration::from_secs(elapsed(crashes.last_at, now).as_secs()));
+        let what = match crashes.count {
+            1 => format!("the task before it failed {ago} ago"),
+            count => format!("at least {count} tasks before it failed, the last one {ago} ago"),
+        };
+        let status = crashes.last.and_then(|last| last.status.as_ref());
+        let cause = match status.map(|status| (status.state(), status.err.as_str())) {
+            Some((TaskState::Complete, _)) => ": it exited at once, with code 0".to_owned(),
+            Some((_, "")) | None => String::new(),
+            Some((_, err)) => format!(": {err}"),
+        };
+        return Reason::with(format!("it runs now, but {what}{cause}"), LOGS_HINT);
+    }
+    let service = tables.get_text::<Service>(&task.service_id);
+    let node = tables.get_text::<Node>(&task.node_id).map(|node| &**node);
+    match image(task).filter(|_| service.is_some_and(|service| is_dirty(service, task, node))) {
+        Some(image) => Reason::of(format!("it has an earlier spec, with the image {image}")),
+        None => Reason::of("nothing to do"),
     }
 }
 
@@ -214,7 +241,7 @@ fn ended(subject: &str, state: TaskState, err: &str) -> Reason {
     } else if state == TaskState::Rejected {
         "it never ran, so it has no logs; the log of the engine on its node may say more"
     } else {
-        "check its logs with `skep service logs`"
+        LOGS_HINT
     };
     Reason::with(text, hint)
 }

@@ -30,6 +30,7 @@ async fn a_missing_image_stops_nothing_and_the_next_update_succeeds() {
         assert!(world.message("web").starts_with("update paused"), "{}", world.message("web"));
         let explained = world.explained("web");
         assert!(explained.contains("no such image"), "{explained}");
+        assert!(explained.contains("it has an earlier spec, with the image a"), "{explained}");
         world.hotfix("web", "b").await;
         assert_eq!((world.running_images("web").as_str(), world.starts("web")), ("b b", 4));
     }
@@ -104,4 +105,23 @@ async fn a_sticky_service_with_a_wrong_constraint_is_not_told_to_leave_its_data(
     world.change("db", |spec| *spec = db().constraint("node.id==typo").0.spec.unwrap()).await;
     let explained = world.explained("db");
     assert!(explained.contains("rollback db") && !explained.contains("release"), "{explained}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_explanation_of_a_running_task_names_the_crashes_before_it() {
+    let world = World::new().await;
+    let restarts = |task: &mut TaskSpec| {
+        task.restart.get_or_insert_default().set_condition(restart_policy::RestartCondition::Any);
+    };
+    world.create("web", labelled("web", "a", 1, &[]).with_task(restarts)).await;
+    assert!(world.explained("web").contains("nothing to do"));
+    for _ in 0..2 {
+        world.end(&world.running("web")[0], TaskState::Failed).await;
+        pass(20).await;
+    }
+    let explained = world.explained("web");
+    assert!(
+        explained.contains("it runs now, but at least 2 tasks before it failed"),
+        "{explained}"
+    );
 }

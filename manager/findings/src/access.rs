@@ -141,7 +141,8 @@ fn expiry(user: &str, credential: &UserCredential, now: i64) -> Option<Finding> 
                 ["user", "revoke", user, "--credential", &credential.id],
             ),
         ])
-        .objects([Object::named(ObjectKind::User, user)]),
+        .objects([Object::named(ObjectKind::User, user)])
+        .parts([format!("{noun} {}", credential.id)]),
     )
 }
 

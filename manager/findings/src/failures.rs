@@ -38,7 +38,8 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
             let advice = Activity::advice_for(activity);
             let mut finding =
                 Finding::new(activity.into(), severity, title(activity), what, advice)
-                    .objects([objects::manager(manager)]);
+                    .objects([objects::manager(manager)])
+                    .parts(subjects.iter().copied());
             if activity == Activity::Notifications.id() {
                 let receivers =
                     subjects.iter().map(|name| Object::named(ObjectKind::Receiver, name));

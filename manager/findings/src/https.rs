@@ -44,12 +44,14 @@ pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
     let problems = facts.tables.map(route_problems::all).unwrap_or_default();
     let findings = problems.into_iter().take(LISTED_MAX).map(|problem| {
+        let level = u32::from(matches!(problem.kind, Kind::Refused));
         let (severity, title) = match problem.kind {
             Kind::Refused => (Severity::Problem, title!("requests do not reach the service")),
             Kind::Bypassed => (Severity::Problem, title!("an option of the route has no effect")),
             Kind::Hidden => (Severity::Warning, title!("another route takes the requests")),
         };
         Finding::new(Id::SiteRoute, severity, title, problem.text, "See docs/guides/https.md.")
+            .level(level)
             .objects([objects::service(problem.service)])
     });
     findings.collect()
@@ -93,5 +95,6 @@ fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Fi
     let certificate = Object::named(ObjectKind::Certificate, &summary.name);
     let service = (!summary.service_id.is_empty())
         .then(|| Object::new(ObjectKind::Service, &summary.service_id, &summary.service_name));
-    Some(finding.objects([certificate]).objects(service))
+    let fails_visitors = summary.status() == Status::Expired || !summary.route_problems.is_empty();
+    Some(finding.level(u32::from(fails_visitors)).objects([certificate]).objects(service))
 }

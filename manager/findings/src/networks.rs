@@ -20,7 +20,8 @@ pub fn addresses(facts: &Facts<'_>) -> Vec<Finding> {
     let full = shortages
         .warnings
         .iter()
-        .map(|text| finding(Severity::Warning, title!("a network is nearly full"), text));
+        .map(|text| finding(Severity::Warning, title!("a network is nearly full"), text))
+        .map(|finding| finding.level(shortages.warnings.len() as u32));
     let node = |id: &String| match facts.tables.and_then(|tables| tables.get_text::<Node>(id)) {
         Some(node) => objects::node(node),
         None => Object::new(ObjectKind::Node, id, ""),

@@ -1,6 +1,6 @@
 //! The disks of the engines: images, volumes and logs.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, disk::FREE_BYTES_FULL, title};
 use skep_objects::{image_cleanup::ImageCleanup, names};
 use skep_proto::{skep::DiskSpace, swarmkit::Node};
 
@@ -33,6 +33,8 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
         let inode_percent = inode_percent.filter(|free| *free < percent)?;
         Some((severity, format!("{} inodes ({inode_percent}%)", disk.free_inodes)))
     })?;
+    let is_full =
+        disk.free_bytes < FREE_BYTES_FULL || disk.total_inodes > 0 && disk.free_inodes == 0;
     let name = names::hostname(node);
     let what = format!("{name}: only {free} are free for Docker in {}", disk.path);
     let advice = "Images cannot be pulled, and volumes not written, on a full disk. Remove the \
@@ -48,6 +50,7 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
     commands.push(Action::run(["docker", "system", "df"]));
     Some(
         Finding::new(Id::NodeDisk, severity, title!("Docker's disk is nearly full"), what, advice)
+            .level(u32::from(is_full))
             .actions(commands)
             .objects([objects::node(node)]),
     )

@@ -32,6 +32,7 @@ pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
         )
         .actions([Action::run(["docker", "plugin", "install", plugin])])
         .objects(objects::nodes(&managers))
+        .parts([plugin])
     });
     findings.take(LISTED_MAX).collect()
 }

@@ -43,6 +43,8 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
             actions::on_service(ActionKind::RollBackService, &["rollback"], service)
         };
         let commands = [actions::on_service(ActionKind::ShowService, &["ps"], service), next];
+        let version = service.spec_version.unwrap_or_default().index;
+        let finding = finding.parts([format!("version {version} of {name}")]);
         Some(finding.actions(commands).objects([objects::service(service)]))
     };
     let services = facts.tables.iter().flat_map(|tables| tables.all::<Service>());

@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_control::control::service_status;
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{Action, ActionKind, Extent, Finding, Id, Severity, title};
 use skep_objects::{
     cron::is_scheduled,
     labels, names,
@@ -77,7 +77,10 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
             } else {
                 (Severity::Warning, title!("some tasks are not running"))
             };
+            // Each further tenth of the tasks that is missing is news.
+            let missing = wanted.saturating_sub(*running) * u64::from(Extent::LEVEL_MAX);
             Finding::new(ID, severity, title, what, advice)
+                .level(missing.div_ceil(*wanted.max(&1)) as u32)
                 .actions([actions::on_service(ActionKind::ShowService, &["explain"], service)])
                 .objects([objects::service(service)])
         });

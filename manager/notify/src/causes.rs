@@ -43,7 +43,9 @@ impl<'h> Causes<'h> {
         }
         let is_open = |key: &Key, topic: Topic| self.open.contains(&key.with(topic));
         let is_of_outage = |key: &Key| match item.kind.as_str() {
-            "service-update" | "sticky-slots" | "service-replicas" => is_open(key, Topic::Outage),
+            "service-update" | "sticky-slots" | "service-replicas" | "site-down" => {
+                is_open(key, Topic::Outage)
+            }
             "service-failures" => {
                 is_open(key, Topic::Outage)
                     || self.history.had_outage(&key.with(Topic::Outage), FAILURES_TIMEOUT)
@@ -69,7 +71,7 @@ impl<'h> Causes<'h> {
     }
 
     fn began_with_machine(&self, key: &Key) -> bool {
-        let present = |key: &Key| self.history.present_for(key.clone(), false);
+        let present = |key: &Key| self.history.present_for(key, false);
         self.machines.iter().any(|machine| present(machine) < present(key) + CONSEQUENCE_TIMEOUT)
     }
 }
@@ -79,14 +81,14 @@ fn is_about_paths(item: &Item) -> bool {
 }
 
 /// Whether the consequences of these new findings are still unknown.
-pub fn are_unfolding(began: &[Item], history: &History) -> bool {
+pub fn are_unfolding<'i>(began: impl Iterator<Item = &'i Item>, history: &History) -> bool {
     let starting = Vec::from_iter(history.check.expected.iter().flat_map(|item| &item.object_ids));
     // What only one check has found is in no message yet.
     let is_fresh = |item: &Item| {
-        keys(item).into_iter().any(|key| history.present_for(key, item.is_problem).is_zero())
+        keys(item).iter().any(|key| history.present_for(key, item.is_problem).is_zero())
     };
     let has_fresh = history.check.items.iter().any(is_fresh);
-    began.iter().filter(|item| item.is_problem).any(|item| match topic(item) {
+    began.filter(|item| item.is_problem).any(|item| match topic(item) {
         _ if has_fresh => true,
         // A manager is silent some time before its node counts as down, and its tasks as lost.
         Topic::Machine => item.kind == "manager-unreachable" || !starting.is_empty(),

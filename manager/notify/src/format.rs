@@ -1,5 +1,7 @@
 //! Writes a message in the format of its receiver. Pure.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use serde_json::{Value, json};
 use skep_proto::{
     prost_types::Timestamp,
@@ -16,7 +18,7 @@ use crate::{
 
 /// The room for the names of further objects. Discord has the lowest limit.
 const NAMES_BYTES_MAX: usize = 1400;
-const DISCORD_NAMES_BYTES_MAX: usize = 350;
+const DISCORD_NAMES_BYTES_MAX: usize = 250;
 
 /// A message without items is a test. `now` is the time of sending.
 pub fn request(receiver: &Receiver, message: &Notification, now: i64) -> Request {
@@ -27,19 +29,24 @@ pub fn request(receiver: &Receiver, message: &Notification, now: i64) -> Request
     // A resolution is its own title.
     let whole = if title.ends_with(&text) { title.clone() } else { format!("{title}\n{text}") };
     let url = receiver.url.clone();
+    let ended = |is_improvement: bool| {
+        let items = message.ended.iter().filter(|item| item.is_improvement == is_improvement);
+        Value::from_iter(items.map(item_json))
+    };
     let body = match receiver.format() {
-        Format::Heartbeat => return Request { url, headers: Vec::new(), body: None },
+        Format::Heartbeat => return Request::new(url, Vec::new(), None),
         Format::Email => {
-            return Request { url, headers: vec![("subject", title)], body: Some(text) };
+            let headers = vec![("subject", title), ("message-id", message_id(receiver, message))];
+            return Request::new(url, headers, Some(text));
         }
         Format::Ntfy => {
-            let is_urgent = message.began.iter().any(|item| item.is_problem);
+            let is_urgent = message.began.iter().any(|item| item.is_problem && item.ended_at == 0);
             let headers = vec![
                 ("content-type", "text/plain; charset=utf-8".into()),
                 ("title", title.replace('…', "...").replace(|c: char| !c.is_ascii(), "?")),
                 ("priority", if is_urgent { "high" } else { "default" }.into()),
             ];
-            return Request { url, headers, body: Some(text) };
+            return Request::new(url, headers, Some(text));
         }
         Format::Slack => {
             let plain = |text: &str| json!({ "type": "plain_text", "text": text, "emoji": false });
@@ -63,17 +70,29 @@ pub fn request(receiver: &Receiver, message: &Notification, now: i64) -> Request
             "title": title,
             "text": text,
             "began": Value::from_iter(message.began.iter().map(item_json)),
-            "ended": Value::from_iter(message.ended.iter().map(item_json)),
+            "ended": ended(false),
+            "improved": ended(true),
             "began_count": message.began_count,
             "ended_count": message.ended_count,
         }),
     };
     let headers = vec![("content-type", "application/json".into())];
-    Request { url, headers, body: Some(body.to_string()) }
+    Request::new(url, headers, Some(body.to_string()))
+}
+
+/// It is the same in each attempt, so that a mailbox can drop a copy.
+fn message_id(receiver: &Receiver, message: &Notification) -> String {
+    let mut hasher = DefaultHasher::new();
+    (&receiver.name, receiver.created_at).hash(&mut hasher);
+    for item in message.began.iter().chain(&message.ended) {
+        (&item.kind, &item.object_ids, item.ended_at).hash(&mut hasher);
+    }
+    format!("skep.{}.{:016x}", message.created_at, hasher.finish())
 }
 
 fn item_json(item: &Item) -> Value {
     let time = |seconds: i64| (seconds != 0).then(|| Timestamp { seconds, nanos: 0 }.to_string());
+    let text = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     json!({
         "id": item.kind,
         "severity": if item.is_problem { "problem" } else { "warning" },
@@ -83,6 +102,9 @@ fn item_json(item: &Item) -> Value {
         "subject": item.subject,
         "began_at": time(item.began_at),
         "ended_at": time(item.ended_at),
+        "remains": text(&item.remains),
+        "impact": text(&item.impact),
+        "log_line": text(&item.log_line),
     })
 }
 
@@ -96,6 +118,8 @@ mod tests {
             advice: what.into(),
             subject: what.into(),
             title: "title".into(),
+            log_line: what.into(),
+            impact: what.into(),
             ..Default::default()
         };
         let message = Notification {
@@ -133,6 +157,6 @@ mod tests {
     fn the_text_for_slack_is_useful_alone() {
         let [slack, ..] = bodies("db", 1);
         let slack: Value = serde_json::from_str(&slack).unwrap();
-        assert_eq!(slack["text"], ": db: title\nWarning: db\n  db");
+        assert_eq!(slack["text"], ": db: title\nWarning: db\n  db\ndb\nLast log line: db");
     }
 }

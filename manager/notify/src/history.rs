@@ -8,7 +8,10 @@ use std::{
 use skep_proto::skep::NotificationItem as Item;
 use tokio::time::Instant;
 
-use crate::key::{Key, Topic, keys};
+use crate::{
+    key::{Aspect, Key, Topic, aspects, keys},
+    past_outages::PastOutages,
+};
 
 /// With the interval of checks, a problem is reported within 30 s.
 pub const PROBLEM_DELAY: Duration = Duration::from_secs(20);
@@ -24,6 +27,8 @@ const FLAPPING_RETURNS_MIN: u32 = 2;
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// A daemon that has restarted needs three attempts, a minute apart, to report a failing backup.
 const BACKUP_END_DELAY: Duration = Duration::from_secs(5 * 60);
+/// When a service runs again, the nodes need up to 35 s to report the requests that still fail.
+const REQUESTS_END_DELAY: Duration = Duration::from_secs(60);
 
 /// The result of one check of the swarm.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +39,10 @@ pub struct Check {
     pub expected: Vec<Item>,
     /// The kinds that have too many findings to list. None of them ends.
     pub truncated_kinds: Vec<String>,
+    /// The IDs of the services that are down after a failure, and not because of a planned change.
+    pub failed_services: BTreeSet<String>,
+    /// The IDs of the services that have a running task.
+    pub running_services: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -50,11 +59,12 @@ struct Sighting {
 
 pub struct History {
     pub check: Check,
+    pub past_outages: PastOutages,
     /// The time of that check.
     now: Instant,
     started_at: Instant,
-    /// The start of each present finding. That of a problem is also kept on its own, with `true`.
-    present_since: BTreeMap<(Key, bool), Instant>,
+    /// The start of each aspect of the present findings.
+    present_since: BTreeMap<Key, Instant>,
     last_seen: BTreeMap<Key, Sighting>,
 }
 
@@ -62,6 +72,7 @@ impl History {
     pub fn new(now: Instant) -> History {
         History {
             check: Check::default(),
+            past_outages: PastOutages::default(),
             now,
             started_at: now,
             present_since: BTreeMap::new(),
@@ -72,25 +83,22 @@ impl History {
     pub fn add(&mut self, mut check: Check, now: Instant) {
         let interrupted = self.interrupted_outages(&check, now);
         let before = std::mem::take(&mut self.present_since);
-        for item in check.items.iter().chain(&interrupted) {
-            for key in keys(item) {
-                for entry in [(key.clone(), false), (key, item.is_problem)] {
-                    let since = before.get(&entry).copied().unwrap_or(now);
-                    self.present_since.insert(entry, since);
-                }
-            }
+        for key in check.items.iter().chain(&interrupted).flat_map(aspects) {
+            let since = before.get(&key).copied().unwrap_or(now);
+            self.present_since.insert(key, since);
         }
-        for key in check.items.iter().flat_map(keys) {
-            let since = self.present_since.get(&(key.clone(), false));
+        for key in check.items.iter().flat_map(aspects) {
+            let since = self.present_since.get(&key);
             let is_confirmed = since.is_some_and(|since| now - *since >= PROBLEM_DELAY);
             let (sighting, is_return) = self.see(key, now);
             sighting.returns += u32::from(is_return);
             sighting.confirmed_at = is_confirmed.then_some(now).or(sighting.confirmed_at);
         }
-        for key in check.expected.iter().flat_map(keys) {
+        for key in check.expected.iter().flat_map(aspects) {
             self.see(key, now);
         }
         self.last_seen.retain(|_, sighting| now - sighting.at < MEMORY_TIMEOUT);
+        self.past_outages.add(&check, self.now, now);
         check.items.extend(interrupted);
         (self.check, self.now) = (check, now);
     }
@@ -128,9 +136,22 @@ impl History {
         items.filter(|item| keys(item).iter().all(is_interrupted)).cloned().collect()
     }
 
-    /// For how long every check has had the finding, with at least this severity.
-    pub fn present_for(&self, key: Key, is_problem: bool) -> Duration {
-        self.present_since.get(&(key, is_problem)).map_or(Duration::ZERO, |since| self.now - *since)
+    /// The time of the last check.
+    pub fn checked_at(&self) -> Instant {
+        self.now
+    }
+
+    /// For how long every check has had this aspect, in a finding of at least this severity.
+    pub fn present_for(&self, key: &Key, is_problem: bool) -> Duration {
+        let time = |key: &Key| {
+            self.present_since.get(key).map_or(Duration::ZERO, |since| self.now - *since)
+        };
+        if is_problem { time(key).min(time(&key.at(Aspect::IsProblem))) } else { time(key) }
+    }
+
+    /// The worst finding of the last check that has this key.
+    pub fn current(&self, key: &Key) -> Option<&Item> {
+        self.check.items.iter().find(|item| keys(item).contains(key))
     }
 
     /// The time since the finding has begun, with interruptions that are too short to end it.
@@ -150,7 +171,7 @@ impl History {
     }
 
     /// For how long the finding is known to be absent. Nothing is known of a machine that is down,
-    /// and the tasks of a service are not back during its outage.
+    /// and the tasks and requests of a service do not work during its outage.
     pub fn absent_for(&self, key: &Key) -> Duration {
         let has_topic = |kind: &String| {
             Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic
@@ -158,10 +179,16 @@ impl History {
         if self.check.truncated_kinds.iter().any(has_topic) {
             return Duration::ZERO;
         }
-        let seen_at =
-            |key: &Key| self.last_seen.get(key).map_or(self.started_at, |sighting| sighting.at);
-        let cause = if key.topic == Topic::Tasks { Topic::Outage } else { Topic::Machine };
-        self.now - seen_at(key).max(seen_at(&key.with(cause)))
+        let cause = match key.topic {
+            Topic::Machine => return self.now - self.seen_at(key),
+            Topic::Tasks | Topic::Requests => Topic::Outage,
+            _ => Topic::Machine,
+        };
+        self.now - self.seen_at(key).max(self.seen_at(&key.with(cause)))
+    }
+
+    fn seen_at(&self, key: &Key) -> Instant {
+        self.last_seen.get(key).map_or(self.started_at, |sighting| sighting.at)
     }
 
     pub fn has_ended(&self, key: &Key) -> bool {
@@ -173,8 +200,15 @@ impl History {
         match self.last_seen.get(key) {
             Some(sighting) if sighting.returns >= FLAPPING_RETURNS_MIN => FLAPPING_END_DELAY,
             _ if matches!(&key.topic, Topic::Other(kind) if kind == "backup") => BACKUP_END_DELAY,
-            _ => END_DELAY,
+            _ => self.confirmation_delay(key),
         }
+    }
+
+    /// For how long it is unknown whether an absent finding is really gone.
+    pub fn confirmation_delay(&self, key: &Key) -> Duration {
+        let follows_outage = key.topic == Topic::Requests
+            && self.seen_at(&key.with(Topic::Outage)) >= self.seen_at(key);
+        if follows_outage { REQUESTS_END_DELAY } else { END_DELAY }
     }
 
     /// Whether a finding has just appeared or disappeared.

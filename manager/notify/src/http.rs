@@ -4,17 +4,39 @@ use std::time::Duration;
 
 use reqwest::{Client, StatusCode, Url, header::RETRY_AFTER, redirect::Policy};
 use skep_ca::error_text::cause;
+use skep_proto::skep::RefusedRecipient;
 
-use crate::mail::{Mailer, is_mail};
+use crate::mail::{Mailer, is_mail, refusal_text};
 
-/// Shorter than the timeout of a command.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A lost heartbeat must leave time for the next one.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A receiver may act on a message before it answers, so each timeout can cause a copy.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3 * 60);
 
 pub struct Request {
     pub url: String,
     pub headers: Vec<(&'static str, String)>,
     /// `None` for a GET.
     pub body: Option<String>,
+    /// The addresses that get a mail. Empty for all those of the URL.
+    pub recipients: Vec<String>,
+}
+
+impl Request {
+    pub fn new(url: String, headers: Vec<(&'static str, String)>, body: Option<String>) -> Request {
+        Request { url, headers, body, recipients: Vec::new() }
+    }
+
+    /// The value of a header; empty if it is missing.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    }
+
+    /// How long an HTTP receiver may take to answer.
+    pub fn timeout(&self) -> Duration {
+        if self.body.is_some() { MESSAGE_TIMEOUT } else { HEARTBEAT_TIMEOUT }
+    }
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -25,11 +47,14 @@ pub enum SendError {
     Refused { status: StatusCode, retry_after: Option<Duration> },
     #[error("the mail server answered {code}; {advice}")]
     MailRefused { code: String, advice: &'static str },
+    #[error("{}", refusal_text(.0))]
+    RecipientsRefused(Vec<RefusedRecipient>),
 }
 
 #[async_trait::async_trait]
 pub trait Transport: Send + Sync {
-    async fn send(&self, request: Request) -> Result<(), SendError>;
+    /// Returns the recipients that a mail server has refused. The others have the message.
+    async fn send(&self, request: Request) -> Result<Vec<RefusedRecipient>, SendError>;
 }
 
 /// Sends by HTTP or SMTP, as the URL says.
@@ -37,17 +62,20 @@ pub struct Network;
 
 #[async_trait::async_trait]
 impl Transport for Network {
-    async fn send(&self, Request { url, headers, body }: Request) -> Result<(), SendError> {
-        if let Some(url) = Url::parse(&url).ok().filter(is_mail) {
+    async fn send(&self, request: Request) -> Result<Vec<RefusedRecipient>, SendError> {
+        if let Some(url) = Url::parse(&request.url).ok().filter(is_mail) {
             let mailer =
                 Mailer::new(&url).map_err(|error| SendError::Unreachable(error.to_string()))?;
-            let subject = headers.iter().find(|(name, _)| *name == "subject");
-            let subject = subject.map_or("", |(_, value)| value.as_str());
-            return mailer.send(subject, body.unwrap_or_default()).await;
+            return mailer.send(&request).await;
         }
+        let timeout = request.timeout();
+        let Request { url, headers, body, .. } = request;
         let failed = |error: reqwest::Error| SendError::Unreachable(cause(&error.without_url()));
-        let mut builder =
-            Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT).user_agent("skep");
+        let mut builder = Client::builder()
+            .redirect(Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(timeout)
+            .user_agent("skep");
         if url.starts_with("http:") {
             // It is in the local network, and the machine may have no CAs.
             builder = builder.no_proxy().tls_certs_only([]);
@@ -65,7 +93,7 @@ impl Transport for Network {
         }
         let response = request.send().await.map_err(failed)?;
         if response.status().is_success() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let seconds =
             response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());

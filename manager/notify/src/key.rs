@@ -1,5 +1,8 @@
-//! What identifies a finding across checks. Pure.
+//! What identifies a finding across checks, and how far it reaches. Pure.
 
+use std::collections::BTreeSet;
+
+use skep_diagnosis::Extent;
 use skep_proto::skep::NotificationItem as Item;
 
 /// The kinds of findings that are stages of one incident.
@@ -10,13 +13,15 @@ pub enum Topic {
     /// A service does not serve. It is apart from the service's other problems, because those
     /// may be left for months, and must not hide it.
     Outage,
+    /// Some requests to a service fail.
+    Requests,
     /// Some tasks of a service are missing, or keep failing.
     Tasks,
     Other(String),
 }
 
 impl Topic {
-    pub fn of(kind: &str, is_problem: bool) -> Topic {
+    pub fn of(kind: &str, is_outage: bool) -> Topic {
         match kind {
             "node-down"
             | "nodes-held"
@@ -24,7 +29,8 @@ impl Topic {
             | "engine-frozen"
             | "manager-unreachable"
             | "daemon-down" => Topic::Machine,
-            "service-replicas" | "site-down" if is_problem => Topic::Outage,
+            "service-replicas" | "site-down" if is_outage => Topic::Outage,
+            "site-down" => Topic::Requests,
             "service-replicas" | "service-failures" | "sticky-slots" => Topic::Tasks,
             other => Topic::Other(other.to_owned()),
         }
@@ -33,30 +39,96 @@ impl Topic {
 
 /// The topic of an item.
 pub fn topic(item: &Item) -> Topic {
-    Topic::of(&item.kind, item.is_problem)
+    let is_outage = if item.kind == "site-down" { item.is_down } else { item.is_problem };
+    Topic::of(&item.kind, is_outage)
+}
+
+/// One statement about a finding. Each begins and ends on its own, so a finding has become worse
+/// when it has an aspect that it did not have.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Aspect {
+    Exists,
+    IsProblem,
+    /// It has at least this level.
+    Level(u32),
+    /// It affects this part of its object.
+    Part(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
     pub topic: Topic,
+    /// Empty for a finding without objects.
     pub object_id: String,
+    pub aspect: Aspect,
 }
 
 impl Key {
-    pub fn new(item: &Item, object_id: &str) -> Key {
-        Key { topic: topic(item), object_id: object_id.to_owned() }
+    /// The key of a finding of another topic for the same object.
+    pub fn with(&self, topic: Topic) -> Key {
+        Key { topic, object_id: self.object_id.clone(), aspect: Aspect::Exists }
     }
 
-    /// The key of another topic for the same object.
-    pub fn with(&self, topic: Topic) -> Key {
-        Key { topic, object_id: self.object_id.clone() }
+    /// The key of another aspect of the same finding.
+    pub fn at(&self, aspect: Aspect) -> Key {
+        Key { topic: self.topic.clone(), object_id: self.object_id.clone(), aspect }
     }
 }
 
 /// One key for each object of the item.
 pub fn keys(item: &Item) -> Vec<Key> {
+    let key = |id: &str| Key { topic: topic(item), object_id: id.into(), aspect: Aspect::Exists };
     if item.object_ids.is_empty() {
-        return vec![Key::new(item, "")];
+        return vec![key("")];
     }
-    item.object_ids.iter().map(|id| Key::new(item, id)).collect()
+    item.object_ids.iter().map(|id| key(id)).collect()
+}
+
+/// The keys of all aspects that the item has for the object of `key`.
+pub fn aspects_of(item: &Item, key: &Key) -> BTreeSet<Key> {
+    let mut aspects = vec![Aspect::Exists];
+    aspects.extend(item.is_problem.then_some(Aspect::IsProblem));
+    aspects.extend((1..=level(item)).map(Aspect::Level));
+    // A service that is down has no part that works.
+    if key.topic != Topic::Outage {
+        let parts = item.parts.iter().filter(|part| part.object_id == key.object_id);
+        aspects.extend(parts.map(|part| Aspect::Part(part.name.clone())));
+    }
+    aspects.into_iter().map(|aspect| key.at(aspect)).collect()
+}
+
+/// The aspects whose end is an improvement. The part of a paused update is its version, and a
+/// service has only one update: the next one that fails takes its place.
+pub fn lasting_aspects(item: &Item, key: &Key) -> BTreeSet<Key> {
+    let mut aspects = aspects_of(item, key);
+    aspects.retain(|key| item.kind != "service-update" || !matches!(key.aspect, Aspect::Part(_)));
+    aspects
+}
+
+/// The keys of all aspects of the item.
+pub fn aspects(item: &Item) -> Vec<Key> {
+    keys(item).iter().flat_map(|key| aspects_of(item, key)).collect()
+}
+
+/// The stages of a machine's failure and of an outage are kinds of findings.
+fn level(item: &Item) -> u32 {
+    match (topic(item), item.kind.as_str()) {
+        (Topic::Machine, "node-down" | "nodes-held") => 2,
+        (Topic::Machine, "engine-stopped" | "engine-frozen")
+        | (Topic::Outage, "service-replicas") => 1,
+        (Topic::Machine | Topic::Outage, _) => 0,
+        _ => item.level.min(Extent::LEVEL_MAX),
+    }
+}
+
+/// The item with only the selected objects; `None` if there is none.
+pub fn select(item: &Item, is_selected: impl Fn(&Key) -> bool) -> Option<Item> {
+    let selected = keys(item).into_iter().filter(is_selected).map(|key| key.object_id);
+    let selected = BTreeSet::from_iter(selected);
+    (!selected.is_empty()).then(|| {
+        let mut item = item.clone();
+        item.object_ids.retain(|id| selected.contains(id));
+        item.parts.retain(|part| selected.contains(&part.object_id));
+        item
+    })
 }

@@ -1,45 +1,62 @@
 //! Notifications: the leader posts findings when they begin and end.
 //!
 //! Pure code: `key` identifies a finding, `history` knows for how long it has been there, `compose`
-//! and `causes` decide what a receiver is told, and `text` and `format` write it. The leader runs
-//! two loops: `reporting` puts messages into the stored outboxes, and `delivery` empties them. Only
-//! `http` and `mail` reach outside the swarm.
+//! decides with `news`, `ends`, `past_outages` and `causes` what a receiver is told, and `text` and
+//! `format` write it. The leader runs two loops: `reporting` puts messages into the stored outboxes,
+//! and `delivery` empties them. Every manager runs the loop of `leader_gap`. Only `http` and `mail`
+//! reach outside the swarm.
 
 #![forbid(unsafe_code)]
 
 mod causes;
 mod compose;
 mod delivery;
+mod endings;
+mod ends;
 mod format;
 mod history;
 mod http;
 mod key;
+mod leader_gap;
 mod mail;
+mod news;
+mod past_outages;
 mod receivers;
 mod reporting;
 mod service;
+mod steady_clock;
 #[cfg(test)]
 mod tests;
 mod text;
 
-use std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use skep_ca::Clock;
+use skep_proto::skep::LeaderGap;
 use skep_raft_group::RaftGroup;
 use skep_store::Store;
 
-pub use self::{history::Check, reporting::Checker};
+use self::steady_clock::SteadyClock;
+pub use self::{
+    history::Check,
+    leader_gap::LastSeenFile,
+    mail::refusal_text,
+    past_outages::{PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN},
+    reporting::Checker,
+    text::period,
+};
 
 /// The loops, and the service `skep.v1.Notifications`. Cheap to clone.
 #[derive(Clone)]
 pub struct Notifier {
     store: Store,
     group: Arc<dyn RaftGroup>,
-    clock: Clock,
+    clock: SteadyClock,
     transport: Arc<dyn http::Transport>,
     /// By the name of the receiver.
     outcomes: Arc<Mutex<BTreeMap<String, delivery::Outcome>>>,
+    leader_gap: Arc<Mutex<Option<LeaderGap>>>,
 }
 
 impl Notifier {
@@ -47,9 +64,10 @@ impl Notifier {
         Notifier {
             store,
             group,
-            clock,
+            clock: SteadyClock::new(clock),
             transport: Arc::new(http::Network),
             outcomes: Arc::default(),
+            leader_gap: Arc::default(),
         }
     }
 
@@ -61,6 +79,6 @@ impl Notifier {
 
     /// The time in Unix seconds.
     fn now(&self) -> i64 {
-        self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed()
+        self.clock.now()
     }
 }

@@ -1,6 +1,6 @@
 //! The stored receivers.
 
-use skep_proto::skep::NotificationReceiver as Receiver;
+use skep_proto::skep::{NotificationFormat, NotificationReceiver as Receiver};
 use skep_resources::{RecordError, Typed as _};
 use skep_store::{Event, Kind, Selector, Store, UpdateError};
 
@@ -11,6 +11,11 @@ pub fn watch(store: &Store) -> (Vec<Receiver>, impl Future<Output = ()> + use<>)
         while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(is_of_receiver)) {}
     };
     (skep_resources::list(&view, &[]).flatten().collect(), changed)
+}
+
+/// Whether the receiver gets messages, and not only heartbeats.
+pub fn gets_messages(receiver: &Receiver) -> bool {
+    receiver.format() != NotificationFormat::Heartbeat
 }
 
 fn is_of_receiver(event: &Event) -> bool {

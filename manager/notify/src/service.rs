@@ -1,5 +1,7 @@
 //! `skep.v1.Notifications`.
 
+use std::time::Duration;
+
 use reqwest::Url;
 use skep_proto::skep::{
     AddReceiverRequest, ListReceiversRequest, ListReceiversResponse, Notification,
@@ -7,16 +9,21 @@ use skep_proto::skep::{
     ReceiverSummary, notifications_server::Notifications,
 };
 use skep_store::{Tables, Tx, UpdateError, View};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::{
     Notifier,
-    mail::{Mailer, is_mail},
+    http::SendError,
+    mail::{Mailer, is_mail, refusal_text},
+    receivers,
 };
 
 const RECEIVERS_MAX: usize = 20;
 const NAME_BYTES_MAX: usize = 64;
 const URL_BYTES_MAX: usize = 2048;
+/// Shorter than the timeouts of a command and of the dashboard.
+const TEST_TIMEOUT: Duration = Duration::from_secs(18);
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -52,8 +59,23 @@ impl Notifications for Notifier {
     async fn test_receiver(&self, request: Request<ReceiverRequest>) -> Reply<ReceiverSummary> {
         let receiver = find(&*self.current().await?, &request.get_ref().name)?;
         let message = Notification { created_at: self.now(), ..Default::default() };
-        self.send(&receiver, &message).await.map_err(failed)?;
-        Ok(Response::new(self.summary(&receiver)))
+        let sent = timeout(TEST_TIMEOUT, self.send(&receiver, &message, &[])).await;
+        let late = |_| {
+            let seconds = TEST_TIMEOUT.as_secs();
+            failed(format!(
+                "the receiver has not answered within {seconds} s; the test may still arrive"
+            ))
+        };
+        let refused = sent.map_err(late)?.map_err(failed)?;
+        if refused != receiver.refused {
+            let record = |stored: &mut Receiver| stored.refused.clone_from(&refused);
+            receivers::modify(&self.store, &receiver, record).await.map_err(failed)?;
+        }
+        if !refused.is_empty() {
+            let error = SendError::RecipientsRefused(refused);
+            return Err(failed(format!("{error}; the other recipients got the test")));
+        }
+        Ok(Response::new(self.summary(&Receiver { refused, ..receiver })))
     }
 
     async fn remove_receiver(&self, request: Request<ReceiverRequest>) -> Reply<ReceiverSummary> {
@@ -97,7 +119,9 @@ impl Notifier {
             problems_only: receiver.problems_only,
             queued: receiver.outbox.len() as u32,
             delivered_at: outcome.delivered_at,
-            error: outcome.error.map(|error| error.to_string()).unwrap_or_default(),
+            error: outcome
+                .error
+                .map_or_else(|| refusal_text(&receiver.refused), |error| error.to_string()),
         }
     }
 }

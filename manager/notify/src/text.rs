@@ -10,7 +10,11 @@ use skep_proto::{
     skep::{Notification, NotificationItem as Item},
 };
 
-use crate::key::{Topic, topic};
+use crate::{
+    endings::ending,
+    key::{Topic, topic},
+    past_outages::{SERVICE_WAS_DOWN, is_past_outage},
+};
 
 /// Slack allows 150 characters, with the receiver's title.
 const HEADLINE_BYTES_MAX: usize = 80;
@@ -18,6 +22,11 @@ const LINE_BYTES_MAX: usize = 400;
 /// With the names, a message fits the 2,000 characters of Discord.
 const BEGAN_BYTES_MAX: usize = 900;
 const ENDED_BYTES_MAX: usize = 300;
+const REMAINS_BYTES_MAX: usize = 200;
+/// The impact of failed changes and their log lines take at most this much of the room.
+const EVIDENCE_BYTES_MAX: usize = 500;
+const EVIDENCE_LINE_BYTES_MAX: usize = 240;
+const LOG_LINE_BYTES_MAX: usize = 200;
 /// Longer lists have only one line for each object.
 const DETAILED_MAX: usize = 3;
 /// An older message says when it was true.
@@ -40,8 +49,16 @@ pub fn headline(message: &Notification, now: i64) -> String {
             let more = if is_cut && down.len() == message.began.len() { " and others" } else { "" };
             format!("{} {verb} down", listed(subjects, 40, more))
         }
+        (Some(worst), _) if is_past_outage(worst) => past_summary(worst, message),
         (Some(worst), _) => summary(worst),
-        (None, Some(_)) => ended_lines(message).into_iter().next().unwrap_or_default(),
+        (None, Some(_)) => {
+            let line = ended_lines(message).into_iter().next().unwrap_or_default();
+            if remains(message).is_some() {
+                line.replacen("Resolved", "Partly resolved", 1)
+            } else {
+                line
+            }
+        }
     };
     let headline = match age {
         Some(age) => format!("{age} ago: {headline}"),
@@ -70,6 +87,8 @@ pub fn text(message: &Notification, now: i64, names_bytes_max: usize) -> String 
         }
         lines.push(line);
     }
+    let open = remains(message).map(|what| format!("Still open: {}", inert(what)));
+    lines.extend(open.map(|line| cut(&line, REMAINS_BYTES_MAX)));
     lines.join("\n")
 }
 
@@ -79,8 +98,18 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
     let is_named_only = |item: &Item| has_machine && !item.is_problem && !item.subject.is_empty();
     let shown = groups.iter().filter(|group| !is_named_only(group[0])).count();
     let (mut lines, mut others, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut evidence = evidence_lines(message);
+    evidence.retain(|line| {
+        let fits = bytes + line.len() < EVIDENCE_BYTES_MAX;
+        bytes += if fits { line.len() + 1 } else { 0 };
+        fits
+    });
     for group in &groups {
-        let label = if group[0].is_problem { "Problem" } else { "Warning" };
+        let label = match group[0] {
+            item if item.ended_at != 0 => "Past problem",
+            item if item.is_problem => "Problem",
+            _ => "Warning",
+        };
         let mut block = vec![format!("{label}: {}", group[0].what)];
         if shown <= DETAILED_MAX || is_machine(group[0]) {
             block.extend(group[1..].iter().map(|item| format!("  Also: {}", item.what)));
@@ -89,7 +118,8 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
         }
         for (index, line) in block.iter().enumerate() {
             let line = cut(&inert(line), LINE_BYTES_MAX);
-            if !is_named_only(group[0]) && bytes + line.len() < BEGAN_BYTES_MAX {
+            let fits = lines.is_empty() || bytes + line.len() < BEGAN_BYTES_MAX;
+            if !is_named_only(group[0]) && fits {
                 bytes += line.len() + 1;
                 lines.push(line);
             } else if index == 0 {
@@ -98,6 +128,7 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
             }
         }
     }
+    lines.extend(evidence);
     if !others.is_empty() || message.began.len() < message.began_count as usize {
         let subjects = others.iter().map(|item| &item.subject).chain(&message.unlisted_subjects);
         lines.push(match listed(subjects, names_bytes_max, "").as_str() {
@@ -108,29 +139,62 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
     lines
 }
 
+/// Whether the services of failed changes still work, and what their tasks have logged. One failure
+/// is often several items.
+fn evidence_lines(message: &Notification) -> Vec<String> {
+    let mut lines = Vec::new();
+    for item in &message.began {
+        let log_line =
+            (!item.log_line.is_empty()).then(|| format!("Last log line: {}", item.log_line));
+        let impact = Some(item.impact.clone()).filter(|impact| !impact.is_empty());
+        for line in impact.into_iter().chain(log_line) {
+            let line = cut(&inert(&line), EVIDENCE_LINE_BYTES_MAX);
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+    }
+    lines
+}
+
 /// One line for each object. A machine that is back has one line for all.
 fn ended_lines(message: &Notification) -> Vec<String> {
-    let line = |item: &Item| {
-        let state = if item.is_down {
-            format!("{} {} down", item.subject, verb(item.object_ids.len() > 1, true))
-        } else {
-            summary(item)
-        };
-        if item.began_at == 0 || item.ended_at < item.began_at {
-            return format!("Resolved: {state}");
-        }
-        format!("Resolved after {}: {state}", duration(item.ended_at - item.began_at))
-    };
     let machine = message.ended.iter().find(|item| is_machine(item) && item.is_down);
     let Some(machine) = machine else {
-        return by_object(&message.ended).iter().map(|group| line(group[0])).collect();
+        return by_object(&message.ended).iter().map(|group| ended_line(group[0])).collect();
     };
-    let others = message.ended.iter().map(|item| &item.subject);
+    let others = message.ended.iter().filter(|item| !item.is_improvement).map(|item| &item.subject);
     let more = if message.ended.len() < message.ended_count as usize { " and others" } else { "" };
     vec![match listed(others.filter(|name| **name != machine.subject), 150, more).as_str() {
-        "" => line(machine),
-        names => format!("{}; also resolved: {names}", line(machine)),
+        "" => ended_line(machine),
+        names => format!("{}; also resolved: {names}", ended_line(machine)),
     }]
+}
+
+fn ended_line(item: &Item) -> String {
+    // These findings outlast the outage that they belong to, or come without one.
+    let is_timed = !["service-failures", "service-update"].contains(&item.kind.as_str());
+    let after = if is_timed && item.began_at != 0 && item.began_at <= item.ended_at {
+        format!(" after {}", duration(item.ended_at - item.began_at))
+    } else {
+        String::new()
+    };
+    let (subject, is_partial) = (&item.subject, item.is_improvement && item.parts.is_empty());
+    match subject.as_str() {
+        _ if item.is_down => {
+            format!("Resolved{after}: {subject} {} down", verb(item.object_ids.len() > 1, true))
+        }
+        "" if is_partial => format!("Improved{after}: {}", item.kind),
+        _ if is_partial => format!("Improved{after}: {subject}"),
+        "" => format!("Resolved{after}: {}", ending(&item.kind)),
+        _ => format!("Resolved{after}: {subject}: {}", ending(&item.kind)),
+    }
+}
+
+/// What is still wrong with the objects of the ended items, unless the message has it as news.
+fn remains(message: &Notification) -> Option<&String> {
+    let is_news = |text: &String| message.began.iter().any(|item| item.what == *text);
+    message.ended.iter().map(|item| &item.remains).find(|text| !text.is_empty() && !is_news(text))
 }
 
 /// The items of each object, in their order.
@@ -157,6 +221,47 @@ fn summary(item: &Item) -> String {
         ("", title) => title.to_owned(),
         (subject, title) => format!("{subject}: {title}"),
     }
+}
+
+/// The headline of a message that begins with an outage that is over.
+fn past_summary(first: &Item, message: &Notification) -> String {
+    let outages = Vec::from_iter(message.began.iter().filter(|item| is_past_outage(item)));
+    let subjects = listed(outages.iter().map(|item| &item.subject), 40, "");
+    let is_plural =
+        outages.len() > 1 || first.kind == SERVICE_WAS_DOWN && first.object_ids.len() > 1;
+    let state = format!("{subjects} {} down", verb(is_plural, true));
+    match first.ended_at - first.began_at {
+        seconds if seconds > 0 && outages.len() == 1 => {
+            format!("{state} for about {}", duration(seconds))
+        }
+        _ => state,
+    }
+}
+
+/// From when until when something lasted, for times in Unix seconds that are approximate.
+pub fn period(began_at: i64, ended_at: i64) -> String {
+    let [began, ended] = [began_at, ended_at].map(|seconds| {
+        let text = Timestamp { seconds, nanos: 0 }.to_string();
+        text.trim_end_matches('Z').replace('T', " ")
+    });
+    if began_at >= ended_at {
+        return format!("for an unknown time, until about {ended} UTC");
+    }
+    let is_same_day = began.split(' ').next() == ended.split(' ').next();
+    let until = ended.split_once(' ').filter(|_| is_same_day).map_or(&*ended, |(_, time)| time);
+    format!("from about {began} until {until} UTC")
+}
+
+/// A line of a task's log as short, plain text, without the sequences that set colours.
+pub fn log_line(raw: &str) -> String {
+    let mut pieces = raw.split("\u{1b}[");
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        plain.push_str(
+            piece.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, rest)| rest),
+        );
+    }
+    cut(plain.replace(char::is_control, " ").trim(), LOG_LINE_BYTES_MAX)
 }
 
 fn verb(is_plural: bool, is_past: bool) -> &'static str {

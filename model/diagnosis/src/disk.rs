@@ -14,6 +14,8 @@ use crate::{Action, Finding, Id, Severity, title};
 /// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when
 /// it cannot write.
 const FREE_BYTES_MIN: u64 = 256 << 20;
+/// With less free space than this, a disk counts as full.
+pub const FREE_BYTES_FULL: u64 = 16 << 20;
 /// The free space that a swarm with 100,000 tasks needs.
 const FREE_BYTES_ENOUGH: u64 = 2 << 30;
 /// Writes that are timed; their median counts.
@@ -63,6 +65,7 @@ pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> 
                 what,
                 "Free disk space: 2 GiB are enough for a large swarm.",
             )
+            .level(u32::from(free < FREE_BYTES_FULL))
         }
         Ok(_) => return None,
     };

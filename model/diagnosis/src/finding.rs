@@ -35,6 +35,23 @@ pub struct Finding {
     pub objects: Vec<Object>,
     /// What to do about it.
     pub remedy: Remedy,
+    /// How far it reaches. Only notifications read it, so it is not sent to clients.
+    pub extent: Extent,
+}
+
+/// How far a finding reaches beyond what its objects and its severity say. A finding whose extent
+/// grows is sent to the receivers of notifications again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// How bad it is, from 0 to [`Extent::LEVEL_MAX`].
+    pub level: u32,
+    /// The names of what it affects within its objects, such as the host names of a service.
+    pub parts: Vec<String>,
+}
+
+impl Extent {
+    /// The highest level. Each level can cause a message.
+    pub const LEVEL_MAX: u32 = 10;
 }
 
 impl Finding {
@@ -47,7 +64,8 @@ impl Finding {
         advice: impl Into<String>,
     ) -> Finding {
         let remedy = Remedy { text: advice.into(), actions: Vec::new() };
-        Finding { id, severity, title, detail: detail.into(), objects: Vec::new(), remedy }
+        let extent = Extent::default();
+        Finding { id, severity, title, detail: detail.into(), objects: Vec::new(), remedy, extent }
     }
 
     /// Creates the finding of a check that found nothing wrong.
@@ -66,6 +84,20 @@ impl Finding {
     #[must_use]
     pub fn objects(mut self, objects: impl IntoIterator<Item = Object>) -> Finding {
         self.objects.extend(objects);
+        self
+    }
+
+    /// Sets the level of the extent.
+    #[must_use]
+    pub fn level(mut self, level: u32) -> Finding {
+        self.extent.level = level.min(Extent::LEVEL_MAX);
+        self
+    }
+
+    /// Adds parts to the extent.
+    #[must_use]
+    pub fn parts(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Finding {
+        self.extent.parts.extend(names.into_iter().map(Into::into));
         self
     }
 

@@ -2,7 +2,7 @@
 
 use skep_proto::skep::{DiagnosisAction, DiagnosisFinding, DiagnosisObject, DiagnosisSeverity};
 
-use crate::{Action, Command, Finding, Id, Object, ObjectKind, Remedy, Severity, Title};
+use crate::{Action, Command, Extent, Finding, Id, Object, ObjectKind, Remedy, Severity, Title};
 
 impl From<Finding> for DiagnosisFinding {
     fn from(finding: Finding) -> DiagnosisFinding {
@@ -54,7 +54,8 @@ impl From<DiagnosisFinding> for Finding {
             )
         };
         let remedy = Remedy { text: finding.advice, actions };
-        Finding { id, severity, title, detail: finding.what, objects, remedy }
+        let extent = Extent::default();
+        Finding { id, severity, title, detail: finding.what, objects, remedy, extent }
     }
 }
 

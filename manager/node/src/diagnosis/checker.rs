@@ -6,10 +6,12 @@ use skep_notify::{Check, Checker};
 use skep_proto::skep::DiagnosisManager;
 use tokio::time::{Instant, sleep_until};
 
-use super::{DiagnosisService, collect::collect};
+use super::{DiagnosisService, collect::collect, last_log_line};
 
 /// A report writes to the manager's disk, so a quiet swarm is asked only this often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// A new leader asks in each check for this long, until the managers report the time without one.
+const START_PERIOD: Duration = Duration::from_secs(90);
 /// A check reads all tasks. The next one comes after at least this many times its duration.
 const DELAY_FACTOR: u32 = 10;
 
@@ -18,6 +20,7 @@ struct RepeatedDiagnosis {
     managers: Vec<DiagnosisManager>,
     /// Which members were reachable at the time of those reports.
     reachable: Vec<bool>,
+    started_at: Instant,
     reports_due: Instant,
     check_due: Instant,
 }
@@ -29,6 +32,7 @@ impl DiagnosisService {
             service: self.clone(),
             managers: Vec::new(),
             reachable: Vec::new(),
+            started_at: now,
             reports_due: now,
             check_due: now,
         }
@@ -41,7 +45,8 @@ impl Checker for RepeatedDiagnosis {
         let reporter = &self.service.reporter;
         let members = reporter.manager.as_ref()?.raft.status().members;
         let reachable = Vec::from_iter(members.iter().map(|member| member.reachable));
-        if is_changing || reachable != self.reachable || Instant::now() >= self.reports_due {
+        let is_due = Instant::now() >= self.reports_due || self.started_at.elapsed() < START_PERIOD;
+        if is_changing || is_due || reachable != self.reachable {
             self.managers = collect(reporter, &Default::default()).await;
             (self.reachable, self.reports_due) = (reachable, Instant::now() + REPORT_INTERVAL);
         }
@@ -50,5 +55,9 @@ impl Checker for RepeatedDiagnosis {
             self.service.decide(self.managers.clone(), skep_findings::for_notifications).await;
         self.check_due = began + (DELAY_FACTOR * began.elapsed()).min(REPORT_INTERVAL);
         check.ok()?
+    }
+
+    async fn last_log_line(&self, task_id: &str) -> Option<String> {
+        last_log_line::fetch(self.service.reporter.manager.as_ref()?, task_id).await
     }
 }

@@ -11,6 +11,7 @@
 mod checker;
 mod collect;
 mod connections;
+mod last_log_line;
 mod report;
 mod service;
 

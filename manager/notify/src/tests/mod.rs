@@ -1,7 +1,12 @@
 //! Both loops and the service with the real store, in virtual time.
 
 mod causes;
+mod extent;
+mod failed_changes;
+mod mail;
+mod past_outages;
 mod world;
+mod wrong_date;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_proto::skep::{NotificationFormat as Format, NotificationItem as Item};
@@ -71,7 +76,7 @@ async fn flickers_and_deployments_are_not_reported_and_flapping_only_at_first() 
     }
     assert_eq!(world.field("text").len(), 5);
     pass(900).await;
-    assert_eq!(world.lines()[5..], ["Resolved: node-down c"]);
+    assert_eq!(world.lines()[5..], ["Resolved: c: the node is no longer down"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,12 +111,14 @@ async fn objects_end_on_their_own_warnings_escalate_and_failures_have_no_end() {
         world.lines(),
         [
             "Problem: node-down a b",
-            "Resolved: only for a: node-down a b",
-            "Resolved: node-down a b",
+            "Resolved: a: the node is no longer down",
+            "Resolved: b: the node is no longer down",
             "Warning: node-disk c",
             "Problem: node-disk c",
             "Problem: deployment-failed new",
-            "Resolved: node-disk c",
+            "Improved after 55 s: c",
+            "Still open: node-disk c",
+            "Resolved: c: Docker's disk is no longer nearly full",
         ]
     );
 }
@@ -127,7 +134,7 @@ async fn a_failing_receiver_is_retried_with_backoff_and_delays_no_heartbeat() {
     assert!((55..70).contains(&world.outside().refusals));
     world.outside().is_down = false;
     pass(61).await;
-    assert_eq!(world.lines(), ["Problem: node-down a", "Resolved: node-down a"]);
+    assert_eq!(world.lines(), ["Problem: node-down a", "Resolved: a: the node is no longer down"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,7 +182,10 @@ async fn the_receiver_learns_the_truth_through_elections_and_outages() {
         let told = world.lines().join("\n");
         for item in &all {
             let mut is_open = false;
-            for line in told.lines().filter(|line| line.ends_with(&item.what)) {
+            let end = format!("Resolved: {}:", item.subject);
+            for line in
+                told.lines().filter(|line| line.ends_with(&item.what) || line.starts_with(&end))
+            {
                 assert_eq!(line.starts_with("Resolved"), is_open, "seed {seed}: {told}");
                 is_open = !is_open;
             }

@@ -1,6 +1,8 @@
 //! A leader with findings that the test sets, and a receiver in memory.
 
 use std::{
+    collections::BTreeMap,
+    path::Path,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -10,8 +12,8 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use serde_json::Value;
 use skep_ca::Clock;
 use skep_proto::skep::{
-    AddReceiverRequest, NotificationFormat as Format, NotificationItem,
-    notifications_server::Notifications as _,
+    AddReceiverRequest, NotificationFormat as Format, NotificationItem, ReceiverRequest,
+    ReceiverSummary, RefusedRecipient, notifications_server::Notifications as _,
 };
 use skep_raft_group::testing::TestGroup;
 use skep_store::{
@@ -24,7 +26,7 @@ use tokio::{
 };
 
 use crate::{
-    Check, Checker, Notifier,
+    Check, Checker, LastSeenFile, Notifier,
     http::{Request, SendError, Transport},
 };
 
@@ -35,11 +37,22 @@ pub struct Outside {
     pub answer_seconds: u64,
     pub refusals: u32,
     pub heartbeats: u32,
-    messages: Vec<Value>,
+    /// By how many seconds the date is ahead.
+    pub skew_seconds: u64,
+    /// The last log line of each task; `None` if its node does not answer.
+    pub log_line: Option<String>,
+    /// The reply code of the mail server for each address that it refuses.
+    pub mail_codes: BTreeMap<&'static str, &'static str>,
+    pub mail_seconds: u64,
+    /// The recipient, the ID and the text of each delivered mail.
+    pub mails: Vec<[String; 3]>,
+    pub messages: Vec<Value>,
 }
 
 pub struct World {
-    notifier: Notifier,
+    pub notifier: Notifier,
+    pub group: Arc<TestGroup>,
+    clock: Clock,
     outside: Arc<Mutex<Outside>>,
     leader: JoinSet<()>,
     _solo: Solo,
@@ -54,14 +67,22 @@ pub async fn pass(seconds: u64) {
 impl World {
     pub async fn new() -> World {
         let began = Instant::now();
+        let outside = Arc::<Mutex<Outside>>::default();
         let now = move || UNIX_EPOCH + Duration::from_secs(1000) + began.elapsed();
-        let (store, outside) =
-            (Store::new(Arc::new(now), StdRng::seed_from_u64(1)), Arc::<Mutex<Outside>>::default());
-        let mut notifier =
-            Notifier::new(store.clone(), Arc::new(TestGroup::of(&["a"])), Clock::from_fn(now));
+        let store = Store::new(Arc::new(now), StdRng::seed_from_u64(1));
+        let skewed = outside.clone();
+        let clock = Clock::from_fn(move || now() + Duration::from_secs(skewed.lock().skew_seconds));
+        let group = Arc::new(TestGroup::of(&["a"]));
+        let mut notifier = Notifier::new(store.clone(), group.clone(), clock.clone());
         notifier.transport = outside.clone();
-        let mut world =
-            World { notifier, outside, leader: JoinSet::new(), _solo: lead_alone(&store) };
+        let mut world = World {
+            notifier,
+            group,
+            clock,
+            outside,
+            leader: JoinSet::new(),
+            _solo: lead_alone(&store),
+        };
         world.elect();
         world.add("chat", Format::Json).await;
         world
@@ -73,10 +94,48 @@ impl World {
         self.leader.spawn(self.notifier.clone().run(self.outside.clone()));
     }
 
+    /// Ends the process for this long, and starts one whose machine has this boot.
+    pub async fn restart(&mut self, seconds: u64, state_dir: &Path, boot: &str) {
+        self.leader.abort_all();
+        pass(seconds).await;
+        self.notifier =
+            Notifier::new(self.notifier.store.clone(), self.group.clone(), self.clock.clone());
+        self.notifier.transport = self.outside.clone();
+        self.elect();
+        let file = LastSeenFile::of_boot(state_dir, boot.to_owned());
+        self.leader.spawn(self.notifier.clone().watch_leader(file));
+    }
+
     pub async fn add(&self, name: &str, format: Format) {
+        self.add_url(name, format, "http://receiver.test").await;
+    }
+
+    /// Adds the receiver "mail", with the recipients ann and bob.
+    pub async fn add_mail(&self) {
+        self.add_url("mail", Format::Email, "smtp://a.test?to=ann@a.test,bob@a.test").await;
+    }
+
+    pub async fn remove(&self, name: &str) {
+        let request = tonic::Request::new(ReceiverRequest { name: name.into() });
+        self.notifier.remove_receiver(request).await.unwrap();
+    }
+
+    pub async fn summary(&self, name: &str) -> ReceiverSummary {
+        let listed = self.notifier.list_receivers(tonic::Request::new(Default::default())).await;
+        listed.unwrap().into_inner().receivers.into_iter().find(|at| at.name == name).unwrap()
+    }
+
+    /// The last line of each mail that this recipient has.
+    pub fn mails(&self, recipient: &str) -> Vec<String> {
+        let outside = self.outside();
+        let mails = outside.mails.iter().filter(|[to, ..]| to.starts_with(recipient));
+        mails.map(|[.., text]| text.lines().last().unwrap().to_owned()).collect()
+    }
+
+    async fn add_url(&self, name: &str, format: Format, url: &str) {
         let request = AddReceiverRequest {
             name: name.into(),
-            url: "http://receiver.test".into(),
+            url: url.into(),
             format: format.into(),
             title: "Skep".into(),
             problems_only: false,
@@ -129,11 +188,24 @@ impl Checker for Arc<Mutex<Outside>> {
     async fn check(&mut self, _: bool) -> Option<Check> {
         Some(self.lock().check.clone())
     }
+
+    async fn last_log_line(&self, _: &str) -> Option<String> {
+        let line = self.lock().log_line.clone();
+        if line.is_none() {
+            std::future::pending::<()>().await;
+        }
+        line
+    }
 }
 
 #[async_trait::async_trait]
 impl Transport for Mutex<Outside> {
-    async fn send(&self, request: Request) -> Result<(), SendError> {
+    async fn send(&self, request: Request) -> Result<Vec<RefusedRecipient>, SendError> {
+        if request.url.starts_with("smtp:") {
+            let (refused, seconds) = self.lock().receive_mail(&request);
+            sleep(Duration::from_secs(seconds)).await;
+            return Ok(refused);
+        }
         let seconds = self.lock().answer_seconds;
         if seconds > 0 {
             sleep(Duration::from_secs(seconds)).await;
@@ -147,6 +219,25 @@ impl Transport for Mutex<Outside> {
             }
             Some(body) => outside.messages.push(serde_json::from_str(&body).unwrap()),
         }
-        Ok(())
+        Ok(Vec::new())
+    }
+}
+
+impl Outside {
+    /// Also returns how long the server takes.
+    fn receive_mail(&mut self, request: &Request) -> (Vec<RefusedRecipient>, u64) {
+        let mut recipients = crate::mail::recipients(&request.url);
+        recipients.retain(|to| request.recipients.is_empty() || request.recipients.contains(to));
+        let mut refused = Vec::new();
+        for address in recipients {
+            if let Some(&code) = self.mail_codes.get(address.as_str()) {
+                let is_temporary = code.starts_with('4');
+                refused.push(RefusedRecipient { address, code: code.into(), is_temporary });
+            } else {
+                let text = request.body.clone().unwrap();
+                self.mails.push([address, request.header("message-id").to_owned(), text]);
+            }
+        }
+        (refused, self.mail_seconds)
     }
 }

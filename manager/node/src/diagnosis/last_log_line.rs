@@ -1,0 +1,104 @@
+//! The last line of a task's log, for a notification.
+
+use futures::StreamExt as _;
+use skep_proto::swarmkit::{
+    LogSelector, LogSubscriptionOptions, Secret, SubscribeLogsRequest, Task,
+    logs_server::Logs as _, task_spec::Runtime,
+};
+use skep_store::Tables;
+use tonic::Request;
+
+use super::report::ManagerParts;
+
+/// The last five lines, in SwarmKit's notation. The very last ones may be empty.
+const TAIL: i64 = -6;
+/// Nodes of other programs may ignore the tail.
+const MESSAGES_MAX: usize = 100;
+/// The values of variables whose names contain one of these are hidden.
+const SECRET_NAMES: [&str; 6] = ["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
+/// A shorter value, such as "true", is also a part of ordinary lines.
+const SECRET_BYTES_MIN: usize = 5;
+const HIDDEN: &str = "[hidden]";
+
+/// The last line that is not empty, without the secrets that the swarm knows. Safe to drop.
+pub async fn fetch(manager: &ManagerParts, task_id: &str) -> Option<String> {
+    let request = SubscribeLogsRequest {
+        selector: Some(LogSelector { task_ids: vec![task_id.to_owned()], ..Default::default() }),
+        options: Some(LogSubscriptionOptions { tail: TAIL, ..Default::default() }),
+    };
+    let reply = manager.services.logs.subscribe_logs(Request::new(request)).await.ok()?;
+    let mut batches = reply.into_inner().take(MESSAGES_MAX);
+    let mut last = None;
+    while let Some(batch) = batches.next().await {
+        for message in batch.ok()?.messages {
+            let text = String::from_utf8_lossy(&message.data);
+            let line = text.lines().rfind(|line| !line.trim().is_empty());
+            last = line.map(str::to_owned).or(last);
+        }
+    }
+    let view = manager.store.view();
+    let task = view.get_text::<Task>(task_id)?;
+    Some(without_secrets(&last?, secret_values(&view, task)))
+}
+
+/// The lines of the task's secrets, and the values of its variables that look like secrets.
+fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
+    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let Some(Runtime::Container(container)) = runtime else { return Vec::new() };
+    let mut values = Vec::new();
+    for reference in &container.secrets {
+        let spec = tables.get_text::<Secret>(&reference.secret_id).and_then(|at| at.spec.as_ref());
+        let text = spec.map(|spec| String::from_utf8_lossy(&spec.data)).unwrap_or_default();
+        values.extend(text.lines().map(|line| line.trim().to_owned()));
+    }
+    for (name, value) in container.env.iter().filter_map(|variable| variable.split_once('=')) {
+        if SECRET_NAMES.iter().any(|part| name.to_uppercase().contains(part)) {
+            values.push(value.to_owned());
+        }
+    }
+    values
+}
+
+/// The line without these values, and without the credentials in URLs.
+fn without_secrets(line: &str, mut values: Vec<String>) -> String {
+    values.retain(|value| value.len() >= SECRET_BYTES_MIN);
+    // One value may contain another.
+    values.sort_by_key(|value| std::cmp::Reverse(value.len()));
+    let line = values.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
+    let word = |word: &str| match (word.find("://"), word.rfind('@')) {
+        (Some(scheme), Some(at)) if scheme < at => {
+            format!("{}://{HIDDEN}{}", &word[..scheme], &word[at..])
+        }
+        _ => word.to_owned(),
+    };
+    Vec::from_iter(line.split(' ').map(word)).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{ContainerSpec, SecretReference, SecretSpec, TaskSpec};
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_log_line_has_no_secret_that_the_swarm_knows() {
+        let store = Store::system();
+        let _solo = lead_alone(&store);
+        let spec = Some(SecretSpec { data: "hunter2\n".into(), ..Default::default() });
+        let secret = Secret { id: "s1".into(), spec, ..Default::default() };
+        store.update(|tx| tx.create(secret)).await.unwrap();
+        let container = ContainerSpec {
+            secrets: vec![SecretReference { secret_id: "s1".into(), ..Default::default() }],
+            env: vec!["api_key=abc123".into(), "MODE=production".into(), "USE_AUTH=true".into()],
+            ..Default::default()
+        };
+        let spec = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
+        let task = Task { spec: Some(spec.into()), ..Default::default() };
+        let line = "production true: hunter2, abc123 and pg://app:p@ss@db/shop are wrong";
+        assert_eq!(
+            without_secrets(line, secret_values(&store.view(), &task)),
+            "production true: [hidden], [hidden] and pg://[hidden]@db/shop are wrong"
+        );
+    }
+}

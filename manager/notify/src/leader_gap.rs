@@ -1,0 +1,136 @@
+//! Finds out from when until when this manager did not run, or knew no leader.
+//!
+//! While it knows a leader, it sets the modification time of a small file once a minute. The file
+//! names the boot of the machine. Nothing is written in a swarm without receivers.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use skep_proto::skep::LeaderGap;
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+
+use crate::{Notifier, receivers, steady_clock::before};
+
+const FILE_NAME: &str = "last-seen";
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
+/// A shorter time without a leader is an election.
+const GAP_MIN: Duration = Duration::from_secs(20);
+/// After a gap, the nodes report their tasks and NTP corrects the date within this time. Until
+/// then the gap is not shown, and the file keeps its beginning for the next process.
+const SETTLE_DELAY: Duration = Duration::from_secs(45);
+
+/// The file in which a manager records that it runs.
+#[derive(Clone)]
+pub struct LastSeenFile {
+    path: PathBuf,
+    boot: String,
+}
+
+impl LastSeenFile {
+    /// The file in this state folder.
+    pub fn new(state_dir: &Path) -> LastSeenFile {
+        LastSeenFile::of_boot(state_dir, current_boot())
+    }
+
+    pub(crate) fn of_boot(state_dir: &Path, boot: String) -> LastSeenFile {
+        LastSeenFile { path: state_dir.join(FILE_NAME), boot }
+    }
+
+    /// The gap that has begun with the end of the previous process.
+    fn read(&self) -> io::Result<LeaderGap> {
+        let modified = fs::metadata(&self.path)?.modified()?;
+        let seconds = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let has_rebooted = fs::read_to_string(&self.path)? != self.boot;
+        Ok(LeaderGap { began_at: seconds.cast_signed(), ended_at: 0, has_rebooted })
+    }
+
+    /// Only a new content is synced. The file system writes the time within seconds by itself.
+    fn touch(&self, now: i64) -> io::Result<()> {
+        let is_current = fs::read_to_string(&self.path).is_ok_and(|boot| boot == self.boot);
+        let mut file = File::options().write(true).create(true).truncate(false).open(&self.path)?;
+        if !is_current {
+            file.write_all(self.boot.as_bytes())?;
+            file.set_len(self.boot.len() as u64)?;
+        }
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(now.unsigned_abs()))?;
+        if is_current { Ok(()) } else { file.sync_all() }
+    }
+}
+
+/// The kernel's boot ID, and the start time of the init process. A machine that is a system
+/// container keeps the former when it reboots.
+fn current_boot() -> String {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let stat = read("/proc/1/stat");
+    // The start time is the 20th field after the name, which may contain spaces.
+    let started = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
+    format!("{} {}\n", read("/proc/sys/kernel/random/boot_id").trim(), started.unwrap_or_default())
+}
+
+impl Notifier {
+    /// The last time in which this manager did not run, or knew no leader.
+    pub fn leader_gap(&self) -> Option<LeaderGap> {
+        *self.leader_gap.lock()
+    }
+
+    /// Runs on every manager. Never returns; safe to drop.
+    pub async fn watch_leader(self, file: LastSeenFile) {
+        let previous = file.clone();
+        // Without the file, nothing is known about the time before this process.
+        let read = skep_host::spawn_blocking(move || previous.read().ok()).await;
+        let mut gap = read.ok().flatten();
+        // Since when, and until when, a leader was known without a gap.
+        let mut led: Option<(Instant, Instant)> = None;
+        let mut touch_at = Instant::now();
+        let mut touching: Option<JoinHandle<()>> = None;
+        loop {
+            let (all, changed) = receivers::watch(&self.store);
+            if !all.iter().any(receivers::gets_messages) {
+                changed.await;
+                led = None;
+                continue;
+            }
+            drop(changed);
+            let (now, seconds) = (Instant::now(), self.now());
+            if self.group.members().iter().any(|member| member.leader) {
+                if let Some((_, until)) = led.take_if(|(_, until)| now - *until >= GAP_MIN) {
+                    let began_at = before(seconds, now - until);
+                    gap.get_or_insert(LeaderGap { began_at, ..Default::default() });
+                    *self.leader_gap.lock() = None;
+                }
+                let since = led.map_or(now, |(since, _)| since);
+                led = Some((since, now));
+                let is_settled = now - since >= SETTLE_DELAY && self.clock.doubted_for().is_none();
+                if let Some(gap) = gap.take_if(|_| is_settled) {
+                    let ended_at = before(seconds, now - since);
+                    let began_at = gap.began_at.min(ended_at);
+                    *self.leader_gap.lock() = Some(LeaderGap { began_at, ended_at, ..gap });
+                }
+                let is_idle = touching.as_ref().is_none_or(JoinHandle::is_finished);
+                if gap.is_none() && now >= touch_at && is_idle {
+                    touch_at = now + TOUCH_INTERVAL;
+                    touching = Some(touch(file.clone(), seconds));
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Does not wait for the disk: one that hangs must not look like a time without a leader.
+fn touch(file: LastSeenFile, now: i64) -> JoinHandle<()> {
+    skep_host::spawn_blocking(move || {
+        // A full or broken disk has findings of its own.
+        if let Err(error) = file.touch(now) {
+            tracing::debug!(%error, path = %file.path.display(), "cannot record the time");
+        }
+    })
+}

@@ -2,8 +2,8 @@
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
 //! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
 //! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
-//! `overlays` probes other nodes through its overlay networks. `pace` slows all polling down
-//! while nothing happens.
+//! `overlays` probes other nodes through its overlay networks, and `published_ports` finds what
+//! blocks visitors. `pace` slows all polling down while nothing happens.
 
 #![forbid(unsafe_code)]
 
@@ -16,6 +16,7 @@ mod overlays;
 mod pace;
 mod plugins;
 mod proxy;
+mod published_ports;
 mod registry;
 pub mod socket_mounts;
 mod volumes;

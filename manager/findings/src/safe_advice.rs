@@ -6,13 +6,14 @@
 use skep_diagnosis::Finding;
 
 /// Parts of the commands that are left out.
-const RISKY: [&str; 12] = [
+const RISKY: [&str; 13] = [
     "--force",
     "--lost-nodes-at-once",
     " rm ",
     " rm'",
     "backup prune",
     "node demote",
+    "restart docker",
     "service release",
     "volume accept",
     "volume pin",

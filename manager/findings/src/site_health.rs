@@ -18,7 +18,12 @@ use skep_proto::{
 };
 use skep_store::{By, Tables};
 
-use crate::{Facts, service_health, sites::current_failures};
+use crate::{
+    Facts,
+    published_ports::{ProxyReach, proxy_reach},
+    service_health,
+    sites::current_failures,
+};
 
 /// Nodes report only failures, and only those that they have confirmed. That takes up to this long.
 const REPORT_DELAY: Duration = Duration::from_secs(35);
@@ -32,9 +37,11 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
         failures.iter().flatten().map(|(_, at)| ((at.name.as_str(), at.service_id.as_str()), *at)),
     );
     // Without a daemon beside a proxy, the lack of failures says nothing.
-    let mut proxy_nodes = plan.node_ids.iter().filter_map(|id| tables.get_text::<Node>(id));
+    let proxy_nodes = || plan.node_ids.iter().filter_map(|id| tables.get_text::<Node>(id));
     let is_reported =
-        proxy_nodes.any(|node| facts.samples.and_then(|samples| samples.of_node(node)).is_some());
+        proxy_nodes().any(|node| facts.samples.and_then(|samples| samples.of_node(node)).is_some());
+    let reaches = proxy_nodes().filter_map(|node| Some(proxy_reach(tables, facts.samples?, node)));
+    let reaches = BTreeSet::from_iter(reaches);
     let checks = plan.checks.iter().filter(|_| is_reported);
     let checked = BTreeSet::from_iter(checks.map(|at| (at.name.as_str(), at.service_id.as_str())));
     let certificates = listing::list(tables, &Default::default(), now);
@@ -47,6 +54,8 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
             let evidence = Evidence {
                 failure: failures.get(&key).copied(),
                 certificate: certificates.get(name.as_str()).copied(),
+                best_reach: reaches.first().copied().unwrap_or_default(),
+                worst_reach: reaches.last().copied().unwrap_or_default(),
                 is_checked: checked.contains(&key),
                 is_new: served_since(tables, service)
                     .is_some_and(|since| facts.now < since + REPORT_DELAY),
@@ -98,6 +107,9 @@ struct Evidence<'e> {
     failure: Option<&'e SiteFailure>,
     /// Absent for a name whose certificate Skep does not manage.
     certificate: Option<&'e CertificateSummary>,
+    /// Of all nodes with a proxy.
+    best_reach: ProxyReach,
+    worst_reach: ProxyReach,
     /// Whether a daemon requests the name.
     is_checked: bool,
     /// Whether the route or the tasks are so new that a failure would not be reported yet.
@@ -114,6 +126,10 @@ impl Evidence<'_> {
         let (level, summary) = match (self.failure, service.level()) {
             (_, Level::Idle) if service.running_tasks == 0 => (Level::Idle, "stopped"),
             (_, Level::Problem) if service.running_tasks == 0 => (Level::Problem, "is down"),
+            _ if self.best_reach == ProxyReach::Blocked => (Level::Problem, "is unreachable"),
+            _ if self.worst_reach == ProxyReach::Blocked => {
+                (Level::Problem, "is unreachable on some nodes")
+            }
             (Some(failure), _) => match failure.fault() {
                 Fault::Status => return (Level::Problem, format!("answers {}", failure.status)),
                 Fault::NoAnswer => (Level::Problem, "does not answer"),
@@ -124,6 +140,7 @@ impl Evidence<'_> {
             _ if status == Some(Status::Expired) => (Level::Problem, "has a bad certificate"),
             _ if service.running_tasks == 0 => (Level::Changing, "starting"),
             _ if status == Some(Status::Pending) => (Level::Changing, "waits for its certificate"),
+            _ if self.worst_reach == ProxyReach::Doubtful => (Level::Idle, "may be unreachable"),
             _ if self.is_checked && self.is_new => (Level::Idle, "being checked"),
             _ if self.is_checked => (Level::Running, "online"),
             _ => (Level::Idle, "not checked"),
@@ -152,6 +169,11 @@ mod tests {
             (checked, &running, "online"),
             (Evidence { is_new: true, ..checked }, &running, "being checked"),
             (Evidence::default(), &running, "not checked"),
+            (
+                Evidence { worst_reach: ProxyReach::Doubtful, ..checked },
+                &running,
+                "may be unreachable",
+            ),
             (Evidence { failure: Some(&bad_gateway), ..checked }, &running, "answers 502"),
             (Evidence { certificate: Some(&failed), ..checked }, &running, "has no certificate"),
             (

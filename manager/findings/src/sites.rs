@@ -91,10 +91,11 @@ fn finding(
         shortened(&Vec::from_iter(hosts)),
         shortened(&Vec::from_iter(nodes))
     );
+    let failing = BTreeSet::from_iter(failures.iter().map(|(_, failure)| failure.name.as_str()));
     if first.fault().is_of_certificate() {
         let title = title!("visitors get a certificate warning");
         let finding = Finding::new(Id::SiteCertificate, Severity::Problem, title, what, advice);
-        return Some(finding.objects([objects::service(service)]));
+        return Some(finding.parts(failing).objects([objects::service(service)]));
     }
     let checked = plan.checks.iter().filter(|check| check.service_id == service.id).count();
     let title = if failures.len() >= checked * plan.node_ids.len() {
@@ -107,7 +108,11 @@ fn finding(
         actions::on_service(ActionKind::ShowLogs, &["logs"], service),
     ];
     let finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
-    Some(finding.actions(commands).objects([objects::service(service)]))
+    let fails_everywhere = |name: &&&str| {
+        failures.iter().filter(|(_, failure)| failure.name == **name).count() >= plan.node_ids.len()
+    };
+    let finding = finding.level(failing.iter().filter(fails_everywhere).count() as u32);
+    Some(finding.parts(failing).actions(commands).objects([objects::service(service)]))
 }
 
 /// What the requests get, and what to do.
@@ -139,7 +144,7 @@ fn explained(failure: &SiteFailure) -> (String, &'static str) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use skep_objects::https::PROXY_FOLDER;
     use skep_proto::{
         skep::NodeReport,
@@ -154,7 +159,7 @@ mod tests {
     use super::*;
     use crate::samples::*;
 
-    fn running(service: &Service, node: &str) -> Task {
+    pub fn running(service: &Service, node: &str) -> Task {
         Task {
             id: format!("{}-{node}", service.id),
             service_id: service.id.clone(),
@@ -166,7 +171,7 @@ mod tests {
         }
     }
 
-    fn proxy() -> Service {
+    pub fn proxy() -> Service {
         let mounts = vec![Mount { source: PROXY_FOLDER.into(), ..Default::default() }];
         let runtime = Some(Runtime::Container(ContainerSpec { mounts, ..Default::default() }));
         let port = PortConfig { published_port: 443, target_port: 443, ..Default::default() };
@@ -179,7 +184,7 @@ mod tests {
         Service { id: id("proxy"), spec: Some(spec), ..Default::default() }
     }
 
-    fn site(name: &str) -> Service {
+    pub fn site(name: &str) -> Service {
         let mut annotations = named(name);
         annotations.labels.insert("skep.https".into(), format!("{name}.org"));
         let spec = ServiceSpec { annotations: Some(annotations), ..Default::default() };

@@ -15,7 +15,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{ProxyCommand, SiteChecks},
-    swarmkit::Node,
+    swarmkit::{Node, PortConfig},
 };
 use skep_resources::ReadError;
 use skep_store::{Kind, Selector, Tables};
@@ -62,7 +62,7 @@ struct ProxyNode {
     hostname: String,
     container_ids: Vec<String>,
     /// The container through which the node checks the sites, and its port.
-    checked: Option<(String, u32)>,
+    checked: Option<(String, PortConfig)>,
 }
 
 pub async fn run(https: &Https) {
@@ -226,7 +226,7 @@ async fn send(
     if let Some(error) = &plan.obstacle {
         return Err(Status::failed_precondition(error.to_string()));
     }
-    let (checked_container_id, checked_port) = node.checked.clone().unwrap_or_default();
+    let (checked_container_id, port) = node.checked.clone().unwrap_or_default();
     let command = ProxyCommand {
         file_digest: plan.digest.clone(),
         container_ids: node.container_ids.clone(),
@@ -235,7 +235,8 @@ async fn send(
         checks_digest: plan.checks_digest.clone(),
         checks: None,
         checked_container_id,
-        checked_port,
+        checked_port: port.target_port,
+        checked_published_port: port.published_port,
     };
     match proxies.nodes.proxy(id, command.clone(), Bytes::new()).await {
         Err(status) if status.code() == Code::NotFound => {

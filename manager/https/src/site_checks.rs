@@ -13,7 +13,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{SiteCheck, site_check::Certificate},
-    swarmkit::{Service, Task, port_config::Protocol},
+    swarmkit::{PortConfig, Service, Task, port_config::Protocol},
 };
 use skep_store::Tables;
 
@@ -116,8 +116,8 @@ impl Sites<'_> {
         requests.collect()
     }
 
-    /// The port within a running proxy to which visitors of port 443 get.
-    pub fn checked_port(&self, task: &Task) -> Option<u32> {
+    /// The port of a running proxy to which visitors of port 443 get.
+    pub fn checked_port(&self, task: &Task) -> Option<PortConfig> {
         let proxy = self.proxies.iter().find(|proxy| proxy.id == task.service_id)?;
         let ports = proxy.spec.as_ref()?.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         let tcp = Vec::from_iter(ports.filter(|port| port.protocol() == Protocol::Tcp));
@@ -126,7 +126,7 @@ impl Sites<'_> {
         // that this one serves only some of the names.
         let forwarded =
             tcp.iter().find(|port| port.target_port == HTTPS_PORT && self.proxies.len() == 1);
-        published.or(forwarded).filter(|_| is_running(task)).map(|port| port.target_port)
+        published.or(forwarded).filter(|_| is_running(task)).map(|port| (*port).clone())
     }
 
     /// A number that changes with the spec and the running tasks; `None` if none runs.

@@ -79,6 +79,11 @@ impl Reports {
                 *text = text.chars().take(TEXT_CHARS_MAX).collect();
             }
         }
+        let obstacles = report.port_obstacle.iter_mut();
+        let names = obstacles.flat_map(|found| [&mut found.sysctl, &mut found.sysctl_file]);
+        for text in names.chain([&mut report.silent_proxy_address]) {
+            *text = text.chars().take(TEXT_CHARS_MAX).collect();
+        }
         if let Some(overlays) = &mut report.overlays {
             let failures = &mut overlays.failures;
             failures.retain(|one| one.node_id.len().max(one.network_id.len()) <= ID_BYTES_MAX);

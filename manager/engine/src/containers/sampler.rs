@@ -75,6 +75,8 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>, pace: &Pace)
                 engine_silent_seconds,
                 site_failures: std::mem::take(&mut old.site_failures),
                 proxy_shared_address: old.proxy_shared_address.take(),
+                port_obstacle: old.port_obstacle.take(),
+                silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
                 serves_images: old.serves_images,
                 samples_slowly: !pace.is_active(),
                 ..next

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use crate::published_ports::is_of_engine;
+
 /// `IFA_F_PERMANENT`: an address without it has a lifetime, as those from a router have.
 const PERMANENT: u32 = 0x80;
 /// `RTF_ADDRCONF`: the kernel has learned the route from a router advertisement.
@@ -47,11 +49,6 @@ fn judge(addresses: &str, routes: &str, accept_ra: impl Fn(&str) -> String) -> H
         Some(name) => HostIpv6::NeedsAdvertisements(name.to_owned()),
         None => HostIpv6::Stable,
     }
-}
-
-fn is_of_engine(interface: &str) -> bool {
-    interface.starts_with("docker")
-        || interface.strip_prefix("br-").is_some_and(|id| id.len() == 12)
 }
 
 #[cfg(test)]

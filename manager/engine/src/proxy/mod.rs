@@ -32,9 +32,9 @@ use tracing::{debug, warn};
 use self::{
     challenges::Challenges,
     file::ProxyFile,
-    site_checks::{SiteChecks, Target},
+    site_checks::{Ports, SiteChecks, Target},
 };
-use crate::{containers::checked_id, local_engine::unit, net_namespace};
+use crate::{containers::checked_id, local_engine::unit, net_namespace, published_ports::Dockerd};
 
 /// The most certificates that a swarm can have, with large keys.
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -134,6 +134,7 @@ impl Proxy {
             checks,
             checked_container_id,
             checked_port,
+            checked_published_port,
         } = command;
         if let (Ok(addr), Some(id)) = (probe_address.parse(), container_ids.first()) {
             return self.probe(id, addr).await;
@@ -171,7 +172,9 @@ impl Proxy {
                 state.listeners.insert(id.clone(), self.listen(&id).await?);
             }
         }
-        self.check_through(&checked_container_id, checked_port).await
+        let published = u16::try_from(checked_published_port).ok().filter(|port| *port != 0);
+        let ports = u16::try_from(checked_port).ok().map(|inner| Ports { inner, published });
+        self.check_through(&checked_container_id, ports).await
     }
 
     /// A failure is reported, and delays no route.
@@ -191,12 +194,13 @@ impl Proxy {
     }
 
     /// Sets the proxy for the checks of sites. The ID is empty if there is none.
-    async fn check_through(&self, id: &str, port: u32) -> Result<(), Status> {
-        match u16::try_from(port).ok().filter(|_| !id.is_empty()) {
-            Some(port) if self.site_checks.has_target(id, port) => {}
-            Some(port) => {
+    async fn check_through(&self, id: &str, ports: Option<Ports>) -> Result<(), Status> {
+        match ports.filter(|_| !id.is_empty()) {
+            Some(ports) if self.site_checks.has_target(id, ports) => {}
+            Some(ports) => {
                 let container = Arc::new(self.container(id).await?);
-                self.site_checks.set_target(Some(Target { container, port }));
+                let is_on_this_machine = matches!(spawn_blocking(Dockerd::find).await, Ok(Some(_)));
+                self.site_checks.set_target(Some(Target { container, ports, is_on_this_machine }));
             }
             None => self.site_checks.set_target(None),
         }

@@ -2,25 +2,34 @@
 //!
 //! `schedule` decides when, and which failures are reported; `request` makes one request, and
 //! `certificate` judges the chain that it gets.
+//!
+//! A request goes to the machine's own address and the published port. If the proxy cannot be
+//! reached there, the request starts in its container. If it is answered there, the fault is the
+//! machine's and not the site's, and `published_port` reports it once for all names.
 
 mod certificate;
+mod published_port;
 mod request;
 mod schedule;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use serde_json::Value;
-use skep_proto::skep::{NodeReport, SiteCheck, SiteFailure};
+use skep_proto::skep::{NodeReport, SiteCheck, SiteFailure, site_failure::Fault};
 use tokio::{
     sync::{Notify, watch},
+    task::spawn_blocking,
     time::{Instant, sleep_until},
 };
 
-use self::schedule::Schedule;
-use crate::net_namespace;
+use self::{
+    published_port::{PublishedPort, Reached},
+    schedule::Schedule,
+};
+use crate::{net_namespace, published_ports::Uplink};
 
 /// Each open request has a thread.
 const OPEN_REQUESTS_MAX: usize = 8;
@@ -32,8 +41,26 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 pub struct Target {
     /// The engine's description. It is kept, so that a request costs the engine nothing.
     pub container: Arc<Value>,
-    /// The port for HTTPS within the container.
-    pub port: u16,
+    pub ports: Ports,
+    /// Whether the daemon has the engine's addresses. In a container, it may have its own.
+    pub is_on_this_machine: bool,
+}
+
+/// The proxy's ports for HTTPS.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Ports {
+    /// Within the container.
+    pub inner: u16,
+    /// Older leaders do not send it.
+    pub published: Option<u16>,
+}
+
+/// The result of one request.
+struct Visit {
+    check: SiteCheck,
+    failure: Option<SiteFailure>,
+    /// `None` if the request says nothing about the published port.
+    reached: Option<Reached>,
 }
 
 #[derive(Default)]
@@ -46,6 +73,7 @@ pub struct SiteChecks {
 struct State {
     digest: Bytes,
     schedule: Schedule,
+    published_port: PublishedPort,
     target: Option<Target>,
 }
 
@@ -58,15 +86,19 @@ impl SiteChecks {
     pub fn replace(&self, digest: Bytes, checks: Vec<SiteCheck>) {
         let mut state = self.state.lock();
         state.digest = digest;
+        // Without requests, nothing would end the failure.
+        if checks.is_empty() {
+            state.published_port.forget_failures();
+        }
         state.schedule.replace(checks, Instant::now());
         self.changed.notify_one();
     }
 
-    /// Whether the requests go to this port of this container.
-    pub fn has_target(&self, container_id: &str, port: u16) -> bool {
+    /// Whether the requests go to these ports of this container.
+    pub fn has_target(&self, container_id: &str, ports: Ports) -> bool {
         let state = self.state.lock();
         let target = state.target.as_ref();
-        target.is_some_and(|target| target.container["Id"] == container_id && target.port == port)
+        target.is_some_and(|target| target.container["Id"] == container_id && target.ports == ports)
     }
 
     /// Without a target, nothing is requested or reported.
@@ -74,6 +106,7 @@ impl SiteChecks {
         let mut state = self.state.lock();
         if state.target.is_some() || target.is_some() {
             state.target = target;
+            state.published_port.forget_failures();
             state.schedule.restart(Instant::now());
             self.changed.notify_one();
         }
@@ -91,6 +124,12 @@ impl SiteChecks {
                 report.send_if_modified(|report| {
                     std::mem::replace(&mut report.site_failures, failures) != report.site_failures
                 });
+                let silent = state.published_port.silent_address();
+                let silent = silent.map(|addr| addr.to_string()).unwrap_or_default();
+                report.send_if_modified(|report| {
+                    let address = &mut report.silent_proxy_address;
+                    std::mem::replace(address, silent) != *address
+                });
                 match state.target.clone().filter(|_| has_room) {
                     Some(target) => {
                         let started = state.schedule.start(Instant::now());
@@ -103,17 +142,42 @@ impl SiteChecks {
             tokio::select! {
                 () = self.changed.notified() => {}
                 () = sleep_until(due_at.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL)) => {}
-                Some((check, failure)) = open.next() => {
-                    self.state.lock().schedule.finish(&check, failure, Instant::now());
+                Some(Visit { check, failure, reached }) = open.next() => {
+                    let mut state = self.state.lock();
+                    state.schedule.finish(&check, failure, Instant::now());
+                    if let Some(reached) = reached {
+                        state.published_port.record(reached, Instant::now());
+                    }
                 }
             }
         }
     }
 }
 
-async fn visit(target: Target, check: SiteCheck) -> (SiteCheck, Option<SiteFailure>) {
-    let (port, asked) = (target.port, check.clone());
-    let result = net_namespace::run(&target.container, move || request::failure(port, &asked));
-    // A proxy that has stopped, or that cannot be entered, has a finding of its own.
-    (check, result.await.ok().flatten())
+async fn visit(target: Target, check: SiteCheck) -> Visit {
+    let published = target.ports.published.filter(|_| target.is_on_this_machine);
+    let name = check.name.clone();
+    let connect = move || {
+        let port = published?;
+        let addr = SocketAddr::from((Uplink::find()?.address, port));
+        Some((addr, request::connect_published(addr, &name)))
+    };
+    let (addr, stream) = spawn_blocking(connect).await.ok().flatten().unzip();
+    let stream = stream.flatten();
+    let is_connected = stream.is_some();
+
+    // Only the container can connect to the tasks of a protected route.
+    let asked = check.clone();
+    let request = move || request::failure(stream, target.ports.inner, &asked);
+    let Ok(failure) = net_namespace::run(&target.container, request).await else {
+        // A proxy that has stopped, or that cannot be entered, has a finding of its own.
+        return Visit { check, failure: None, reached: None };
+    };
+    let is_answered = failure.as_ref().is_none_or(|failure| failure.fault() != Fault::NoAnswer);
+    let reached = if is_connected {
+        addr.map(Reached::At)
+    } else {
+        addr.filter(|_| is_answered).map(Reached::InsteadOf)
+    };
+    Visit { check, failure, reached }
 }

@@ -1,5 +1,4 @@
-//! One request to the proxy on the loopback address. All calls block. Of the answer, only the
-//! status is kept.
+//! One request to the proxy. All calls block. Of the answer, only the status is kept.
 
 use std::{
     io::{self, ErrorKind, Read as _, Write as _},
@@ -16,6 +15,8 @@ use super::certificate;
 
 /// Visitors wait about this long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The proxy is on this machine, or on another node behind an ingress port.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The rest of a small page is read, so that the application logs no broken connection.
 const BODY_TIMEOUT: Duration = Duration::from_millis(500);
 const BODY_BYTES_MAX: usize = 128 << 10;
@@ -26,10 +27,25 @@ const BAD_GATEWAY: u32 = 502;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const USER_AGENT: &str = "skep-site-check";
 
-type Stream = StreamOwned<ClientConnection, TcpStream>;
+pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
-/// What is wrong with the site, if anything.
-pub fn failure(port: u16, check: &SiteCheck) -> Option<SiteFailure> {
+/// A connection to the published port, if a TLS server answers there. The engine itself accepts
+/// connections to a port that lacks its NAT rule, and then stays silent.
+pub fn connect_published(addr: SocketAddr, name: &str) -> Option<Stream> {
+    let name = ServerName::try_from(name.to_owned()).ok()?;
+    let mut stream = connect(addr, name, HANDSHAKE_TIMEOUT).ok()?;
+    // A TLS error is an answer. The connection keeps it, and returns it again for the request.
+    let is_silent = stream
+        .conn
+        .complete_io(&mut stream.sock)
+        .is_err_and(|error| error.get_ref().is_none_or(|inner| !inner.is::<rustls::Error>()));
+    stream.sock.set_read_timeout(Some(ANSWER_TIMEOUT)).ok()?;
+    (!is_silent).then_some(stream)
+}
+
+/// What is wrong with the site, if anything. Without a connection, the request goes to `port` of
+/// the loopback address.
+pub fn failure(connected: Option<Stream>, port: u16, check: &SiteCheck) -> Option<SiteFailure> {
     // They become part of the request, so the leader's word is not enough.
     let (name, path) = (host_name(&check.name).ok()?, check_path(&check.path).ok()??);
     let server_name = ServerName::try_from(name.clone()).ok()?;
@@ -39,7 +55,9 @@ pub fn failure(port: u16, check: &SiteCheck) -> Option<SiteFailure> {
         fault: fault.into(),
         status,
     };
-    let answer = connect(port, server_name.clone())
+    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let answer = connected
+        .map_or_else(|| connect(loopback, server_name.clone(), ANSWER_TIMEOUT), Ok)
         .and_then(|mut stream| Ok((get(&mut stream, &name, &path)?, stream)));
     let (status, stream) = match answer {
         Ok(answer) => answer,
@@ -82,19 +100,21 @@ fn fault_of(error: &io::Error, check: &SiteCheck) -> Option<Fault> {
     }
 }
 
-fn connect(port: u16, name: ServerName<'static>) -> io::Result<Stream> {
+fn connect(addr: SocketAddr, name: ServerName<'static>, timeout: Duration) -> io::Result<Stream> {
     // The certificate is judged later, so that a wrong one does not hide the status.
     let mut config = skep_ca::tls::unverified_client_config();
     Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".to_vec()];
-    let tcp = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), ANSWER_TIMEOUT)?;
+    let tcp = TcpStream::connect_timeout(&addr, timeout)?;
     tcp.set_nodelay(true)?;
-    tcp.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-    tcp.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+    tcp.set_read_timeout(Some(timeout))?;
+    tcp.set_write_timeout(Some(timeout))?;
     Ok(StreamOwned::new(ClientConnection::new(config, name).map_err(io::Error::other)?, tcp))
 }
 
 /// Returns the status.
 fn get(stream: &mut Stream, name: &str, path: &str) -> io::Result<u32> {
+    // Otherwise an error of the handshake would look like a closed connection.
+    stream.conn.process_new_packets().map_err(io::Error::other)?;
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {name}\r\nUser-Agent: {USER_AGENT}\r\nAccept: */*\r\n\
          Connection: close\r\n\r\n"
@@ -159,7 +179,7 @@ mod tests {
             (Certificate::Unchecked, default, 503, Some(Fault::Status)),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-            let port = listener.local_addr().unwrap().port();
+            let addr = listener.local_addr().unwrap();
             let server = std::thread::spawn(move || serve(&listener, served, status));
             let check = SiteCheck {
                 name: "a.org".into(),
@@ -167,7 +187,8 @@ mod tests {
                 certificate: certificate.into(),
                 ..Default::default()
             };
-            let fault = failure(port, &check).map(|failure| failure.fault());
+            let connected = connect_published(addr, "a.org");
+            let fault = failure(connected, 0, &check).map(|failure| failure.fault());
             assert_eq!(fault, expected, "{certificate:?} {served} {status}");
             let expected = ["GET /up?a=b HTTP/1.1", "Host: a.org", "User-Agent: skep-site-check"];
             assert_eq!(server.join().unwrap()[..3], expected);
@@ -184,11 +205,35 @@ mod tests {
     }
 
     #[test]
+    fn a_published_port_that_only_accepts_is_not_the_proxy() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let addr = listener.local_addr().unwrap();
+        std::thread::spawn(move || drop(listener.accept()));
+        assert!(connect_published(addr, "a.org").is_none());
+    }
+
+    #[test]
+    fn a_refused_name_at_the_published_port_is_a_fault_of_the_certificate() {
+        const UNRECOGNIZED_NAME_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let addr = listener.local_addr().unwrap();
+        std::thread::spawn(move || {
+            let mut client = listener.accept().unwrap().0;
+            client.write_all(&UNRECOGNIZED_NAME_ALERT).unwrap();
+            io::copy(&mut client, &mut io::sink())
+        });
+        let mut check = SiteCheck { name: "a.org".into(), path: "/".into(), ..Default::default() };
+        check.set_certificate(Certificate::Stored);
+        let found = failure(connect_published(addr, "a.org"), 0, &check);
+        assert_eq!(found.unwrap().fault(), Fault::WrongName);
+    }
+
+    #[test]
     fn a_closed_connection_is_no_answer() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || drop(listener.accept()));
         let check = SiteCheck { name: "a.org".into(), path: "/".into(), ..Default::default() };
-        assert_eq!(failure(port, &check).unwrap().fault(), Fault::NoAnswer);
+        assert_eq!(failure(None, port, &check).unwrap().fault(), Fault::NoAnswer);
     }
 }

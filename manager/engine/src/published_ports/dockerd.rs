@@ -1,0 +1,111 @@
+//! The engine's process, and its options for published ports. Its API does not show them.
+
+use std::{fs, io::ErrorKind};
+
+use serde_json::Value;
+
+const DEFAULT_CONFIG_FILE: &str = "/etc/docker/daemon.json";
+
+/// A `dockerd` in the network namespace of this daemon.
+#[derive(Clone, Copy)]
+pub struct Dockerd {
+    pid: u32,
+}
+
+/// Where the engine writes its rules.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Firewall {
+    Iptables,
+    Nftables,
+    /// With `iptables=false`.
+    None,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Options {
+    pub firewall: Firewall,
+    /// Whether `docker-proxy` serves the ports in the mode `host` that no NAT rule takes.
+    pub has_userland_proxy: bool,
+}
+
+impl Dockerd {
+    /// Searches all processes, and blocks. The peer of the engine's socket may be systemd.
+    pub fn find() -> Option<Dockerd> {
+        let entries = fs::read_dir("/proc").ok()?.flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.map(|pid| Dockerd { pid }).find(Dockerd::is_here)
+    }
+
+    /// Whether it still runs.
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "it is a predicate of iterators")]
+    pub fn is_here(&self) -> bool {
+        let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+        fs::read(format!("/proc/{}/comm", self.pid)).is_ok_and(|name| name == b"dockerd\n")
+            && namespace(&self.pid.to_string()).is_some_and(|its| Some(its) == namespace("self"))
+    }
+
+    /// `None` if they cannot be read.
+    pub fn options(self) -> Option<Options> {
+        let command_line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid)).ok()?;
+        let arguments = Vec::from_iter(command_line.split('\0'));
+        let path = text_flag(&arguments, "--config-file").unwrap_or(DEFAULT_CONFIG_FILE);
+        let base = if path.starts_with('/') { "root" } else { "cwd" };
+        let config = match fs::read(format!("/proc/{}/{base}/{path}", self.pid)) {
+            Ok(json) if json.trim_ascii().is_empty() => Value::Null,
+            Ok(json) => serde_json::from_slice(&json).ok()?,
+            Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
+            Err(_) => return None,
+        };
+        Some(Options::parse(&arguments, &config))
+    }
+}
+
+impl Options {
+    fn parse(arguments: &[&str], config: &Value) -> Options {
+        let is_off = |name: &str| {
+            let prefix = format!("--{name}=");
+            let flag = arguments.iter().rev().find_map(|argument| argument.strip_prefix(&prefix));
+            config[name] == false
+                || matches!(flag, Some("0" | "f" | "F" | "false" | "False" | "FALSE"))
+        };
+        let backend =
+            text_flag(arguments, "--firewall-backend").or(config["firewall-backend"].as_str());
+        let firewall = match backend {
+            _ if is_off("iptables") => Firewall::None,
+            Some("nftables") => Firewall::Nftables,
+            _ => Firewall::Iptables,
+        };
+        Options { firewall, has_userland_proxy: !is_off("userland-proxy") }
+    }
+}
+
+/// The value of `--name=value` or `--name value`.
+fn text_flag<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
+    let joined = arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    joined.or_else(|| arguments.iter().skip_while(|word| **word != name).nth(1).copied())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn options_come_from_flags_and_from_the_file() {
+        for (flags, config, firewall, has_userland_proxy) in [
+            ("-H fd://", Value::Null, Firewall::Iptables, true),
+            ("--iptables --ip6tables=false", json!({}), Firewall::Iptables, true),
+            ("--iptables=false", json!({}), Firewall::None, true),
+            ("", json!({ "iptables": false }), Firewall::None, true),
+            ("--firewall-backend nftables", json!({}), Firewall::Nftables, true),
+            ("--firewall-backend=nftables", json!({}), Firewall::Nftables, true),
+            ("", json!({ "firewall-backend": "nftables" }), Firewall::Nftables, true),
+            ("--userland-proxy=0", json!({}), Firewall::Iptables, false),
+            ("", json!({ "userland-proxy": false }), Firewall::Iptables, false),
+        ] {
+            let options = Options::parse(&Vec::from_iter(flags.split(' ')), &config);
+            assert_eq!(options, Options { firewall, has_userland_proxy }, "{flags} {config}");
+        }
+    }
+}

@@ -35,7 +35,8 @@ const REQUESTS_END_DELAY: Duration = Duration::from_secs(60);
 pub struct Check {
     /// The problems and warnings, the worst first.
     pub items: Vec<Item>,
-    /// Findings that are normal during a deployment. They neither begin nor end.
+    /// Findings that are normal during a deployment. They neither begin nor end, and a new
+    /// problem of the same object waits for them.
     pub expected: Vec<Item>,
     /// The kinds that have too many findings to list. None of them ends.
     pub truncated_kinds: Vec<String>,

@@ -3,6 +3,7 @@
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use skep_diagnosis::finding::{command, shortened};
+use skep_notify::Check;
 use skep_objects::{
     containers::{container_id, is_running, service, tasks_of},
     labels, names,
@@ -23,9 +24,9 @@ use crate::{Facts, LISTED_MAX, health_with_sites};
 
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
-/// A failed change waits for this long for evidence about its services. With the delay of a
-/// message, that covers a rollback and the first checks of its sites.
-const EVIDENCE_SECONDS: u64 = 40;
+/// A failed change waits for at most this long for evidence about its services. That covers a
+/// rollback and the first checks of its sites.
+const EVIDENCE_SECONDS: u64 = 60;
 /// A task that has run for less time than this may be about to crash.
 const STEADY_RUN_MIN: Duration = Duration::from_secs(15);
 /// The services about which an impact has a sentence.
@@ -37,6 +38,20 @@ enum State {
     Fails,
     Unknown,
     Works,
+}
+
+pub struct FailedChange {
+    pub item: Item,
+    /// Whether it is not known yet if its services work.
+    pub awaits_evidence: bool,
+}
+
+impl FailedChange {
+    /// Adds the item. As an expected one too, it holds back its message while evidence is missing.
+    pub fn add_to(self, check: &mut Check) {
+        check.expected.extend(self.awaits_evidence.then(|| self.item.clone()));
+        check.items.push(self.item);
+    }
 }
 
 pub struct FailedChanges<'f> {
@@ -52,25 +67,27 @@ impl<'f> FailedChanges<'f> {
     }
 
     /// The recent failures that have no finding, the newest first.
-    pub fn items(&self) -> Vec<Item> {
+    pub fn recent(&self) -> Vec<FailedChange> {
         let all = Vec::from_iter(skep_resources::list::<Deployment>(self.tables, &[]).flatten());
         let deployments = all.iter().filter_map(|deployment| self.deployment(deployment, &all));
         let rollbacks = self.tables.all::<Service>().filter_map(|service| self.rollback(service));
-        let mut items = Vec::from_iter(deployments.chain(rollbacks));
-        items.sort_by_key(|item| Reverse(item.happened_at));
-        items.truncate(LISTED_MAX);
-        items
+        let mut changes = Vec::from_iter(deployments.chain(rollbacks));
+        changes.sort_by_key(|change| Reverse(change.item.happened_at));
+        changes.truncate(LISTED_MAX);
+        changes
     }
 
     /// Adds the evidence to the finding of an update that is paused.
-    pub fn paused(&self, item: Item, service: &Service) -> Item {
+    pub fn paused(&self, item: Item, service: &Service) -> FailedChange {
         let status = service.update_status.as_ref();
         let began_at = status.and_then(|status| status.started_at).unwrap_or_default().seconds;
-        let (_, impact) = self.impact(&[service], began_at);
-        Item { impact, failed_task_id: self.failed_task(&[service], began_at), ..item }
+        let (state, impact) = self.impact(&[service], began_at);
+        let item = Item { impact, failed_task_id: self.failed_task(&[service], began_at), ..item };
+        let paused_at = service.meta.and_then(|meta| meta.updated_at).unwrap_or_default();
+        self.change(item, state, paused_at.seconds)
     }
 
-    fn deployment(&self, deployment: &Deployment, all: &[Deployment]) -> Option<Item> {
+    fn deployment(&self, deployment: &Deployment, all: &[Deployment]) -> Option<FailedChange> {
         let Deployment { stack, number, error, .. } = deployment;
         let finished_at = deployment.finished_at?.seconds;
         if deployment.state() != DeploymentState::Failed || !self.is_recent(finished_at) {
@@ -117,11 +134,11 @@ impl<'f> FailedChanges<'f> {
             ended_at: success.and_then(|later| later.finished_at).unwrap_or_default().seconds,
             ..failure("deployment-failed", finished_at, what, ["skep", "stack", "status", stack])
         };
-        self.unless_waiting(item, state)
+        Some(self.change(item, state, finished_at))
     }
 
     /// An update that was rolled back. It leaves no finding, since the service runs.
-    fn rollback(&self, service: &Service) -> Option<Item> {
+    fn rollback(&self, service: &Service) -> Option<FailedChange> {
         let status =
             service.update_status.as_ref().filter(|_| UpdatePhase::of(service).is_rollback())?;
         let started_at = Some(status.started_at?.seconds).filter(|at| self.is_recent(*at))?;
@@ -137,16 +154,19 @@ impl<'f> FailedChanges<'f> {
             failed_task_id: self.failed_task(&[service], started_at),
             ..failure("update-rolled-back", started_at, what, ["skep", "service", "ps", name])
         };
-        self.unless_waiting(item, state)
+        Some(self.change(item, state, started_at))
     }
 
     fn is_recent(&self, time: i64) -> bool {
         time > skep_https::seconds(self.facts.now) - FAILURE_SECONDS
     }
 
-    fn unless_waiting(&self, item: Item, state: Option<State>) -> Option<Item> {
-        let age = skep_https::seconds(self.facts.now).abs_diff(item.happened_at);
-        (state != Some(State::Unknown) || age >= EVIDENCE_SECONDS).then_some(item)
+    fn change(&self, item: Item, state: Option<State>, failed_at: i64) -> FailedChange {
+        let age = skep_https::seconds(self.facts.now).abs_diff(failed_at);
+        FailedChange {
+            item,
+            awaits_evidence: state == Some(State::Unknown) && age < EVIDENCE_SECONDS,
+        }
     }
 
     /// The ID of the newest task of a change whose container has failed; empty if there is none.

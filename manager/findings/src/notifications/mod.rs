@@ -60,7 +60,7 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
             (Id::ServiceReplicas, _) if item.object_ids.iter().all(is_starting) => {
                 check.expected.push(item);
             }
-            (Id::ServiceUpdate, Some(service)) => check.items.push(changes.paused(item, service)),
+            (Id::ServiceUpdate, Some(service)) => changes.paused(item, service).add_to(&mut check),
             _ => check.items.push(item),
         }
     }
@@ -70,7 +70,9 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let ids = tables.all::<Service>().map(|service| service.id.clone());
     check.running_services =
         ids.filter(|id| service_status(tables, id).running_tasks > 0).collect();
-    check.items.extend(changes.items());
+    for change in changes.recent() {
+        change.add_to(&mut check);
+    }
     check.items.extend(past_outages::without_leader(facts, tables));
     check.items.sort_by_key(|item| !item.is_problem);
     Some(check)

@@ -219,16 +219,17 @@ async fn the_failing_names_of_a_site_are_its_parts() {
 
 #[tokio::test]
 async fn a_failed_deployment_waits_for_its_rollback_and_then_says_so() {
-    for (state, seconds, title) in [
-        (UpdateState::RollbackStarted, 20, None),
-        (UpdateState::RollbackStarted, 45, Some("the deployment has failed")),
-        (UpdateState::RollbackCompleted, 45, Some("a deployment failed, and was rolled back")),
+    for (state, seconds, title, is_held) in [
+        (UpdateState::RollbackStarted, 20, "the deployment has failed", true),
+        (UpdateState::RollbackStarted, 65, "the deployment has failed", false),
+        (UpdateState::RollbackCompleted, 65, "a deployment failed, and was rolled back", false),
     ] {
         let spec_version = Some(Version { index: 7 });
         let crashed = Task { spec_version, ..ended(25, 24, TaskState::Failed) };
         let swarm = Swarm::new(updated(state, 30), vec![crashed, started(5)]).await;
         swarm.deploy(2, DeploymentState::Failed, seconds).await;
-        assert_eq!(swarm.item("deployment-failed").map(|item| item.title).as_deref(), title);
+        let item = swarm.item("deployment-failed").unwrap();
+        assert_eq!((&*item.title, swarm.check().expected.contains(&item)), (title, is_held));
     }
 }
 

@@ -78,3 +78,14 @@ async fn a_second_failed_update_during_an_outage_does_not_resolve_the_first() {
     }
     assert_eq!(world.counts(), [(2, 0)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_is_sent_as_soon_as_its_evidence_is_there() {
+    let world = World::new().await;
+    let unchecked = Item { impact: "The site is not checked.".into(), ..paused() };
+    world.outside().check.expected = vec![unchecked.clone()];
+    world.show(&[unchecked], 40).await;
+    world.outside().check.expected.clear();
+    world.show(&[paused()], 9).await;
+    assert_eq!(world.lines(), ["Problem: service-update web", "The site still works."]);
+}

@@ -62,8 +62,9 @@ pub fn without_leader(facts: &Facts<'_>, tables: &Tables) -> Option<Item> {
         let tasks = || tasks_of(tables, service);
         !is_job(service) && tasks().any(is_alive) && tasks().any(|task| is_earlier(task, gap))
     });
-    let (kept, lost): (Vec<&Service>, Vec<&Service>) = servers
-        .partition(|service| tasks_of(tables, service).any(|task| has_survived(tables, task, gap)));
+    let (kept, lost): (Vec<&Service>, Vec<&Service>) = servers.partition(|service| {
+        tasks_of(tables, service).any(|task| has_survived(tables, service, task, gap))
+    });
     let are_all_managers = machines(tables).count() <= facts.managers.len();
     if gap.has_rebooted && kept.is_empty() && (are_all_managers || !lost.is_empty()) {
         let period = period(gap.began_at, gap.ended_at);
@@ -103,14 +104,18 @@ fn is_earlier(task: &Task, gap: LeaderGap) -> bool {
 }
 
 /// Whether the task ran through the gap.
-fn has_survived(tables: &Tables, task: &Task, gap: LeaderGap) -> bool {
+fn has_survived(tables: &Tables, service: &Service, task: &Task, gap: LeaderGap) -> bool {
     let changed_at = skep_https::seconds(status_time(task));
     if is_running(task) {
         return changed_at < gap.ended_at - ELECTION_SECONDS && !is_on_lost_node(tables, task);
     }
     let started_at = changed_at - run_time(task, status_time(task)).as_secs().cast_signed();
-    // A task that has ended in the gap is reported just after it, and not as stopped on purpose.
-    let earliest = gap.ended_at + if ended_by_itself(task) { REPORT_SECONDS } else { 0 };
+    let updated_at = service.meta.and_then(|meta| meta.updated_at).unwrap_or_default().seconds;
+    let is_updated = updated_at >= gap.ended_at && task.spec_version != service.spec_version;
+    // A task that has ended in the gap is reported just after it: as failed, or as shut down if
+    // its engine was late and the leader has replaced it.
+    let earliest =
+        gap.ended_at + if is_updated && !ended_by_itself(task) { 0 } else { REPORT_SECONDS };
     has_ended(task)
         && !was_interrupted(task)
         && !is_on_lost_node(tables, task)
@@ -126,7 +131,7 @@ fn down_since(tables: &Tables, service: &Service, gap: LeaderGap) -> Option<i64>
     let reported = earliest..gap.ended_at + REPORT_SECONDS;
     let ended = tasks_of(tables, service).filter(|task| {
         is_earlier(task, gap)
-            && ended_by_itself(task)
+            && (ended_by_itself(task) || gap.has_rebooted && has_ended(task))
             && !has_finished(task)
             && reported.contains(&skep_https::seconds(status_time(task)))
     });

@@ -269,7 +269,7 @@ async fn a_time_without_a_leader_is_an_outage_only_if_tasks_have_ended_in_it() {
         old.status.as_mut().unwrap().timestamp = ago(noticed);
         vec![old, started(45)]
     };
-    let updated = vec![ended(DAY, 20, TaskState::Shutdown), started(19)];
+    let shut_down = vec![ended(DAY, 20, TaskState::Shutdown), started(19)];
     for (tasks, from, has_rebooted, expected) in [
         (replaced(52), 600, true, Some(("swarm-was-down", 600))),
         (replaced(300), 600, false, Some(("service-was-down", 300))),
@@ -278,14 +278,27 @@ async fn a_time_without_a_leader_is_an_outage_only_if_tasks_have_ended_in_it() {
         (vec![started(DAY)], 600, false, None),
         // skepd runs in a container, which was restarted.
         (vec![started(DAY)], 600, true, None),
-        (updated.clone(), 600, false, None),
-        (updated, 600, true, None),
+        (shut_down.clone(), 600, false, None),
+        // The engine was late, so the leader has replaced the task.
+        (shut_down, 600, true, Some(("swarm-was-down", 600))),
     ] {
         let mut swarm = Swarm::new(service("web", 1), tasks.clone()).await;
         swarm.set_gap(0, from, 50, has_rebooted);
         let expected = expected.map(|(kind, from)| (kind.to_owned(), from, 50));
         assert_eq!(swarm.past_outage(), expected, "{from} {has_rebooted} {tasks:?}");
     }
+}
+
+#[tokio::test]
+async fn a_task_that_an_update_replaces_just_after_a_gap_has_run_through_it() {
+    let spec_version = Some(Version { index: 7 });
+    let old = Task { spec_version, ..ended(DAY, 20, TaskState::Shutdown) };
+    let mut swarm = Swarm::new(service("web", 1), vec![old, started(19)]).await;
+    let web = swarm.store.view().get_text::<Service>(&id("web")).unwrap().as_ref().clone();
+    let web = Service { update_status: Some(UpdateStatus::default()), ..web };
+    swarm.store.update(|tx| tx.update(web)).await.unwrap();
+    swarm.set_gap(0, 600, 50, true);
+    assert_eq!(swarm.past_outage(), None);
 }
 
 #[tokio::test]

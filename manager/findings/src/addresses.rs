@@ -147,6 +147,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_worker_can_put_only_an_ip_address_into_the_command() {
+        for (present, count) in [("192.0.2.9", 1), ("--manager=example.org", 0)] {
+            let reports = Reports::default();
+            let lost_address = Some(LostAddress { present: present.into(), ..address() });
+            reports.put(id("w").into(), NodeReport { lost_address, ..Default::default() });
+            let offered = commands(&[manager("a")], [engine("w")], &reports).await;
+            assert_eq!(offered.iter().filter(|line| line.contains("set-address")).count(), count);
+        }
+    }
+
+    #[tokio::test]
     async fn workers_are_told_the_new_address_of_the_only_manager() {
         let mut managers = [manager("a")];
         report(&mut managers[0]).has_new_address = true;

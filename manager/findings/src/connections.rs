@@ -8,7 +8,7 @@ use skep_proto::{
     swarmkit::Node,
 };
 
-use super::{Facts, name, objects, pairs::has_stopped_engine};
+use super::{Facts, addresses, name, objects, pairs::has_stopped_engine};
 
 /// A port that cannot be reached from one manager, while the target answers another.
 pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
@@ -25,9 +25,12 @@ pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
     for (manager, report) in facts.reports() {
         for connection in &report.connections {
             let target = facts.managers.iter().find(|other| other.node_id == connection.node_id);
-            // An unreachable manager and a stopped engine have their own findings. The gossip port
-            // matters only if there are engines.
-            let is_lost = target.is_some_and(|other| other.report.is_none() && !other.unsupported);
+            // An unreachable manager, a lost address and a stopped engine have their own findings.
+            // The gossip port matters only if there are engines.
+            let is_lost = target.is_some_and(|other| {
+                let is_silent = other.report.is_none() && !other.unsupported;
+                is_silent || addresses::of_manager(facts, other).is_some()
+            });
             if is_lost || connection.gossip && (!has_engines || is_stopped(&connection.node_id)) {
                 continue;
             }

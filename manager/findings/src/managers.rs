@@ -192,7 +192,8 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
 /// Managers that answer here, but do not store what the leader sends.
 pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |manager: &DiagnosisManager| {
-        let peer = lost_to_leader(facts, manager).filter(|_| answers(manager))?;
+        let has_address = addresses::of_manager(facts, manager).is_none();
+        let peer = lost_to_leader(facts, manager).filter(|_| answers(manager) && has_address)?;
         let (cause, advice) = match peer.progress.as_str() {
             "snapshot" => (
                 "it is receiving a snapshot",

@@ -69,6 +69,11 @@ impl Reports {
             .filter(|(task_id, _)| task_id.len() <= ID_BYTES_MAX)
             .take(TASKS_MAX)
             .collect();
+        // `skep doctor` puts the present address into a command.
+        report.lost_address.take_if(|address| {
+            let is_ip = |text: &str| text.parse::<std::net::IpAddr>().is_ok();
+            !is_ip(&address.lost) || !(address.present.is_empty() || is_ip(&address.present))
+        });
         report.site_failures.retain(|failure| {
             failure.name.len() <= TEXT_CHARS_MAX && failure.service_id.len() <= ID_BYTES_MAX
         });

@@ -21,7 +21,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(300);
 pub struct SetAddress {
     /// IP address or network interface to advertise
     #[arg(value_name = "ADDR")]
-    address: Option<String>,
+    advertise_addr: Option<String>,
     /// On a worker: the new address of a manager; can be repeated
     #[arg(long, value_name = "HOST[:PORT]")]
     manager: Vec<String>,
@@ -32,7 +32,7 @@ impl SetAddress {
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let connection = &session.connection;
         let request = SetAddressRequest {
-            advertise_addr: self.address.unwrap_or_default(),
+            advertise_addr: self.advertise_addr.unwrap_or_default(),
             remote_addrs: self.manager,
         };
         let request = connection.request_within(request, connection.timeout().max(TIMEOUT_MIN));

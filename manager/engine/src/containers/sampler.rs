@@ -77,6 +77,7 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>, pace: &Pace)
                 proxy_shared_address: old.proxy_shared_address.take(),
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
+                lost_address: old.lost_address.take(),
                 serves_images: old.serves_images,
                 samples_slowly: !pace.is_active(),
                 ..next

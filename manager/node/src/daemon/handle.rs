@@ -141,8 +141,8 @@ impl Daemon {
             return Err(DaemonError::Node(NodeError::TimedOut {
                 what: "a connection to the swarm",
                 seconds: RECONNECT_TIMEOUT.as_secs(),
-                hint: "the addresses are saved. Check that the managers run and can be reached, \
-                       then repeat the command",
+                hint: "the addresses are saved. Check that the managers run, and can be reached at \
+                       the addresses that they advertise. Then repeat the command",
             }));
         }
         let Some(engine) = self.engine() else { return Ok(()) };

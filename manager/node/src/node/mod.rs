@@ -69,6 +69,8 @@ use crate::leader::defaults;
 
 /// Managers that a join remembers at most.
 const REMOTES_MAX: usize = 64;
+/// Delay between two checks of whether a worker reaches a manager.
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Settings of a new cluster.
 #[derive(Clone, Debug)]
@@ -364,10 +366,12 @@ impl Node {
         }
     }
 
-    /// Waits until the raft group has the address of this manager, or this worker has a session.
+    /// Waits until the raft group has the address of this manager, or this worker reaches a manager.
     /// Returns whether that happened in time.
     pub async fn wait_until_connected(&self, limit: Duration) -> bool {
-        let Some(manager) = self.manager() else { return self.wait_for_session(limit).await };
+        let Some(manager) = self.manager() else {
+            return tokio::time::timeout(limit, self.reach_listed_manager()).await.is_ok();
+        };
         let mut statuses = manager.raft().watch_status();
         let stored = statuses.wait_for(|status| {
             let own = status.members.get(status.own);
@@ -375,6 +379,19 @@ impl Node {
             status.leader.is_some() && own.is_some_and(|member| is_wanted(&member.addr))
         });
         tokio::time::timeout(limit, stored).await.is_ok_and(|stored| stored.is_ok())
+    }
+
+    /// Resolves when a session has listed the managers, and one of them answers at the address that
+    /// it advertises. The engine gets only those addresses.
+    async fn reach_listed_manager(&self) {
+        loop {
+            let has_session = self.agent.borrow().session_id.is_some();
+            let is_listed = self.known_managers().iter().all(|manager| !manager.node_id.is_empty());
+            if has_session && is_listed && self.connect_to_manager().await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(CONNECT_RETRY_DELAY).await;
+        }
     }
 
     /// A temporary certificate for the paired engine, whose own is not valid at this date.

@@ -12,10 +12,11 @@ use std::{
 use parking_lot::Mutex;
 
 /// These are listed even if they are zero.
-const ALWAYS_COUNTED: [&str; 6] = [
+const ALWAYS_COUNTED: [&str; 7] = [
     "rounds",
     "rows acknowledged",
     "requests",
+    "starts whose release was checked",
     "outages over two minutes",
     "messages",
     "heartbeats",

@@ -22,6 +22,8 @@ const SUPERVISOR: &str = r#"umask 077
 const STATE_GIB: u64 = 4;
 /// Each move leaves a copy of the database.
 const VOLUMES_GIB: u64 = 16;
+/// A stopped container with this label keeps a prune from removing the image, which no registry has.
+const KEEP_LABEL: &str = "keep";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Ends a command that ignores its own timeout. It is longer than a long fault and a `--wait`.
 const COMMAND_TIMEOUT: &str = "10m";
@@ -45,6 +47,8 @@ impl<'a> Machine<'a> {
         timer_divisor: u32,
     ) -> anyhow::Result<Machine<'a>> {
         host.import_busybox(IMAGE)?;
+        host.docker(&["create", "--label", KEEP_LABEL, IMAGE, "true"])?;
+        host.install_buildx()?;
         host.stop()?;
         host.kill()?;
         let state = Disk::create(host, "/var/lib/skep", STATE_GIB)?;
@@ -94,6 +98,8 @@ impl<'a> Machine<'a> {
             }
             FaultKind::FrozenEngine => self.host.freeze(),
             FaultKind::FullDisk => self.state.fill()?,
+            FaultKind::EngineRestart => self.host.stop()?,
+            FaultKind::ForwardingOff => self.set_forwarding(false)?,
         }
         Ok(())
     }
@@ -117,8 +123,24 @@ impl<'a> Machine<'a> {
             }
             FaultKind::FrozenEngine => self.host.thaw(),
             FaultKind::FullDisk => self.state.make_room()?,
+            FaultKind::EngineRestart => self.host.start()?,
+            FaultKind::ForwardingOff => self.set_forwarding(true)?,
         }
         Ok(())
+    }
+
+    /// The sysctl belongs to the machine's network namespace.
+    fn set_forwarding(&self, is_on: bool) -> anyhow::Result<()> {
+        let script = format!("echo {} > /proc/sys/net/ipv4/ip_forward", u8::from(is_on));
+        Ok(run(self.shell().args(["-c", &script])).map(drop)?)
+    }
+
+    /// Starts to remove stopped containers, unused images and networks, and the build cache.
+    pub fn spawn_prune(&self) -> anyhow::Result<Child> {
+        let mut command = self.host.docker_command();
+        command.args(["system", "prune", "--all", "--force", "--filter"]);
+        command.arg(format!("label!={KEEP_LABEL}"));
+        Ok(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
     }
 
     /// Runs `skep` in the folder of [`Files`]. The arguments are split as by a shell.
@@ -161,7 +183,7 @@ impl<'a> Machine<'a> {
     fn shell(&self) -> Command {
         let mut command = self.host.command("sh");
         command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default());
-        command.env("HOME", "/var/lib");
+        command.env("HOME", "/var/lib").env("DOCKER_CONFIG", "/var/lib/docker-cli");
         command
     }
 

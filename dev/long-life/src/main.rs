@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod blog;
 mod journal;
 mod machine;
 mod observer;
@@ -36,7 +37,11 @@ use tokio::{
 };
 
 use crate::{
-    journal::Journal, machine::Machine, observer::Observer, operator::Operator, plan::Plan,
+    journal::Journal,
+    machine::Machine,
+    observer::Observer,
+    operator::Operator,
+    plan::{Plan, Scenario},
     setup::Files,
 };
 
@@ -59,6 +64,9 @@ struct Options {
     /// Start new rounds for this time
     #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
     duration: Duration,
+    /// Perform these scenarios first, however long they take
+    #[arg(long, value_name = "SCENARIOS", value_delimiter = ',')]
+    begin_with: Vec<Scenario>,
     /// Time in which the swarm must heal after a fault has ended
     #[arg(long, value_name = "DURATION", default_value = "4m", value_parser = humantime::parse_duration)]
     heal_timeout: Duration,
@@ -86,7 +94,7 @@ fn main() -> ExitCode {
 
 /// Returns the number of violations.
 fn run(options: &Options) -> anyhow::Result<usize> {
-    let programs = ["mkfs.ext4", "perl", "restic", "pg_lsclusters"];
+    let programs = ["mkfs.ext4", "perl", "restic", "pg_lsclusters", "docker-compose"];
     let missing = docker_hosts::missing().or_else(|| missing_programs("the machines", &programs));
     if let Some(missing) = missing {
         bail!(missing);
@@ -120,7 +128,7 @@ fn run(options: &Options) -> anyhow::Result<usize> {
     let observer = Observer::start(&runtime, local_addr, hosts.hosts(), &files, &journal)?;
     let result = observer.while_watching(hosts.hosts(), || {
         let names = setup::form_swarm(&mut machines, &files, &observer.url)?;
-        let plan = Plan::new(seed, machines.len());
+        let plan = Plan::new(seed, machines.len(), &options.begin_with);
         Operator::new(&mut machines, &files, &observer, names, options.heal_timeout)
             .run(plan, options.duration)
     });

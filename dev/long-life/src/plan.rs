@@ -1,19 +1,47 @@
 //! Draws the rounds of a run from its seed. Pure, so the rounds do not depend on timing.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-use crate::workload::{Order, Release};
+use crate::{
+    blog::BlogRelease,
+    workload::{Order, Release, Service},
+};
 
 const SHORT_FAULT_SECONDS: std::ops::RangeInclusive<u64> = 10..=60;
 /// Longer than the two minutes after which an outage must be reported.
 const LONG_FAULT_SECONDS: std::ops::RangeInclusive<u64> = 140..=220;
 const LONG_FAULT_SHARE: f64 = 0.15;
+/// The time between the stop of an engine and its start.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// One or more rounds that belong together.
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+pub enum Scenario {
+    /// A release of the blog with a new secret, and then one that crashes
+    Releases,
+    /// Two releases of the blog, and a rollback
+    Rollback,
+    /// A name with a wrong port is left, and then the whole blog goes down
+    HiddenOutage,
+    /// Docker is pruned, and then restarted
+    Prune,
+    /// A backup to the repository
+    Backup,
+    /// IP forwarding is off for over two minutes
+    Forwarding,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Operation {
+    /// Deploys the shop with `skep stack deploy`.
     Deploy(Release, Order),
+    /// Builds and deploys the blog with `skep up`.
+    Up(BlogRelease),
+    /// Returns the blog to its previous deployment.
+    Rollback,
+    Prune(usize),
     /// Moves the database this many machines further.
     Move(usize),
     /// The machine stays drained until the end of the round.
@@ -28,6 +56,8 @@ pub enum FaultKind {
     Freeze,
     FrozenEngine,
     FullDisk,
+    EngineRestart,
+    ForwardingOff,
 }
 
 #[derive(Debug, PartialEq)]
@@ -40,15 +70,19 @@ pub struct Fault {
 }
 
 #[derive(Debug, PartialEq)]
-pub struct Round {
-    pub operation: Operation,
-    pub fault: Option<Fault>,
+pub enum Round {
+    Operate(Operation, Option<Fault>),
+    /// A fault that is not shortened at the end of a run.
+    FaultOnly(Fault),
+    /// The blog's task is killed, and its successors exit, for over two minutes.
+    BreakBlog,
 }
 
 pub struct Plan {
     rng: StdRng,
     machines: usize,
-    is_site_down: bool,
+    /// The rest of the scenarios that have begun.
+    queued: VecDeque<Round>,
 }
 
 impl Operation {
@@ -57,6 +91,9 @@ impl Operation {
             Operation::Deploy(release, order) => {
                 format!("deployment, {}, {}", release.name(), order.name())
             }
+            Operation::Up(release) => format!("skep up with a build, {}", release.name()),
+            Operation::Rollback => "rollback".to_owned(),
+            Operation::Prune(_) => "prune of Docker".to_owned(),
             Operation::Move(_) => "volume move".to_owned(),
             Operation::Drain(_) => "drain".to_owned(),
             Operation::Backup => "backup".to_owned(),
@@ -65,7 +102,29 @@ impl Operation {
 
     /// Only then can a loss be blamed on a fault that interrupts the operation.
     pub fn keeps_all_tasks(self) -> bool {
-        matches!(self, Operation::Deploy(Release::Good, _) | Operation::Move(_) | Operation::Backup)
+        matches!(
+            self,
+            Operation::Deploy(Release::Good, _)
+                | Operation::Up(BlogRelease::Good)
+                | Operation::Move(_)
+                | Operation::Backup
+        )
+    }
+
+    /// The service that it updates.
+    pub fn service(self) -> Option<Service> {
+        match self {
+            Operation::Deploy(..) => Some(Service::Web),
+            Operation::Up(_) | Operation::Rollback => Some(Service::Blog),
+            _ => None,
+        }
+    }
+
+    pub fn has_bad_release(self) -> bool {
+        match self {
+            Operation::Deploy(release, _) => release != Release::Good,
+            _ => self == Operation::Up(BlogRelease::Crashing),
+        }
     }
 }
 
@@ -77,56 +136,132 @@ impl FaultKind {
             FaultKind::Freeze => "frozen machine",
             FaultKind::FrozenEngine => "frozen dockerd",
             FaultKind::FullDisk => "full disk",
+            FaultKind::EngineRestart => "restart of Docker",
+            FaultKind::ForwardingOff => "forwarding off",
         }
     }
 }
 
 impl Plan {
-    pub fn new(seed: u64, machines: usize) -> Plan {
-        Plan { rng: StdRng::seed_from_u64(seed), machines, is_site_down: false }
+    pub fn new(seed: u64, machines: usize, first: &[Scenario]) -> Plan {
+        let mut plan = Plan { rng: StdRng::seed_from_u64(seed), machines, queued: VecDeque::new() };
+        for &scenario in first {
+            plan.queue_scenario(scenario);
+        }
+        plan
     }
 
-    pub fn next_round(&mut self) -> Round {
-        let operation = self.operation();
-        self.is_site_down = matches!(operation, Operation::Deploy(Release::NotListening, _));
-        // Without a task that serves, a fault would show nothing.
-        let fault = (!self.is_site_down).then(|| self.fault(operation));
-        Round { operation, fault }
+    /// When the time is over, only the scenarios that have begun are finished.
+    pub fn next_round(&mut self, is_time_over: bool) -> Option<Round> {
+        if self.queued.is_empty() && !is_time_over {
+            self.queue_random();
+        }
+        self.queued.pop_front()
     }
 
-    fn operation(&mut self) -> Operation {
+    fn queue_random(&mut self) {
         let order = if self.rng.random() { Order::StartFirst } else { Order::StopFirst };
-        if self.is_site_down {
-            return Operation::Deploy(Release::Good, order);
-        }
+        let deploy = |release| Operation::Deploy(release, order);
         // A single machine has no target for a move or a drain.
-        match self.rng.random_range(0..if self.machines == 1 { 20 } else { 30 }) {
-            0..7 => Operation::Deploy(Release::Good, order),
-            7..11 => Operation::Deploy(Release::Crashing, order),
-            11..15 => Operation::Deploy(Release::MissingImage, order),
-            15 => Operation::Deploy(Release::NotListening, order),
-            16..20 => Operation::Backup,
-            20..26 => Operation::Move(self.rng.random_range(1..self.machines)),
-            _ => Operation::Drain(self.rng.random_range(0..self.machines)),
-        }
+        let operation = match self.rng.random_range(0..if self.machines == 1 { 30 } else { 40 }) {
+            0..5 => deploy(Release::Good),
+            5..8 => deploy(Release::Crashing),
+            8..11 => deploy(Release::MissingImage),
+            11 => {
+                // Without a task that serves, a fault would show nothing.
+                self.queued.push_back(Round::Operate(deploy(Release::NotListening), None));
+                deploy(Release::Good)
+            }
+            12..15 => Operation::Up(BlogRelease::Good),
+            15..18 => Operation::Prune(self.machine()),
+            18..22 => return self.queue_scenario(Scenario::Backup),
+            22..26 => return self.queue_scenario(Scenario::Releases),
+            26 => return self.queue_scenario(Scenario::Rollback),
+            27..29 => return self.queue_scenario(Scenario::HiddenOutage),
+            29 => return self.queue_scenario(Scenario::Forwarding),
+            30..36 => Operation::Move(self.rng.random_range(1..self.machines)),
+            _ => Operation::Drain(self.machine()),
+        };
+        let round = self.with_fault(operation);
+        self.queued.push_back(round);
     }
 
-    fn fault(&mut self, operation: Operation) -> Fault {
+    fn queue_scenario(&mut self, scenario: Scenario) {
+        let up = |release| Round::Operate(Operation::Up(release), None);
+        let rounds = match scenario {
+            Scenario::Releases => {
+                vec![up(BlogRelease::Good), self.with_fault(Operation::Up(BlogRelease::Crashing))]
+            }
+            Scenario::Rollback => {
+                let rollback = self.with_fault(Operation::Rollback);
+                vec![up(BlogRelease::Good), up(BlogRelease::Good), rollback]
+            }
+            Scenario::HiddenOutage => vec![up(BlogRelease::WrongPort), Round::BreakBlog],
+            Scenario::Prune => {
+                let machine = self.machine();
+                let restart = Fault::new(FaultKind::EngineRestart, machine, RESTART_DELAY);
+                vec![Round::Operate(Operation::Prune(machine), Some(restart))]
+            }
+            Scenario::Backup => vec![self.with_fault(Operation::Backup)],
+            Scenario::Forwarding => {
+                let length = Duration::from_secs(*LONG_FAULT_SECONDS.start());
+                vec![Round::FaultOnly(Fault::new(FaultKind::ForwardingOff, self.machine(), length))]
+            }
+        };
+        self.queued.extend(rounds);
+    }
+
+    fn machine(&mut self) -> usize {
+        self.rng.random_range(0..self.machines)
+    }
+
+    fn with_fault(&mut self, operation: Operation) -> Round {
+        let one = vec![self.machine()];
         let rng = &mut self.rng;
-        let one = vec![rng.random_range(0..self.machines)];
-        let (kind, machines) = match rng.random_range(0..12) {
+        let (kind, machines) = match rng.random_range(0..15) {
             0 => (FaultKind::PowerCut, (0..self.machines).collect()),
             1..4 => (FaultKind::PowerCut, one),
             4..6 => (FaultKind::CutOff, one),
             6..8 => (FaultKind::Freeze, one),
             8..10 => (FaultKind::FrozenEngine, one),
-            _ => (FaultKind::FullDisk, one),
+            10..12 => (FaultKind::FullDisk, one),
+            _ => (FaultKind::EngineRestart, one),
         };
-        let is_long = rng.random_bool(LONG_FAULT_SHARE);
-        let seconds = if is_long { LONG_FAULT_SECONDS } else { SHORT_FAULT_SECONDS };
-        let length = Duration::from_secs(rng.random_range(seconds));
+        let length = match kind {
+            FaultKind::EngineRestart => RESTART_DELAY,
+            _ if rng.random_bool(LONG_FAULT_SHARE) => {
+                Duration::from_secs(rng.random_range(LONG_FAULT_SECONDS))
+            }
+            _ => Duration::from_secs(rng.random_range(SHORT_FAULT_SECONDS)),
+        };
         let interrupts_after = (operation.keeps_all_tasks() && rng.random())
             .then(|| Duration::from_millis(rng.random_range(500..8000)));
-        Fault { kind, machines, length, interrupts_after }
+        Round::Operate(operation, Some(Fault { kind, machines, length, interrupts_after }))
+    }
+}
+
+impl Fault {
+    fn new(kind: FaultKind, machine: usize, length: Duration) -> Fault {
+        Fault { kind, machines: vec![machine], length, interrupts_after: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The short run of the tests has this seed.
+    #[test]
+    fn a_scenario_is_finished_when_the_time_is_over() {
+        let mut plan = Plan::new(3, 1, &[Scenario::Releases]);
+        let rounds = Vec::from_iter(std::iter::from_fn(|| plan.next_round(true)));
+        let [Round::Operate(first, None), Round::Operate(second, Some(fault))] = &rounds[..] else {
+            panic!("{rounds:?}");
+        };
+        assert_eq!(
+            [*first, *second],
+            [BlogRelease::Good, BlogRelease::Crashing].map(Operation::Up)
+        );
+        assert_eq!(fault.kind, FaultKind::PowerCut);
     }
 }

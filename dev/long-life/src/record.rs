@@ -20,9 +20,14 @@ pub enum Fact {
     /// job has missed a run.
     Short(Service),
     /// A request through some proxy has failed.
-    RequestsFail,
+    RequestsFail(Service),
     /// The last deployment had a bad release, or has not succeeded.
-    DeploymentFailed,
+    DeploymentFailed(Service),
+    /// The blog may have its second name, whose port is wrong.
+    WrongPort,
+    /// The blog's tasks exit when they start.
+    BlogIsBroken,
+    Pruning,
     /// The last move, drain or backup has not succeeded.
     VolumeOperationFailed,
 }
@@ -49,6 +54,22 @@ pub struct Outage {
     pub began_at: SystemTime,
 }
 
+/// The numbers of the rounds that have made a release and its secret.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Version {
+    pub release: u64,
+    /// `None` for a service without a secret.
+    pub secret: Option<u64>,
+}
+
+/// A version of a service at some time.
+#[derive(Clone, Copy, Debug)]
+pub struct Dated {
+    pub service: Service,
+    pub version: Version,
+    pub at: SystemTime,
+}
+
 /// What the observer sees of one machine.
 #[derive(Clone, Default)]
 pub struct View {
@@ -56,10 +77,10 @@ pub struct View {
     pub containers: Option<BTreeMap<String, Service>>,
     /// When each web container has last answered through this machine's proxy.
     pub answers: BTreeMap<String, SystemTime>,
-    /// Whether the last request to this machine got a good answer.
-    pub is_serving: bool,
+    /// The services whose last request to this machine got a good answer.
+    pub serving: BTreeSet<Service>,
     /// The last good answer for a visitor who tries this machine first.
-    pub visited_at: Option<SystemTime>,
+    pub visited_at: BTreeMap<Service, SystemTime>,
 }
 
 #[derive(Default)]
@@ -72,6 +93,10 @@ pub struct Record {
     pub job_ran_at: Option<SystemTime>,
     pub heartbeats: Vec<SystemTime>,
     pub messages: Vec<Message>,
+    /// What containers say that they have started with. They are not judged yet.
+    pub starts: Vec<Dated>,
+    /// The oldest version that may start from each time on, in the order of time.
+    pub oldest_allowed: Vec<Dated>,
     /// Outages of over two minutes that are not judged yet.
     pub outages: Vec<Outage>,
 }
@@ -112,8 +137,8 @@ impl Record {
         let proxies = || self.views.iter().filter(|view| view.running(Service::Proxy).count() > 0);
         let is_recent = |at: Option<&SystemTime>| at.is_some_and(|at| *at >= since);
         let count = match service {
-            Service::Web if proxies().count() == 0 => 0,
-            Service::Web => {
+            Service::Web | Service::Blog if proxies().count() == 0 => 0,
+            Service::Web | Service::Blog => {
                 let tasks = self.views.iter().flat_map(|view| view.running(service));
                 tasks.filter(|task| proxies().all(|by| is_recent(by.answers.get(*task)))).count()
             }

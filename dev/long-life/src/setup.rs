@@ -1,6 +1,8 @@
 //! Forms the swarm, with its proxy, its certificate, its repository and its receivers.
 
 use std::{
+    collections::BTreeSet,
+    ffi::OsString,
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -11,11 +13,14 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use skep_testkit::{packages, wait::until_blocking};
 
 use crate::{
+    blog::{self, BlogRelease},
     machine::Machine,
     rules::Names,
     workload::{self, BACKUP_SCHEDULE, IMAGE, Order, Release, SITE, Service},
 };
 
+/// The arguments of `skep` that build and deploy the blog.
+pub const BLOG_UP: &str = "up --file blog/compose.yaml";
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 /// More than the raft log allocates at a time.
 const BALLAST_BYTES: usize = 300_000;
@@ -57,19 +62,27 @@ impl Files {
         self.shared.join(name)
     }
 
+    /// The names of the snapshots in the restic repository.
+    pub fn snapshots(&self) -> BTreeSet<OsString> {
+        let entries = fs::read_dir(self.path("repository/snapshots")).into_iter().flatten();
+        entries.flatten().map(|entry| entry.file_name()).collect()
+    }
+
     fn write_certificates(&self) -> anyhow::Result<()> {
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.distinguished_name.push(DnType::CommonName, "Test CA");
         let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
         let key = KeyPair::generate()?;
-        let site = CertificateParams::new([SITE.to_owned()])?.signed_by(&key, &ca)?;
+        let site =
+            CertificateParams::new([SITE, blog::SITE, blog::SECOND_SITE].map(str::to_owned))?
+                .signed_by(&key, &ca)?;
         fs::write(self.path("ca.pem"), ca.pem())?;
         Ok(fs::write(self.path("site.pem"), site.pem() + &key.serialize_pem())?)
     }
 }
 
-/// Boots the machines, makes each a manager, and deploys the first release.
+/// Boots the machines, makes each a manager, and deploys the first releases.
 pub fn form_swarm(
     machines: &mut [Machine<'_>],
     files: &Files,
@@ -104,16 +117,27 @@ pub fn form_swarm(
         "certificate import site.pem",
         &format!("proxy config --image {IMAGE} > proxy.yml"),
         "stack deploy --quiet --wait 5m -c proxy.yml -c traefik.yml skep-proxy",
-        &format!(
+    ] {
+        first.skep(&format!("--timeout 2m {step}"))?;
+    }
+    // The build takes as long as the next steps.
+    blog::write(&files.path("blog"), 0, BlogRelease::Good, observer_url)?;
+    let blog = first.spawn_skep(&format!("--timeout 2m {BLOG_UP} --quiet --wait 5m"))?;
+    for step in [
+        format!(
             "backup repository add --password-file password --schedule '{BACKUP_SCHEDULE}' '{}'",
             repository.display()
-        ),
+        )
+        .as_str(),
         "stack deploy --quiet --wait 5m -c shop.yml shop",
         &format!("notify add --type json observer {observer_url}/message"),
         &format!("notify add --type heartbeat alive {observer_url}/heartbeat"),
     ] {
         first.skep(&format!("--timeout 2m {step}"))?;
     }
+    let output = blog.wait_with_output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "cannot deploy the blog: {errors}");
     names(machines, first)
 }
 

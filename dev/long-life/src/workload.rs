@@ -5,6 +5,8 @@ use std::{path::Path, time::Duration};
 
 use serde_json::{Value, json};
 
+use crate::blog;
+
 /// A pull fails at once, so engines use their local copy.
 pub const IMAGE: &str = "127.0.0.1:1/busybox:latest";
 pub const SITE: &str = "shop.example.org";
@@ -12,10 +14,13 @@ pub const VOLUME: &str = "shop_data";
 pub const DATABASE_PORT: u16 = 5432;
 pub const BACKUP_SCHEDULE: &str = "*/5 * * * *";
 pub const JOB_INTERVAL: Duration = Duration::from_secs(15);
+/// The observer's answer to a starting task that is to exit.
+pub const EXIT_ANSWER: &str = "exit";
 const WEB_REPLICAS: usize = 3;
 
 /// Each answer is the host name of the container, which is the beginning of its ID.
-const WEB_SERVER: &str = "mkdir /www; hostname > /www/index.html; exec httpd -f -p 8080 -h /www";
+pub const WEB_SERVER: &str =
+    "mkdir /www; hostname > /www/index.html; exec httpd -f -p 8080 -h /www";
 const DATABASE_SERVER: &str = r#"PATH=/bin:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
     run="/usr/bin/setpriv --reuid=65534 --regid=65534 --clear-groups"
     if ! test -f $PGDATA/PG_VERSION; then
@@ -28,6 +33,7 @@ const HOST_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Service {
     Web,
+    Blog,
     Database,
     Job,
     Proxy,
@@ -50,21 +56,36 @@ pub enum Order {
 }
 
 impl Service {
-    pub const ALL: [Service; 4] = [Service::Web, Service::Database, Service::Job, Service::Proxy];
+    pub const ALL: [Service; 5] =
+        [Service::Web, Service::Blog, Service::Database, Service::Job, Service::Proxy];
 
     pub fn name(self) -> &'static str {
         match self {
             Service::Web => "shop_web",
+            Service::Blog => "blog_web",
             Service::Database => "shop_db",
             Service::Job => "shop_job",
             Service::Proxy => "skep-proxy_traefik",
         }
     }
 
+    pub fn named(name: &str) -> Option<Service> {
+        Service::ALL.into_iter().find(|service| service.name() == name)
+    }
+
+    /// The name that visitors request.
+    pub fn site(self) -> Option<&'static str> {
+        match self {
+            Service::Web => Some(SITE),
+            Service::Blog => Some(blog::SITE),
+            Service::Database | Service::Job | Service::Proxy => None,
+        }
+    }
+
     pub fn replicas(self, machines: usize) -> usize {
         match self {
             Service::Web => WEB_REPLICAS,
-            Service::Database | Service::Job => 1,
+            Service::Blog | Service::Database | Service::Job => 1,
             Service::Proxy => machines,
         }
     }
@@ -100,7 +121,7 @@ pub fn shop(number: u64, release: Release, order: Order, observer_url: &str) -> 
     };
     let web = json!({
         "image": image,
-        "command": shell(script),
+        "command": reporting_shell(Service::Web, "$RELEASE/none", script, observer_url),
         "environment": { "RELEASE": number.to_string() },
         "stop_signal": "SIGKILL",
         "networks": ["skep-proxy"],
@@ -145,6 +166,18 @@ pub fn shop(number: u64, release: Release, order: Order, observer_url: &str) -> 
 pub fn traefik_mount(program: &Path) -> Value {
     let mount = format!("{}:/traefik:ro", program.display());
     json!({ "services": { "traefik": { "entrypoint": ["/traefik"], "volumes": [mount] } } })
+}
+
+/// A command that tells the observer what the container has started with, and then runs `script`.
+/// `version` expands to the numbers of the release and of the secret, with a slash between them.
+pub fn reporting_shell(service: Service, version: &str, script: &str, observer_url: &str) -> Value {
+    let name = service.name();
+    shell(&format!(
+        r#"report="timeout 2 wget -q -O - {observer_url}/start/{name}/$(date +%s)/{version}"
+        answer=$($report) || {{ until $report; do sleep 2; done & }}
+        test "$answer" = {EXIT_ANSWER} && exit 4
+        {script}"#
+    ))
 }
 
 fn shell(script: &str) -> Value {

@@ -15,16 +15,18 @@ mod slow {
             || skipped(missing_programs("long runs", programs))
     }
 
-    /// The seed begins with a start-first update that pauses, and a power cut. A full disk
-    /// follows, if the machine is fast enough.
+    /// A release with a new secret, and a start-first update that pauses. The seed adds a power cut.
     #[test]
     fn a_short_run_has_no_violation() {
         let clients = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
-        if is_skipped(&["restic", "pg_lsclusters"]) || packages::traefik(&clients).is_none() {
+        if is_skipped(&["restic", "pg_lsclusters", "docker-compose"])
+            || packages::traefik(&clients).is_none()
+        {
             return;
         }
         let mut command = Command::new(env!("CARGO_BIN_EXE_skep-long-life"));
-        command.args(["--machines", "1", "--seed", "11365", "--duration", "50s"]);
+        command.args(["--machines", "1", "--seed", "3", "--duration", "0s"]);
+        command.args(["--begin-with", "releases"]);
         skep_testkit::command::run(&mut command).unwrap_or_else(|error| panic!("{error}"));
     }
 

@@ -62,8 +62,11 @@ impl Observer {
         runtime.spawn(receiver::serve(listener, observer.clone(), &files.logs)?);
         let ca = std::fs::read(files.path("ca.pem"))?;
         for (machine, host) in hosts.iter().enumerate() {
-            let client = visitor::client(host.addr(), &ca)?;
-            runtime.spawn(visitor::visit(client, machine, observer.clone()));
+            for service in Service::ALL {
+                let Some(site) = service.site() else { continue };
+                let client = visitor::client(site, host.addr(), &ca)?;
+                runtime.spawn(visitor::visit(client, service, site, machine, observer.clone()));
+            }
         }
         Ok(observer)
     }
@@ -98,15 +101,16 @@ impl Observer {
     /// So its containers do not count.
     fn list(&self, machine: usize, host: &DockerHost) {
         let hides_containers = |fact| match fact {
-            Fact::Fault(at, kind) => at == machine && kind != FaultKind::FullDisk,
+            Fact::Fault(at, kind) => {
+                at == machine && !matches!(kind, FaultKind::FullDisk | FaultKind::ForwardingOff)
+            }
             _ => false,
         };
         let is_hidden = self.record.lock().facts.holds(hides_containers);
         let listed = if is_hidden { None } else { host.containers(SERVICE_LABEL, false).ok() };
         let containers = listed.map(|listed| {
             BTreeMap::from_iter(listed.iter().filter_map(|container| {
-                let name = container.label(SERVICE_LABEL);
-                let service = Service::ALL.into_iter().find(|service| service.name() == name)?;
+                let service = Service::named(container.label(SERVICE_LABEL))?;
                 Some((container.id().get(..12)?.to_owned(), service))
             }))
         });
@@ -116,16 +120,22 @@ impl Observer {
     /// `outages` has the beginning of each long outage that has not ended.
     fn sample(&self, outages: &mut BTreeMap<Service, SystemTime>) {
         let (now, record) = (SystemTime::now(), &mut *self.record.lock());
-        for service in [Service::Web, Service::Database, Service::Proxy] {
+        for service in [Service::Web, Service::Blog, Service::Database, Service::Proxy] {
             let running = record.views.iter().flat_map(|view| view.running(service)).count();
             let is_short = running < service.replicas(record.views.len());
             record.facts.set(Fact::Short(service), is_short, now);
         }
         let is_late = record.job_ran_at.is_some_and(|at| at + JOB_INTERVAL * 3 / 2 < now);
         record.facts.set(Fact::Short(Service::Job), is_late, now);
-        let visited_at = record.views.iter().filter_map(|view| view.visited_at).min();
-        let written_at = record.last_write.map(|(at, _)| at);
-        for (service, at) in [(Service::Web, visited_at), (Service::Database, written_at)] {
+        let visited_at = |service| {
+            record.views.iter().filter_map(|view| view.visited_at.get(&service)).min().copied()
+        };
+        let last_answers = [
+            (Service::Web, visited_at(Service::Web)),
+            (Service::Blog, visited_at(Service::Blog)),
+            (Service::Database, record.last_write.map(|(at, _)| at)),
+        ];
+        for (service, at) in last_answers {
             let name = service.name();
             let Some(began_at) = at.filter(|at| *at + OUTAGE_MAX < now) else {
                 if outages.remove(&service).is_some() {

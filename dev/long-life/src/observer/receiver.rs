@@ -1,23 +1,28 @@
-//! Receives notifications, heartbeats, and the request of each run of the job.
+//! Receives notifications, heartbeats, and the requests of each run of the job and of each web task
+//! that starts.
 
 use std::{
     fs::File,
     io::{self, Write as _},
     path::Path,
     sync::Arc,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use axum::{
     Json, Router,
-    extract::State,
+    extract::{Path as UrlPath, State},
     routing::{get, post},
 };
 use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::Observer;
-use crate::record::Message;
+use crate::{
+    record::{Dated, Fact, Message, Version},
+    rules::list,
+    workload::{EXIT_ANSWER, Service},
+};
 
 /// The server. It also writes each message to `messages.log`.
 pub fn serve(
@@ -33,12 +38,13 @@ pub fn serve(
     let router = Router::new()
         .route("/message", post(receive))
         .route("/heartbeat", get(heartbeat))
-        .route("/job", get(job));
+        .route("/job", get(job))
+        .route("/start/{service}/{seconds}/{release}/{secret}", get(start));
     Ok(axum::serve(listener, router.with_state(observer)).into_future())
 }
 
 fn message(observer: &Observer, body: Value) {
-    if body["began_count"] == 0 && body["ended_count"] == 0 {
+    if ["began", "ended", "improved"].iter().all(|field| list(&body, field).is_empty()) {
         return;
     }
     let [title, text] = ["title", "text"].map(|field| body[field].as_str().unwrap_or_default());
@@ -50,6 +56,20 @@ fn message(observer: &Observer, body: Value) {
 async fn heartbeat(State(observer): State<Observer>) {
     observer.journal.count("heartbeats");
     observer.record.lock().heartbeats.push(SystemTime::now());
+}
+
+async fn start(
+    State(observer): State<Observer>,
+    UrlPath((name, seconds, release, secret)): UrlPath<(String, u64, u64, String)>,
+) -> &'static str {
+    let Some(service) = Service::named(&name) else { return "" };
+    let version = Version { release, secret: secret.parse().ok() };
+    let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+    let mut record = observer.record.lock();
+    record.starts.push(Dated { service, version, at });
+    let must_exit =
+        service == Service::Blog && record.facts.holds(|fact| fact == Fact::BlogIsBroken);
+    if must_exit { EXIT_ANSWER } else { "" }
 }
 
 async fn job(State(observer): State<Observer>) {

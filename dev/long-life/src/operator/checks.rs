@@ -13,13 +13,12 @@ use super::Operator;
 use crate::{
     journal::clock,
     observer::database::stored_rows,
-    plan::Fault,
     record::Fact,
     rules::{
         claims::{self, Verdict},
         list,
         outages::{self, Report},
-        text,
+        text, versions,
     },
     workload::Service,
 };
@@ -35,7 +34,7 @@ const STATE_COMMANDS: [&str; 7] = [
     "doctor",
     "node ls",
     "service ls",
-    "service ps --no-trunc shop_web shop_db skep-proxy_traefik",
+    "service ps --no-trunc shop_web blog_web shop_db skep-proxy_traefik",
     "service runs shop_job",
     "volume ls",
     "backup status",
@@ -104,7 +103,7 @@ impl Operator<'_, '_> {
     }
 
     /// Rule 1: after a fault, no fewer tasks serve than before it.
-    pub(super) fn check_healing(&mut self, fault: &Fault) {
+    pub(super) fn check_healing(&mut self, name: &str) {
         let (started, journal) = (Instant::now(), &self.observer.journal);
         let freshness = Freshness::Since(SystemTime::now());
         let after = self.wait_for(&self.census, self.heal_timeout, freshness);
@@ -112,7 +111,7 @@ impl Operator<'_, '_> {
         if after.covers(&self.census) {
             journal.note(format!("healed after {seconds} s: {after}"));
         } else {
-            let (round, name, before) = (self.round, fault.kind.name(), &self.census);
+            let (round, before) = (self.round, &self.census);
             let counts = format!("before: {before}; {seconds} s after it: {after}");
             journal.violation(1, format!("round {round}, {name}: {counts}"));
             self.save_state();
@@ -144,6 +143,26 @@ impl Operator<'_, '_> {
         }
         journal.note("the rows cannot be read");
         journal.count("checks of all rows that were not possible");
+    }
+
+    /// Rule 4.
+    pub(super) fn check_starts(&self) {
+        let journal = &self.observer.journal;
+        let violations = journal.violations();
+        let mut record = self.observer.record.lock();
+        for start in std::mem::take(&mut record.starts) {
+            journal.count("starts whose release was checked");
+            if let Some(allowed) = versions::undercut(start, &record.oldest_allowed) {
+                let (name, at) = (start.service.name(), clock(start.at));
+                let text =
+                    format!("{name} started at {at} with {:?}, after {allowed:?}", start.version);
+                journal.violation(4, text);
+            }
+        }
+        drop(record);
+        if journal.violations() > violations {
+            self.save_state();
+        }
     }
 
     /// Rules 2 and 3. Returns the number of outages that cannot be judged yet.

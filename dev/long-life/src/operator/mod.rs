@@ -1,5 +1,6 @@
 //! Performs the rounds: an operation, a fault, and the [`checks`]. It repairs nothing.
 
+mod blog_outage;
 mod checks;
 mod operations;
 
@@ -12,6 +13,7 @@ use anyhow::ensure;
 
 use self::checks::{Census, Freshness};
 use crate::{
+    blog::BlogRelease,
     machine::Machine,
     observer::Observer,
     plan::{Fault, FaultKind, Operation, Plan, Round},
@@ -69,12 +71,21 @@ impl<'a, 'm> Operator<'a, 'm> {
         }
         ensure!(first == self.census, "the workload has not started: {first}");
         let end = Instant::now() + duration;
-        while Instant::now() < end {
+        while let Some(round) = plan.next_round(Instant::now() >= end) {
             self.round += 1;
             self.observer.journal.count("rounds");
             self.observer.journal.note(format!("--- round {}", self.round));
-            self.perform(plan.next_round(), end)?;
+            match round {
+                Round::Operate(operation, None) => self.perform_alone(operation)?,
+                Round::Operate(operation, Some(fault)) => self.perform(operation, &fault, end)?,
+                Round::FaultOnly(fault) => {
+                    self.inject(&fault, fault.length)?;
+                    self.check_healing(fault.kind.name());
+                }
+                Round::BreakBlog => self.break_blog(),
+            }
             self.check_rows();
+            self.check_starts();
             self.check_messages();
         }
         while self.check_messages() > 0 {
@@ -83,24 +94,34 @@ impl<'a, 'm> Operator<'a, 'm> {
         Ok(())
     }
 
-    fn perform(&mut self, Round { operation, fault }: Round, end: Instant) -> anyhow::Result<()> {
-        let targets = fault.as_ref().map_or(&[][..], |fault| &fault.machines);
+    fn perform_alone(&mut self, operation: Operation) -> anyhow::Result<()> {
+        let running = self.start(operation, &[])?;
+        let has_succeeded = self.finish(running)?;
+        let expected = self.expected_after(operation, has_succeeded);
+        if operation.has_bad_release() {
+            // The site is down, for long enough that it must be reported.
+            sleep(OUTAGE_MAX + STOP_DELAY);
+            self.recount(&expected, Duration::ZERO);
+        } else {
+            self.recount(&expected, SETTLE_TIMEOUT);
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, operation: Operation, fault: &Fault, end: Instant) -> anyhow::Result<()> {
         let before = self.census.clone();
-        let running = self.start(operation, targets)?;
-        let Some(fault) = fault else {
-            self.finish(running)?;
-            sleep((OUTAGE_MAX + STOP_DELAY).min(end.saturating_duration_since(Instant::now())));
-            self.recount(&before, Duration::ZERO);
-            return Ok(());
+        let length = || {
+            fault.length.min(end.saturating_duration_since(Instant::now()).max(FAULT_LENGTH_MIN))
         };
+        let running = self.start(operation, &fault.machines)?;
         if let Some(delay) = fault.interrupts_after {
             sleep(delay);
             self.observer.journal.count("faults during an operation");
-            self.inject(&fault, end)?;
+            self.inject(fault, length())?;
             self.finish(running)?;
         } else {
             let has_succeeded = self.finish(running)?;
-            if matches!(operation, Operation::Deploy(..)) && !has_succeeded {
+            if operation.service().is_some() && !has_succeeded {
                 sleep(STOP_DELAY);
             }
             let expected = self.expected_after(operation, has_succeeded);
@@ -108,9 +129,9 @@ impl<'a, 'm> Operator<'a, 'm> {
             // The last answer of a drained proxy is still recent.
             let limit = expected.tasks[&Service::Proxy];
             self.census.tasks.entry(Service::Proxy).and_modify(|count| *count = limit.min(*count));
-            self.inject(&fault, end)?;
+            self.inject(fault, length())?;
         }
-        self.check_healing(&fault);
+        self.check_healing(fault.kind.name());
         if let Operation::Drain(machine) = operation {
             self.activate(machine);
             self.recount(&before, SETTLE_TIMEOUT);
@@ -123,7 +144,12 @@ impl<'a, 'm> Operator<'a, 'm> {
         let mut expected = self.census.clone();
         match operation {
             Operation::Deploy(Release::Good, _) if has_succeeded => {
+                let blog = expected.tasks[&Service::Blog];
                 expected = Census::full(self.machines.len());
+                expected.tasks.insert(Service::Blog, blog);
+            }
+            Operation::Up(BlogRelease::Good | BlogRelease::WrongPort) if has_succeeded => {
+                expected.tasks.insert(Service::Blog, Service::Blog.replicas(self.machines.len()));
             }
             Operation::Drain(_) if has_succeeded => {
                 expected.tasks.insert(Service::Proxy, self.machines.len() - 1);
@@ -139,9 +165,8 @@ impl<'a, 'm> Operator<'a, 'm> {
         self.observer.journal.note(format!("serving: {}", self.census));
     }
 
-    fn inject(&mut self, fault: &Fault, end: Instant) -> anyhow::Result<()> {
-        let left = end.saturating_duration_since(Instant::now()).max(FAULT_LENGTH_MIN);
-        let (length, kind, journal) = (fault.length.min(left), fault.kind, &self.observer.journal);
+    fn inject(&mut self, fault: &Fault, length: Duration) -> anyhow::Result<()> {
+        let (kind, journal) = (fault.kind, &self.observer.journal);
         let names = Vec::from_iter(fault.machines.iter().map(|at| self.machines[*at].name()));
         journal.note(format!("{}: {}, for {} s", kind.name(), names.join(" "), length.as_secs()));
         journal.count(format!("fault: {}", kind.name()));
@@ -161,7 +186,7 @@ impl<'a, 'm> Operator<'a, 'm> {
         }
         for &machine in &fault.machines {
             self.machines[machine].end(kind)?;
-            self.observer.set(Fact::Recovering(machine), true);
+            self.observer.set(Fact::Recovering(machine), kind != FaultKind::ForwardingOff);
             self.observer.set(Fact::Fault(machine, kind), false);
         }
         journal.note("the fault has ended");

@@ -1,13 +1,15 @@
 //! The commands of the operations. One that fails is counted, and its result is left as it is.
 
-use std::{fs, process::Child, time::SystemTime};
+use std::{collections::BTreeSet, ffi::OsString, fs, process::Child, time::SystemTime};
 
 use super::Operator;
 use crate::{
+    blog::{self, BlogRelease},
     machine::Machine,
     plan::Operation,
-    record::Fact,
-    workload::{self, Release, VOLUME},
+    record::{Dated, Fact, Version},
+    setup::BLOG_UP,
+    workload::{self, Service, VOLUME},
 };
 
 const WAIT: &str = "--quiet --wait 3m";
@@ -17,16 +19,43 @@ pub struct Running {
     operation: Operation,
     command: Child,
     started_at: SystemTime,
+    /// Those that the repository had before.
+    snapshots: BTreeSet<OsString>,
 }
 
 impl<'m> Operator<'_, 'm> {
     /// Starts the command, if possible on a machine that is not among `targets` of a fault.
     pub(super) fn start(&self, operation: Operation, targets: &[usize]) -> anyhow::Result<Running> {
+        self.observer.journal.count(format!("operation: {}", operation.name()));
+        let snapshots = self.files.snapshots();
+        let started_at = SystemTime::now();
+        Ok(Running { operation, command: self.spawn(operation, targets)?, started_at, snapshots })
+    }
+
+    fn spawn(&self, operation: Operation, targets: &[usize]) -> anyhow::Result<Child> {
+        let name = operation.name();
         let arguments = match operation {
             Operation::Deploy(release, order) => {
                 let shop = workload::shop(self.round, release, order, &self.observer.url);
                 fs::write(self.files.path("shop.yml"), shop.to_string())?;
                 format!("stack deploy {WAIT} -c shop.yml shop")
+            }
+            Operation::Up(release) => {
+                blog::write(&self.files.path("blog"), self.round, release, &self.observer.url)?;
+                if release == BlogRelease::WrongPort {
+                    self.observer.set(Fact::WrongPort, true);
+                }
+                format!("{BLOG_UP} {WAIT}")
+            }
+            Operation::Rollback => {
+                self.allow_from_now(Service::Blog, Version::default());
+                format!("stack rollback {WAIT} blog")
+            }
+            Operation::Prune(machine) => {
+                let machine = &self.machines[machine];
+                self.observer.journal.note(format!("{name}, on {}", machine.name()));
+                self.observer.set(Fact::Pruning, true);
+                return machine.spawn_prune();
             }
             Operation::Move(steps) => {
                 let source = self.observer.record.lock().last_write.map_or(0, |(_, at)| at);
@@ -39,33 +68,62 @@ impl<'m> Operator<'_, 'm> {
             }
             Operation::Backup => format!("backup run {WAIT}"),
         };
-        let (machine, name) = (self.manager(targets), operation.name());
+        let machine = self.manager(targets);
         self.observer.journal.note(format!("{name}: skep {arguments}, on {}", machine.name()));
-        self.observer.journal.count(format!("operation: {name}"));
-        let started_at = SystemTime::now();
-        Ok(Running { operation, command: machine.spawn_skep(&arguments)?, started_at })
+        machine.spawn_skep(&arguments)
     }
 
     /// Waits for the command, and returns whether it has succeeded.
     pub(super) fn finish(&self, running: Running) -> anyhow::Result<bool> {
-        let Running { operation, command, started_at } = running;
+        let Running { operation, command, started_at, snapshots } = running;
+        let journal = &self.observer.journal;
         let output = command.wait_with_output()?;
         let has_succeeded = output.status.success();
         let errors = String::from_utf8_lossy(&output.stderr);
-        self.observer.journal.note(format!("the command has ended, {}\n{errors}", output.status));
-        let (fact, is_bad) = match operation {
-            Operation::Deploy(release, _) => (Fact::DeploymentFailed, release != Release::Good),
-            _ => (Fact::VolumeOperationFailed, false),
-        };
-        if !has_succeeded && !is_bad {
-            self.observer.journal.count(format!("operation that failed: {}", operation.name()));
+        journal.note(format!("the command has ended, {}\n{errors}", output.status));
+        let is_bad = operation.has_bad_release();
+        if has_succeeded {
+            self.note_success(operation, &snapshots);
+        } else if !is_bad {
+            journal.count(format!("operation that failed: {}", operation.name()));
         }
+        let failure = match operation {
+            Operation::Prune(_) => {
+                self.observer.set(Fact::Pruning, false);
+                return Ok(has_succeeded);
+            }
+            _ => operation.service().map_or(Fact::VolumeOperationFailed, Fact::DeploymentFailed),
+        };
         if is_bad || !has_succeeded {
-            self.observer.record.lock().facts.set(fact, true, started_at);
+            self.observer.record.lock().facts.set(failure, true, started_at);
         } else {
-            self.observer.set(fact, false);
+            self.observer.set(failure, false);
         }
         Ok(has_succeeded)
+    }
+
+    fn note_success(&self, operation: Operation, earlier_snapshots: &BTreeSet<OsString>) {
+        let release = self.round;
+        match operation {
+            Operation::Deploy(..) => {
+                self.allow_from_now(Service::Web, Version { release, secret: None });
+            }
+            Operation::Up(kind @ (BlogRelease::Good | BlogRelease::WrongPort)) => {
+                self.allow_from_now(Service::Blog, Version { release, secret: Some(release) });
+                self.observer.set(Fact::WrongPort, kind == BlogRelease::WrongPort);
+            }
+            Operation::Backup if self.files.snapshots().is_subset(earlier_snapshots) => {
+                let text = format!("round {release}: the backup has left no new snapshot");
+                self.observer.journal.violation(1, text);
+            }
+            _ => {}
+        }
+    }
+
+    /// Sets the oldest version with which a task of the service may start.
+    fn allow_from_now(&self, service: Service, version: Version) {
+        let limit = Dated { service, version, at: SystemTime::now() };
+        self.observer.record.lock().oldest_allowed.push(limit);
     }
 
     pub(super) fn activate(&self, machine: usize) {

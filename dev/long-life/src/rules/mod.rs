@@ -1,12 +1,15 @@
-//! The rules about messages. Pure. The first rule, that the swarm heals, needs the machines and is
+//! The rules that judge the record. Pure. The first rule, that the swarm heals, needs the machines and is
 //! in [`crate::operator`].
 //!
 //! 2. Each outage of over two minutes brings a message that names the service, or a missed
 //!    heartbeat: [`outages`].
 //! 3. No message says that something is wrong which is not: [`claims`].
+//! 4. No task starts with a release or a secret that is older than the last completed update,
+//!    unless the operator has rolled back: [`versions`].
 
 pub mod claims;
 pub mod outages;
+pub mod versions;
 
 use std::time::Duration;
 

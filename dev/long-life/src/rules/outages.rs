@@ -5,7 +5,11 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 
 use super::{ALLOWANCE, OUTAGE_MAX, claims::Claim, list, text};
-use crate::record::{Message, Outage, Record};
+use crate::{
+    blog,
+    record::{Message, Outage, Record},
+    workload::Service,
+};
 
 /// A monitor alerts after this time without a heartbeat.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(75);
@@ -38,28 +42,52 @@ pub fn report(outage: Outage, record: &Record, now: SystemTime) -> Report {
     }
 }
 
-/// An open finding is not repeated, so a message from before the outage counts if it is about
-/// missing tasks or failing requests, and is not resolved. One about a paused update does not.
+/// Whether an item is about the blog's second name alone.
+pub fn is_about_wrong_port(item: &Value) -> bool {
+    let what = text(item, "what");
+    what.contains(blog::SECOND_SITE) && !what.contains(blog::SITE)
+}
+
+/// Whether an item may be about an outage that lasts.
+fn may_be_about_outage(item: &Value) -> bool {
+    !is_about_wrong_port(item) && item["ended_at"].is_null()
+}
+
+/// An open finding is not repeated, so a message from before the outage counts if it says that the
+/// service is down, and is not resolved. One about a smaller problem does not.
 fn tells_of(outage: Outage, message: &Message, all: &[Message]) -> bool {
     let (name, began) = (outage.service.name(), list(&message.body, "began"));
-    let names_it = |item: &Value| text(item, "what").contains(name);
+    let names_it = |item: &Value| {
+        let what = text(item, "what");
+        let is_behind_blocked_proxy = Claim::of(item) == Some(Claim::PortsAreBlocked)
+            && what.contains(Service::Proxy.name())
+            && outage.service.site().is_some();
+        what.contains(name) && may_be_about_outage(item) || is_behind_blocked_proxy
+    };
     if message.received_at >= outage.began_at {
         // Consequences may be only in the text, which also has the resolutions.
         let is_in_text = text(&message.body, "text").contains(name)
-            && !list(&message.body, "ended").iter().any(names_it);
-        return began.iter().any(names_it) || !began.is_empty() && is_in_text;
+            && !ends(message).any(|item| text(item, "what").contains(name));
+        return began.iter().any(names_it) || began.iter().any(may_be_about_outage) && is_in_text;
     }
     let between = message.received_at..outage.began_at;
     let later = all.iter().filter(|other| between.contains(&other.received_at));
-    let ended = Vec::from_iter(later.flat_map(|other| list(&other.body, "ended")));
+    let ended = Vec::from_iter(later.flat_map(ends));
     let has_ended = |item: &Value| {
         ended.iter().any(|end| end["id"] == item["id"] && end["object_ids"] == item["object_ids"])
     };
     began.iter().any(|item| {
         matches!(Claim::of(item), Some(Claim::ServiceIsShort | Claim::SiteFails))
+            && text(item, "severity") == "problem"
             && names_it(item)
             && !has_ended(item)
     })
+}
+
+/// The items that have ended or become milder, apart from those about the wrong port.
+fn ends(message: &Message) -> impl Iterator<Item = &Value> {
+    let items = ["ended", "improved"].into_iter().flat_map(|field| list(&message.body, field));
+    items.filter(|item| !is_about_wrong_port(item))
 }
 
 #[cfg(test)]
@@ -67,7 +95,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::workload::Service;
 
     fn at(seconds: u64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
@@ -78,7 +105,7 @@ mod tests {
     fn check(messages: &[(u64, &str, &str)], last_beat: u64, now: u64) -> Report {
         let messages = messages.iter().map(|&(seconds, field, id)| Message {
             received_at: at(seconds),
-            body: json!({ field: [{ "id": id, "what": "shop_web" }], "text": "shop_web" }),
+            body: json!({ field: [{ "id": id, "severity": "problem", "what": "shop_web" }], "text": "shop_web" }),
         });
         let heartbeats = (0..=last_beat).step_by(60).map(at).collect();
         let record = Record { messages: messages.collect(), heartbeats, ..Record::default() };
@@ -94,6 +121,24 @@ mod tests {
         assert_eq!(check(&[(1100, "began", short)], 1300, 1300), Report::Message);
         assert_eq!(check(&[(1200, "began", short)], 1300, 1300), Report::Missing);
         assert_eq!(check(&[(1100, "ended", short)], 1300, 1300), Report::Missing);
+    }
+
+    #[test]
+    fn a_smaller_problem_does_not_tell_of_an_outage() {
+        for (seconds, id, severity, name, expected) in [
+            (500, "site-down", "problem", blog::SITE, Report::Message),
+            (500, "site-down", "problem", blog::SECOND_SITE, Report::Missing),
+            (1100, "site-down", "problem", blog::SECOND_SITE, Report::Missing),
+            (500, "service-replicas", "warning", "", Report::Missing),
+        ] {
+            let what = format!("blog_web {name}");
+            let item = json!({ "id": id, "severity": severity, "what": what });
+            let body = json!({ "began": [item], "text": what });
+            let messages = vec![Message { received_at: at(seconds), body }];
+            let record = Record { messages, ..Record::default() };
+            let outage = Outage { service: Service::Blog, began_at: at(1000) };
+            assert_eq!(report(outage, &record, at(1300)), expected, "{id} {name} at {seconds}");
+        }
     }
 
     #[test]

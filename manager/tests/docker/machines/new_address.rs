@@ -35,36 +35,32 @@ fn restart_engine_and_read_data(machine: &Machine) {
     machine.sh_until("skep exec db cat /data/rows", "row");
 }
 
-mod slow {
-    use super::*;
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_machine_follows_the_address_of_its_interface() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd(&[]);
+    let addr = machine.host().addr();
+    let interface = machine.sh(&format!("ip -o address show to {addr} | cut -d' ' -f2"));
+    machine.sh(&format!("skep swarm init --advertise-addr {interface}"));
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_only_machine_follows_the_address_of_its_interface() {
-        let Some(machines) = Machine::start(1).await else { return };
-        let machine = &machines[0];
-        machine.start_skepd(&[]);
-        let addr = machine.host().addr();
-        let interface = machine.sh(&format!("ip -o address show to {addr} | cut -d' ' -f2"));
-        machine.sh(&format!("skep swarm init --advertise-addr {interface}"));
+    let new = reboot_with_new_address(machine);
+    machine.sh_until("skep status --format '{{.AdvertiseAddr}}'", &format!("{new}:"));
+    restart_engine_and_read_data(machine);
+}
 
-        let new = reboot_with_new_address(machine);
-        machine.sh_until("skep status --format '{{.AdvertiseAddr}}'", &format!("{new}:"));
-        restart_engine_and_read_data(machine);
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_of_doctor_replaces_a_chosen_address() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd(&[]);
+    machine.init();
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn the_command_of_doctor_replaces_a_chosen_address() {
-        let Some(machines) = Machine::start(1).await else { return };
-        let machine = &machines[0];
-        machine.start_skepd(&[]);
-        machine.init();
-
-        let command = format!("skep swarm set-address {}", reboot_with_new_address(machine));
-        let found = machine.sh_until("skep doctor", &command);
-        assert!(!found.contains("node rm"), "{found}");
-        machine.refuses("skep swarm set-address 203.0.113.7", 1, "does not have the address");
-        machine.host().wait_until_up().unwrap();
-        machine.refuses(&command, 1, "systemctl restart docker");
-        restart_engine_and_read_data(machine);
-    }
+    let command = format!("skep swarm set-address {}", reboot_with_new_address(machine));
+    let found = machine.sh_until("skep doctor", &command);
+    assert!(!found.contains("node rm"), "{found}");
+    machine.refuses("skep swarm set-address 203.0.113.7", 1, "does not have the address");
+    machine.host().wait_until_up().unwrap();
+    machine.refuses(&command, 1, "systemctl restart docker");
+    restart_engine_and_read_data(machine);
 }

@@ -22,7 +22,7 @@ const SUPERVISOR: &str = r#"umask 077
 const STATE_GIB: u64 = 4;
 /// Each move leaves a copy of the database.
 const VOLUMES_GIB: u64 = 16;
-/// A stopped container with this label keeps a prune from removing the image, which no registry has.
+/// A container with this label keeps a prune from removing the image, which no registry has.
 const KEEP_LABEL: &str = "keep";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Ends a command that ignores its own timeout. It is longer than a long fault and a `--wait`.

@@ -15,7 +15,8 @@ mod slow {
             || skipped(missing_programs("long runs", programs))
     }
 
-    /// A release with a new secret, and a start-first update that pauses. The seed adds a power cut.
+    /// A release with a new secret, and a start-first update that pauses. The seed adds a power
+    /// cut.
     #[test]
     fn a_short_run_has_no_violation() {
         let clients = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");

@@ -1,5 +1,5 @@
-//! The rules that judge the record. Pure. The first rule, that the swarm heals, needs the machines and is
-//! in [`crate::operator`].
+//! The rules that judge the record. Pure. The first rule, that the swarm heals, needs the machines
+//! and is in [`crate::operator`].
 //!
 //! 2. Each outage of over two minutes brings a message that names the service, or a missed
 //!    heartbeat: [`outages`].

@@ -265,7 +265,7 @@ impl Actor {
         Ok(node)
     }
 
-    /// The known managers stay, in case the new addresses are wrong. The first session replaces all.
+    /// The known managers stay until the first session, in case the new addresses are wrong.
     fn remember_managers(&self, addrs: &[String]) -> Result<(), NodeError> {
         if addrs.is_empty() {
             return Ok(());

@@ -20,8 +20,8 @@
 pub mod certificate;
 pub mod clock;
 pub mod connect;
-mod deprecated;
 pub mod date_watch;
+mod deprecated;
 pub mod distrust;
 pub mod enroll;
 pub mod error_text;

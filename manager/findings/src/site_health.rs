@@ -7,7 +7,11 @@ use std::{
 
 use skep_https::{listing, site_checks::planned};
 use skep_objects::{
-    containers::is_running, https, https_route::Claim, labels, task_end::status_time,
+    containers::is_running,
+    https,
+    https_route::Claim,
+    labels,
+    task_end::{elapsed, status_time},
 };
 use skep_proto::{
     skep::{
@@ -58,7 +62,7 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
                 worst_reach: reaches.last().copied().unwrap_or_default(),
                 is_checked: checked.contains(&key),
                 is_new: served_since(tables, service)
-                    .is_some_and(|since| facts.now < since + REPORT_DELAY),
+                    .is_some_and(|since| elapsed(since, facts.now) < REPORT_DELAY),
             };
             let (level, summary) = evidence.verdict(&health);
             SiteHealth { name, path, level: level.into(), summary }

@@ -36,8 +36,8 @@ pub struct Composed {
     pub reported: Vec<Item>,
 }
 
-/// The next message, if one is due. `composed_at` is the check of the receiver's last message, `now`
-/// is in Unix seconds, and `name_of` gives the name of an object.
+/// The next message, if one is due. `composed_at` is the check of the receiver's last message,
+/// `now` is in Unix seconds, and `name_of` gives the name of an object.
 pub fn compose(
     receiver: &Receiver,
     history: &History,

@@ -19,7 +19,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(60));
 /// The longest delay that a receiver may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
-/// The first delay for a recipient that a mail server has deferred. It doubles up to the limit above.
+/// The first delay for a recipient that a mail server has deferred. It doubles up to that limit.
 const DEFERRED_DELAY_MIN: Duration = Duration::from_secs(30);
 /// The messages that wait only for deferred recipients. They must leave room for new messages.
 const DEFERRED_MAX: usize = OUTBOX_MAX / 2;

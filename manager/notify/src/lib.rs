@@ -2,9 +2,9 @@
 //!
 //! Pure code: `key` identifies a finding, `history` knows for how long it has been there, `compose`
 //! decides with `news`, `ends`, `past_outages` and `causes` what a receiver is told, and `text` and
-//! `format` write it. The leader runs two loops: `reporting` puts messages into the stored outboxes,
-//! and `delivery` empties them. Every manager runs the loop of `leader_gap`. Only `http` and `mail`
-//! reach outside the swarm.
+//! `format` write it. The leader runs two loops: `reporting` puts messages into the stored
+//! outboxes, and `delivery` empties them. Every manager runs the loop of `leader_gap`. Only `http`
+//! and `mail` reach outside the swarm.
 
 #![forbid(unsafe_code)]
 

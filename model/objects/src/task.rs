@@ -27,8 +27,8 @@ pub fn state(task: &Task) -> i32 {
 }
 
 /// Whether a node's report changes the task. A task's state never goes back, so late reports of
-/// earlier states do not. Nor does a new time alone: an engine sends a status again with the current
-/// time when it is told to stop the task, and after its own restart.
+/// earlier states do not. Nor does a new time alone: an engine sends a status again with the
+/// current time when it is told to stop the task, and after its own restart.
 pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     fn unstamped(status: &TaskStatus) -> impl PartialEq {
         let TaskStatus {

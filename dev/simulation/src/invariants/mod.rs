@@ -100,6 +100,7 @@ impl Invariants {
         named("durability", durability::check_change(change))?;
         access::check(change)?;
         named("liveness", self.liveness.check(change))?;
+        named("releases", self.releases.check(change))?;
         named("slots", self.slots.check(change))?;
         named("stops", stops::check(change))?;
         named("addresses", addresses::check(change))?;
@@ -109,7 +110,6 @@ impl Invariants {
         named("leaving", self.leaving.check(change))?;
         named("autoscaling", self.autoscaling.check(change))?;
         named("canaries", canaries::check(change))?;
-        named("releases", self.releases.check(change))?;
         named("revisions", revisions::check(change))?;
         named("schedules", self.schedules.check(change))?;
         named("jobs", jobs::check(change))

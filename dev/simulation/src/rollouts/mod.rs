@@ -15,7 +15,12 @@ use skep_proto::{
 };
 use tonic::{Code, Status};
 
-use self::{commands::Command, observed::Observed, rules::Episode, service::Features};
+use self::{
+    commands::Command,
+    observed::Observed,
+    rules::Episode,
+    service::{Features, SLOW_STOP_THEN_CRASH},
+};
 use crate::{
     Simulation, Violation,
     operator::calls::{Call, Request},
@@ -40,9 +45,14 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     let created = simulation.send(Call::new("create", Request::CreateService(spec)))?;
     created.map_err(|status| violation!("setup: {status}"))?;
     let mut episode = Episode::new(features, simulation.settle()?);
+    let mut first_releases =
+        SLOW_STOP_THEN_CRASH.into_iter().filter(|_| features.begins_with_releases);
     for number in 1..=COMMANDS {
         let now = Observed::of(&simulation.world);
-        let command = Command::random(&features, &now, episode.commands.last().copied(), &mut rng);
+        let command = match first_releases.next() {
+            Some(release) => Command::Update(release),
+            None => Command::random(&features, &now, episode.commands.last().copied(), &mut rng),
+        };
         simulation.execute(command, number, &now, &mut episode)?;
         if !matches!(command, Command::Deploy | Command::Outage) && rng.random_bool(0.35) {
             simulation.run_for(interval(&mut rng, INTERRUPTION_DELAY))?;

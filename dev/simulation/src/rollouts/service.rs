@@ -54,7 +54,7 @@ impl Release {
     fn script(self) -> &'static str {
         match self {
             Release::Fast => WORKING_SCRIPTS[0],
-            Release::Slow => "prepare=1500ms start=500ms stop=2s jitter=0.3",
+            Release::Slow => "prepare=1500ms start=500ms stop=3s jitter=0.3",
             Release::Missing => "prepare=500ms fail=prepare",
             Release::TooLarge => "start=1ms",
             Release::Unhealthy => "start=500ms fail=start",
@@ -62,6 +62,10 @@ impl Release {
         }
     }
 }
+
+/// Releases that chance would rarely put in this order. The first one is still stopping when the
+/// second one has run for its monitor time.
+pub const SLOW_STOP_THEN_CRASH: [Release; 3] = [Release::Slow, Release::Fast, Release::Crashing];
 
 /// Why a node has room for only one task.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -85,6 +89,8 @@ pub struct Features {
     pub is_global: bool,
     pub is_sticky: bool,
     has_drain_delay: bool,
+    /// Whether the history begins with [`SLOW_STOP_THEN_CRASH`].
+    pub begins_with_releases: bool,
     pub update: UpdateConfig,
     pub restart: RestartPolicy,
     pub exclusive: Option<Exclusive>,
@@ -105,10 +111,12 @@ impl Features {
         ];
         // With start-first, both tasks need room.
         let stops_first = update.order() == UpdateOrder::StopFirst;
+        let begins_with_releases = rng.random_bool(0.2);
         Features {
             is_global,
+            begins_with_releases,
             is_sticky: stops_first && !is_global && rng.random_bool(0.3),
-            has_drain_delay: rng.random_bool(0.25),
+            has_drain_delay: rng.random_bool(if begins_with_releases { 0.8 } else { 0.25 }),
             update,
             restart: RestartPolicy {
                 condition: pick(rng, &[Any, Any, OnFailure, RestartCondition::None]).into(),

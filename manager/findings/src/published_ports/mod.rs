@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_diagnosis::{Action, Finding, Id, Severity, finding::shortened, title};
 use skep_objects::{
-    containers::is_running, https::is_proxy, names, node::machines, service::is_ingress_port,
+    containers::{is_running, tasks_of},
+    https::is_proxy,
+    names,
+    node::machines,
+    service::is_ingress_port,
 };
 use skep_proto::{
     skep::{PortObstacle, port_obstacle::Cause},
@@ -78,13 +82,14 @@ fn blocked_services<'t>(
     node: &Node,
     obstacle: &PortObstacle,
 ) -> Vec<&'t Service> {
+    let on_node = node.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Node(id)));
+    let running_here =
+        BTreeSet::from_iter(on_node.filter(|task| is_running(task)).map(|task| &task.service_id));
     let is_blocked = |service: &Service, port: &PortConfig| {
-        let Ok(id) = service.id.parse() else { return false };
-        let mut running = tables.find::<Task>(By::Service(id)).filter(|task| is_running(task));
         if is_ingress_port(port) {
-            obstacle.blocks_ingress_ports && running.next().is_some()
+            obstacle.blocks_ingress_ports && tasks_of(tables, service).any(is_running)
         } else {
-            obstacle.blocks_host_ports && running.any(|task| task.node_id == node.id)
+            obstacle.blocks_host_ports && running_here.contains(&service.id)
         }
     };
     let services = tables.all::<Service>().map(|service| &**service).filter(|service| {

@@ -21,7 +21,7 @@ impl Interfaces {
 
     /// The interface that has this address.
     pub fn name_of(&self, ip: IpAddr) -> Option<&str> {
-        self.0.iter().find(|(_, own)| *own == ip).map(|(name, _)| name.as_str())
+        self.0.iter().find(|(_, other)| *other == ip).map(|(name, _)| name.as_str())
     }
 
     /// The only address of an interface that others can use, in the IP version of `like`.

@@ -366,8 +366,8 @@ impl Node {
         }
     }
 
-    /// Waits until the raft group has the address of this manager, or this worker reaches a manager.
-    /// Returns whether that happened in time.
+    /// Waits until the raft group has the address of this manager, or this worker reaches a
+    /// manager. Returns whether that happened in time.
     pub async fn wait_until_connected(&self, limit: Duration) -> bool {
         let Some(manager) = self.manager() else {
             return tokio::time::timeout(limit, self.reach_listed_manager()).await.is_ok();

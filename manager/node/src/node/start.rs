@@ -294,7 +294,7 @@ impl NodeStarter<'_> {
             let advertise = self.advertise(ip, remote.addr);
             let advertise = match (moved_to, own) {
                 (Some(ip), own) => {
-                    let port = own.and_then(|own| own.port).filter(|_| !has_changed);
+                    let port = own.and_then(|addr| addr.port).filter(|_| !has_changed);
                     SocketAddr::new(ip, port.unwrap_or(remote.addr.port())).to_string()
                 }
                 // Only an address with a specific host is announced to the group.

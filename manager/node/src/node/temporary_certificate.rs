@@ -205,7 +205,7 @@ mod tests {
                 Credentials::new(chain.unwrap(), key).unwrap()
             });
             let [mut daemon, mut engine] = [&of_daemon, &of_engine]
-                .map(|own| Node { id: own.identity().node_id.to_string(), ..Default::default() });
+                .map(|node| Node { id: node.identity().node_id.to_string(), ..Default::default() });
             labels_mut(&mut daemon).insert(ENGINE_LABEL.into(), engine.id.clone());
             labels_mut(&mut engine).insert(DAEMON_LABEL.into(), daemon.id.clone());
             daemon.spec.as_mut().unwrap().set_desired_role(NodeRole::Manager);

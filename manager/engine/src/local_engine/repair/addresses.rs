@@ -110,10 +110,10 @@ mod tests {
 
     #[test]
     fn only_former_addresses_are_replaced() {
-        let state = |own: &str| {
+        let state = |ip: &str| {
             json!({
-                "LocalAddr": "", "RemoteAddr": format!("{own}:2377"), "ListenAddr": "0.0.0.0:2378",
-                "AdvertiseAddr": format!("{own}:2378"), "DataPathAddr": "192.0.2.10",
+                "LocalAddr": "", "RemoteAddr": format!("{ip}:2377"), "ListenAddr": "0.0.0.0:2378",
+                "AdvertiseAddr": format!("{ip}:2378"), "DataPathAddr": "192.0.2.10",
                 "JoinInProgress": false,
             })
         };

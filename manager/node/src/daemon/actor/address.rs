@@ -313,7 +313,7 @@ fn advertised(node: &Node, config: &Config) -> Advertised {
 fn is_engine_lost_at(node: &Node, ip: IpAddr) -> bool {
     let Some(view) = node.manager().map(|manager| manager.view()) else { return false };
     let own = view.get::<swarmkit::Node>(&node.identity().node_id);
-    let engine = own.and_then(|own| view.get_text::<swarmkit::Node>(partner_id(own)?));
+    let engine = own.and_then(|daemon| view.get_text::<swarmkit::Node>(partner_id(daemon)?));
     engine.is_some_and(|engine| {
         let last_ip = engine.status.as_ref().and_then(|status| ip_of(&status.addr));
         !is_ready(engine) && last_ip == Some(ip)

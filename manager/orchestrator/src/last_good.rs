@@ -15,7 +15,7 @@ use skep_objects::{
     settings::ServiceSettings,
     slot_failures::failure_times,
     successor::{REPLACES_LABEL, predecessor},
-    task::{id, is_wanted, state},
+    task::{ended_by_itself, id, is_wanted, state},
     task_end::{creation_time, has_exited, is_recorded, run_time},
     task_source::TaskSource,
     update_phase::UpdatePhase,
@@ -85,14 +85,23 @@ pub(super) fn last_good_task<'a>(
     let proven = proven_spec::get(tables, &service.id).ok()?;
     let monitor = UpdatePlan::of(service).monitor;
     let mut best: Option<(Rank, &Task)> = None;
-    // The highest version among the later tasks that count.
-    let mut later_version = None;
+    // The versions of the later tasks that count: the highest, and the lowest that is not current.
+    let (mut highest, mut returned_to) = (0, u64::MAX);
     for task in tasks.iter().rev().filter(|task| task.desired_state < TaskState::Remove as i32) {
-        let is_superseded = later_version > Some(version(task));
+        let is_superseded = highest > version(task);
         let Some(rank) = rank(service, proven.as_ref(), task, is_superseded, monitor, now) else {
             continue;
         };
-        later_version = later_version.max(Some(version(task)));
+        // A task can pass its monitor time while it stops, after the slot has returned to an older
+        // spec. The slot must not change its spec at the next reboot because of that.
+        let is_stopped = !is_wanted(task) && !ended_by_itself(task);
+        if is_stopped && matches!(rank.release, Release::Later(version) if version > returned_to) {
+            continue;
+        }
+        highest = highest.max(version(task));
+        if task.spec_version != service.spec_version {
+            returned_to = returned_to.min(version(task));
+        }
         if best.is_none_or(|(best, _)| rank > best) {
             best = Some((rank, task));
         }

@@ -44,13 +44,17 @@ pub struct FailedChange {
     pub item: Item,
     /// Whether it is not known yet if its services work.
     pub awaits_evidence: bool,
+    /// Whether one of them is known not to work.
+    is_harmful: bool,
 }
 
 impl FailedChange {
     /// Adds the item. As an expected one too, it holds back its message while evidence is missing.
     pub fn add_to(self, check: &mut Check) {
         check.expected.extend(self.awaits_evidence.then(|| self.item.clone()));
-        check.items.push(self.item);
+        // The first item gives a message its title.
+        let position = if self.is_harmful { 0 } else { check.items.len() };
+        check.items.insert(position, self.item);
     }
 }
 
@@ -166,6 +170,7 @@ impl<'f> FailedChanges<'f> {
         FailedChange {
             item,
             awaits_evidence: state == Some(State::Unknown) && age < EVIDENCE_SECONDS,
+            is_harmful: state == Some(State::Fails),
         }
     }
 

@@ -65,6 +65,13 @@ pub fn without_leader(facts: &Facts<'_>, tables: &Tables) -> Option<Item> {
     let (kept, lost): (Vec<&Service>, Vec<&Service>) = servers.partition(|service| {
         tasks_of(tables, service).any(|task| has_survived(tables, service, task, gap))
     });
+    // The outage is not over while nothing runs. Its findings are reported meanwhile.
+    let runs = |service: &&Service| {
+        tasks_of(tables, service).any(|task| is_running(task) && !is_on_lost_node(tables, task))
+    };
+    if kept.is_empty() && !lost.is_empty() && !lost.iter().any(runs) {
+        return None;
+    }
     let are_all_managers = machines(tables).count() <= facts.managers.len();
     if gap.has_rebooted && kept.is_empty() && (are_all_managers || !lost.is_empty()) {
         let period = period(gap.began_at, gap.ended_at);

@@ -249,3 +249,20 @@ async fn a_completed_update_is_not_rolled_back_when_it_fails_on_a_node_that_has_
     assert_eq!(world.update_state(id), UpdateState::Paused);
     assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1", "v2"));
 }
+
+#[tokio::test]
+async fn a_reboot_does_not_start_a_release_that_was_superseded_and_has_stopped_slowly() {
+    let mut spec = replicated(1);
+    spec.update.get_or_insert_default().set_order(UpdateOrder::StartFirst);
+    let (mut world, id) = serving(spec, CRASHES).await;
+    world.hung.extend(NODES.map(|node| node.parse::<skep_proto::ids::NodeId>().unwrap()));
+    world.update_with_canary(id, |spec| set_image(spec, "v2")).await;
+    world.pass(seconds(1)).await;
+    release(&mut world, id, "bad").await;
+    world.hung.clear();
+    world.pass(seconds(60)).await;
+    assert_eq!(world.running_images(id), "v1");
+    world.reboot().await;
+    world.pass(seconds(60)).await;
+    assert_eq!(world.running_images(id), "v1");
+}

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate};
+use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate, site_failure::Fault};
 use tokio::time::Instant;
 
 /// Traefik needs a moment to read a new route.
@@ -19,6 +19,9 @@ const FAILING_INTERVAL: Duration = Duration::from_secs(10);
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(12);
 /// The same while the proxy may be ordering a certificate itself.
 const ORDER_DELAY: Duration = Duration::from_secs(5 * 60);
+/// For this long, an expired certificate is requested as often as a site that fails. The date may
+/// be wrong, and the failure must end soon after its correction.
+const WRONG_DATE_PERIOD: Duration = Duration::from_secs(2 * 60);
 /// The time between two requests for names that work. It bounds the cost of an idle swarm.
 const ROUTINE_GAP: Duration = Duration::from_secs(3);
 /// The time between any two requests.
@@ -133,6 +136,7 @@ impl Schedule {
         let may_be_ordered = is_of_certificate && check.certificate() == Certificate::OfResolver;
         let delay = if may_be_ordered { ORDER_DELAY } else { CONFIRMATION_DELAY };
         let is_confirmed = series.is_some() && now - since >= delay;
+        let is_new_expiry = failure.fault() == Fault::Expired && now - since < WRONG_DATE_PERIOD;
         if is_confirmed {
             site.reported = Some(failure);
         } else if is_of_certificate {
@@ -140,7 +144,7 @@ impl Schedule {
             site.reported.take_if(|reported| !reported.fault().is_of_certificate());
         }
         // A wrong certificate may stay for months, and must not cost more than a right one.
-        site.is_routine = is_of_certificate && (is_confirmed || may_be_ordered);
+        site.is_routine = is_of_certificate && (is_confirmed || may_be_ordered) && !is_new_expiry;
         site.failing = Some((since, is_of_certificate));
         site.due_at = match (site.is_routine, is_confirmed) {
             (true, _) => now + INTERVAL,
@@ -157,8 +161,6 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::skep::site_failure::Fault;
-
     use super::*;
 
     struct Node {
@@ -223,6 +225,15 @@ mod tests {
         node.pass(16, Some(Fault::Status));
         assert!(node.is_failing());
         node.schedule.replace(Vec::new(), node.now);
+        assert!(!node.is_failing());
+    }
+
+    #[test]
+    fn an_expiry_at_a_wrong_date_ends_soon_after_the_correction() {
+        let mut node = Node::with(1, Certificate::Stored);
+        node.pass(30, Some(Fault::Expired));
+        assert!(node.is_failing());
+        node.pass(10, None);
         assert!(!node.is_failing());
     }
 

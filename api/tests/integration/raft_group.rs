@@ -217,9 +217,11 @@ async fn three_managers_found_join_replicate_and_outlive_their_leader() {
     write(&[&one, &two, &three], 2000, 100).await;
     assert!(one.list.entries() == two.list.entries());
     assert!(one.list.entries() == three.list.entries());
-    for node in [&one, &two, &three] {
-        assert_eq!(node.handle.status().members.len(), 3);
-    }
+    // A node publishes its status after it has applied the entries.
+    eventually("all know three members", || {
+        [&one, &two, &three].iter().all(|node| node.handle.status().members.len() == 3)
+    })
+    .await;
 
     // The leader vanishes; votes need a dial-back to each candidate.
     let gone = one.handle.status().own;

@@ -204,8 +204,10 @@ impl<'a> SlotState<'a> {
             return Replacement::default();
         }
         if let Some(clean) = newest_clean() {
+            // A slot that returns to the stable spec may have its task from a start-first update.
+            let starts_first = start_first || UpdatePlan::of(self.service).start_first;
             let waits = clean.desired_state == TaskState::Preparing as i32
-                || start_first && state(clean) != TaskState::Running as i32;
+                || starts_first && state(clean) != TaskState::Running as i32;
             if !waits {
                 for task in holders.iter().filter(|t| is_wanted(t) && t.id != clean.id) {
                     decision.desire(task, TaskState::Shutdown);

@@ -266,3 +266,23 @@ async fn a_reboot_does_not_start_a_release_that_was_superseded_and_has_stopped_s
     world.pass(seconds(60)).await;
     assert_eq!(world.running_images(id), "v1");
 }
+
+#[tokio::test]
+async fn a_canary_during_a_start_first_rollback_stops_no_task_before_its_successor_runs() {
+    let mut spec = replicated(2);
+    let config = spec.update.get_or_insert_default();
+    (config.order, config.parallelism) = (UpdateOrder::StartFirst.into(), 0);
+    spec.rollback = spec.update;
+    let (mut world, id) = serving(spec, Image::NeverStarts).await;
+    release(&mut world, id, "v2").await;
+    world.images.insert("v1".into(), Image::NeverStarts);
+    world.roll_back(id).await;
+    world.settle().await;
+    let change = |spec: &mut ServiceSpec| {
+        set_image(spec, "bad");
+        set_label(spec, labels::CANARY, "1");
+    };
+    world.update_with_canary(id, change).await;
+    world.pass(seconds(10)).await;
+    assert_eq!((world.running(id).len(), &*world.running_images(id)), (2, "v2"));
+}

@@ -33,6 +33,7 @@ use super::{
     canary::slots::UNTIL_CANARY_LABEL,
     change::Change,
     dirty::{has_same_containers, is_of_other_spec},
+    holders::{has_containers_of, retried_task},
     nodes::{Eligibility, meets_constraints},
     proof,
     restart::{may_restart, node_of},
@@ -145,9 +146,11 @@ fn version(task: &Task) -> u64 {
     task.spec_version.unwrap_or_default().index
 }
 
-/// A task of the proven spec on another node, for a node of a global service that has missed it.
+/// A task of the proven spec in another slot: for a node of a global service that has missed it, and
+/// for a new slot in which the update has failed.
 fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'a Task> {
-    if !is_global(service) || proof::is_recorded(tables, service) {
+    let may_lack_it = is_global(service) || UpdatePhase::of(service).has_failed();
+    if !may_lack_it || proof::is_recorded(tables, service) {
         return None;
     }
     let proven = proven_spec::get(tables, &service.id).ok()??;
@@ -167,7 +170,8 @@ impl<'a> LastGood<'a> {
         tasks: &[&'a Arc<Task>],
         now: SystemTime,
     ) -> Option<LastGood<'a>> {
-        if is_job(service) || tasks.iter().all(|task| task.spec_version == service.spec_version) {
+        let is_current = tasks.iter().all(|task| task.spec_version == service.spec_version);
+        if is_job(service) || is_current && !UpdatePhase::of(service).has_failed() {
             return None;
         }
         let task = last_good_task(tables, service, tasks, now)
@@ -365,14 +369,19 @@ impl<'a> SlotState<'a> {
         {
             return false;
         }
+        let phase = UpdatePhase::of(self.service);
+        // A change of the service gives the slot new attempts with the current containers.
+        if !phase.has_failed() && retried_task(self.service, &self.tasks).is_some() {
+            return false;
+        }
         let has_failed_here = |task: &&Arc<Task>| {
-            task.spec_version == self.service.spec_version
+            has_containers_of(self.service, task)
                 && (has_exited(task) || !failure_times(task).is_empty())
         };
         if self.tasks.iter().any(has_failed_here) {
             return ServiceSettings::of_service(self.service).restores_last_good();
         }
-        UpdatePhase::of(self.service).has_failed() || !self.has_worked_elsewhere()
+        phase.has_failed() || !self.has_worked_elsewhere()
     }
 
     /// Whether a task with the current containers has passed its monitor time. An update skips the

@@ -25,7 +25,7 @@ use skep_work::Activity;
 use super::{
     canary::{self, CanaryUpdate},
     dirty::is_dirty,
-    holders::holders,
+    holders::{holders, last_task},
     job_progress::JobProgress,
     last_good::on_excluded_node,
     nodes::{Eligibility, eligibility, is_eligible, is_unavailable, job_eligibility},
@@ -242,6 +242,13 @@ impl ReconcileState {
             }
         }
         new.into_iter().for_each(|slot| setup.add_new_slot(slot));
+        let is_empty = |slot: &&Slot| {
+            let at = by_slot.binary_search_by_key(*slot, |(slot, _)| *slot);
+            !at.is_ok_and(|at| last_task(&by_slot[at].1).is_some())
+        };
+        if let Some(slot) = known.fill.iter().filter(|slot| is_updated(slot)).find(is_empty) {
+            setup.add_empty(*slot);
+        }
         known.update = setup.update();
         if known.update.is_some() {
             self.due_updates.insert(id);

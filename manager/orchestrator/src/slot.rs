@@ -31,7 +31,7 @@ use skep_store::Tables;
 use super::{
     change::Change,
     dirty::differs_from,
-    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing},
+    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing, last_task},
     job_run::retired_state,
     leaving,
     nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
@@ -182,13 +182,15 @@ impl<'a> SlotState<'a> {
         }
         decision.in_progress |= kept.len() + usize::from(replaced) > 1;
         decision.vacant = !self.is_global() && self.is_vacant();
-        decision.stale = decision.changes.is_empty()
-            && !replaced
+        let is_outdated = !replaced
             && !is_job(self.service)
             && !is_paused(self.service)
             && eligibility == Eligibility::Eligible
             && matches!(&kept[..], [one] if self.is_dirty(one))
             && !has_no_attempt_left(self.service, &self.tasks);
+        decision.stale = is_outdated && decision.changes.is_empty();
+        // The next pass reports it. Otherwise its update would wait for the next crash or reboot.
+        decision.in_progress |= is_outdated && !decision.stale;
         decision
     }
 
@@ -199,7 +201,8 @@ impl<'a> SlotState<'a> {
         let newest_clean = || holders.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
         let is_updatable = !holders.is_empty()
             || awaits_rollback(self.service, &self.tasks)
-            || is_failing(self.service, &self.tasks);
+            || is_failing(self.service, &self.tasks)
+            || !self.is_global() && last_task(&self.tasks).is_none();
         if !is_updatable || self.eligibility() != Eligibility::Eligible {
             return Replacement::default();
         }

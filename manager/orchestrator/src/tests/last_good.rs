@@ -7,6 +7,7 @@ use skep_proto::{
         GlobalService, ServiceSpec, Task, TaskState,
         node_spec::Availability,
         node_status::State,
+        restart_policy::RestartCondition,
         service_spec::Mode,
         update_config::{FailureAction, UpdateOrder},
         update_status::UpdateState,
@@ -285,4 +286,76 @@ async fn a_canary_during_a_start_first_rollback_stops_no_task_before_its_success
     world.update_with_canary(id, change).await;
     world.pass(seconds(10)).await;
     assert_eq!((world.running(id).len(), &*world.running_images(id)), (2, "v2"));
+}
+
+#[tokio::test]
+async fn scaling_a_paused_update_stops_no_task_and_gives_the_new_slots_the_good_release() {
+    for changes_leader in [false, true] {
+        let (mut world, id) = serving(replicated(1), CRASHES).await;
+        release(&mut world, id, "bad").await;
+        let serving = world.running(id);
+        world.update_with_canary(id, |spec| spec.mode = replicated(3).mode).await;
+        world.settle().await;
+        if changes_leader {
+            world.change_leader();
+        }
+        world.pass(seconds(60)).await;
+        let running = world.running(id);
+        assert_eq!((running.len(), &*world.running_images(id)), (3, "v1"));
+        assert!(running.contains(&serving[0]));
+        assert_eq!(world.update_state(id), UpdateState::Paused);
+    }
+}
+
+#[tokio::test]
+async fn scaling_completes_a_paused_update_whose_release_works_by_now() {
+    let (mut world, id) = serving(replicated(1), CRASHES).await;
+    release(&mut world, id, "bad").await;
+    world.images.remove("bad");
+    world.update_with_canary(id, |spec| spec.mode = replicated(2).mode).await;
+    world.pass(seconds(60)).await;
+    assert_eq!((world.running(id).len(), &*world.running_images(id)), (2, "bad"));
+    assert_eq!(world.update_state(id), UpdateState::Completed);
+}
+
+#[tokio::test]
+async fn a_node_that_joins_during_a_paused_update_gets_the_good_release() {
+    let (mut world, id) = serving(global(), CRASHES).await;
+    release(&mut world, id, "bad").await;
+    world.add_node("n3").await;
+    world.pass(seconds(60)).await;
+    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2 n3", "v1"));
+}
+
+#[tokio::test]
+async fn new_attempts_after_a_change_of_a_label_do_not_start_the_old_release() {
+    let mut spec = global();
+    spec.update.get_or_insert_default().set_failure_action(FailureAction::Continue);
+    let restart = spec.task.get_or_insert_default().restart.get_or_insert_default();
+    (restart.max_attempts, restart.delay) = (1, wire_seconds(1));
+    restart.set_condition(RestartCondition::Any);
+    let (mut world, id) = serving(spec, Image::Unhealthy).await;
+    release(&mut world, id, "bad").await;
+    assert_eq!((world.update_state(id), world.running(id).len()), (UpdateState::Completed, 0));
+    let old = |world: &World| world.tasks(id).iter().filter(|task| image(task) == "v1").count();
+    let before = old(&world);
+    world.update_with_canary(id, |spec| set_label(spec, "team", "shop")).await;
+    world.settle().await;
+    assert!(old(&world) <= before);
+    assert!(world.wanted(id).iter().all(|task| image(task) == "bad"));
+}
+
+#[tokio::test]
+async fn an_update_that_found_all_nodes_down_is_made_when_they_are_back() {
+    let (mut world, id) = serving(global(), CRASHES).await;
+    for node in NODES {
+        world.set_state(node, State::Down).await;
+    }
+    world.pass(seconds(30)).await;
+    release(&mut world, id, "v2").await;
+    for node in NODES {
+        world.set_state(node, State::Ready).await;
+    }
+    world.pass(seconds(60)).await;
+    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2", "v2"));
 }

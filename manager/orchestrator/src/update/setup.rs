@@ -41,6 +41,10 @@ pub(in super::super) struct UpdateSetup<'a> {
     /// Slots in which an earlier update to the same containers has no running task yet. They come
     /// first, so that scaling or a repeated update does not stop another task.
     unfinished: Vec<Slot>,
+    /// Slots that have returned to their last good spec, because these containers failed there.
+    returned: Vec<Slot>,
+    /// A slot that scaling has added. A failed release is tried there first, where it stops nothing.
+    added: Option<Slot>,
     /// When the update began, if this one resumes it.
     resumed_from: Option<UnixMicros>,
 }
@@ -48,6 +52,8 @@ pub(in super::super) struct UpdateSetup<'a> {
 /// The cost of updating a slot; lower ones first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cost {
+    /// The slot is new.
+    Added,
     /// The slot is partly updated.
     InProgress,
     /// Nothing runs there.
@@ -79,6 +85,8 @@ impl<'a> UpdateSetup<'a> {
             update,
             dirty: Vec::new(),
             unfinished: Vec::new(),
+            returned: Vec::new(),
+            added: None,
             resumed_from,
         }
     }
@@ -100,10 +108,11 @@ impl<'a> UpdateSetup<'a> {
                 self.unfinished.push(slot);
             }
             ([], _) => {}
+            ([_], Some(_)) if tasks.iter().all(|task| self.has_made(task)) => self.add_empty(slot),
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             ([_], None) if has_no_attempt_left(self.service, tasks) => {}
             (_, None) if self.has_failed_before(tasks) => {
-                self.update.retry(slot);
+                self.returned.push(slot);
                 self.dirty.push((Cost::InProgress, slot));
             }
             (_, clean) => {
@@ -125,6 +134,11 @@ impl<'a> UpdateSetup<'a> {
         self.dirty.push((Cost::Idle, slot));
     }
 
+    /// Adds a slot that had no task when the update began.
+    pub(in super::super) fn add_empty(&mut self, slot: Slot) {
+        self.added.get_or_insert(slot);
+    }
+
     /// The update; `None` if there is nothing to do, or it is paused.
     pub(in super::super) fn update(mut self) -> Option<Update> {
         if is_paused(self.service) || (self.dirty.is_empty() && self.resumed_from.is_none()) {
@@ -132,6 +146,13 @@ impl<'a> UpdateSetup<'a> {
         }
         if !self.dirty.is_empty() || state(self.service) == UpdateState::Updating {
             self.dirty.extend(self.unfinished.iter().map(|slot| (Cost::InProgress, *slot)));
+        }
+        match self.added {
+            Some(slot) if !self.returned.is_empty() => {
+                self.update.retry(slot);
+                self.dirty.push((Cost::Added, slot));
+            }
+            _ => self.returned.iter().for_each(|slot| self.update.retry(*slot)),
         }
         self.dirty.sort_unstable();
         self.update.enqueue(self.dirty.into_iter().map(|(_, slot)| slot));

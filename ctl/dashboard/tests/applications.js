@@ -117,13 +117,12 @@ async function narrowScreen(page) {
   for (const path of ['/stacks/shop', '/tasks', '/networks']) {
     await visit(page, path);
     await page.locator('tbody th').first().waitFor();
-    const lost = await page
-      .locator('tbody :is(th, td)')
-      .evaluateAll((cells) =>
-        cells
-          .filter((cell) => cell.textContent && (!cell.clientWidth || cell.scrollWidth > cell.clientWidth + 1))
-          .map((cell) => cell.textContent),
-      );
+    // One script finds and measures the cells. A cell that is removed between two calls has no width.
+    const lost = await page.evaluate(() =>
+      [...document.querySelectorAll('tbody :is(th, td)')]
+        .filter((cell) => cell.textContent && (!cell.clientWidth || cell.scrollWidth > cell.clientWidth + 1))
+        .map((cell) => cell.textContent),
+    );
     assert.deepEqual(lost, [], path);
   }
   if (size) await page.setViewportSize(size);

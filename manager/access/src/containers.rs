@@ -11,36 +11,32 @@ use skep_proto::{
 };
 use skep_store::Kind;
 
-use crate::{Refusal, Request, Scope, replies::Reply, scope::stack_of_task, spec::Checker};
+use crate::{
+    Refusal, Request, Scope,
+    entry::{self, Entry},
+    replies::Reply,
+    scope::stack_of_task,
+};
 
 impl Request for ContainerFrame {
     fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
         let call = self.call().cloned().unwrap_or_default();
         let task = scope.find::<Task>(&call.task_id)?;
-        let (operation, stack) = (call.operation(), stack_of_task(task));
+        let operation = call.operation();
         if operation == ContainerOperation::Inspect && may_inspect(scope, task) {
             return Ok(());
         }
-        scope.require_for(operation.permission(), Kind::Task, stack)?;
+        entry::check(scope.tables, task, Entry::Call { user: scope.principal, operation })?;
         if call.exec.is_some_and(|exec| exec.privileged) {
             return Err(scope.principal.lacks(Administer, " for a privileged command"));
         }
-        let reaches_inside = operation.permission() == Exec || operation.is_for_one_off();
-        if reaches_inside { stays_in_stack(scope, task) } else { Ok(()) }
+        Ok(())
     }
 }
 
 /// An inspection shows the environment.
 fn may_inspect(scope: &Scope<'_>, task: &Task) -> bool {
     [Deploy, Exec].into_iter().any(|permission| scope.may(permission, stack_of_task(task)))
-}
-
-/// A command in a container has all that the container has, so the task must be one that a deployer
-/// of its stack could start.
-fn stays_in_stack(scope: &Scope<'_>, task: &Task) -> Result<(), Refusal> {
-    let stack = stack_of_task(task)
-        .ok_or_else(|| scope.principal.lacks(Administer, " for a task outside of a stack"))?;
-    Checker::new(scope.tables, stack).task(task)
 }
 
 impl Reply for ListContainersResponse {

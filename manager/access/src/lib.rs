@@ -3,14 +3,17 @@
 //! An identity and the store give a [`Principal`] with its grants. [`rules`] has a row for each
 //! rpc: the permission that it needs, how its [`Request`] is checked, and how its replies are
 //! filtered. [`spec`] has the allow-list for what a deployer writes, and [`policy`] the exceptions
-//! that administrators make from it.
+//! that administrators make from it. [`entry`] judges whatever enters a container.
 
 #![forbid(unsafe_code)]
 
 mod backups;
 pub mod changes;
 mod containers;
+pub mod entry;
 mod images;
+pub mod name_conflicts;
+pub mod older_managers;
 mod one_offs;
 mod operate;
 pub mod policy;

@@ -1,13 +1,14 @@
 //! Who may use `skep run`. It is the deployment of a job, so it needs a deployer, and the job must
-//! be one that the deployer could write.
+//! be one that the deployer could write. Its output is only for that user.
 
-use skep_objects::one_off;
+use skep_objects::one_off::{self, Purpose};
 use skep_proto::{
     role_constraint::as_written,
     roles::Permission::{Administer, Deploy},
     skep::{CreateOneOffRequest, StartOneOffRequest, WaitOneOffRequest, WaitOneOffResponse},
-    swarmkit::Service,
+    swarmkit::{LogContext, Service, SubscribeLogsMessage, Task},
 };
+use skep_resources::revision;
 
 use crate::{Refusal, Request, Scope, replies::Reply, scope::stack_of, spec::Checker};
 
@@ -46,5 +47,37 @@ impl Reply for WaitOneOffResponse {
             scope.scrub(&mut status.err);
         }
         Ok(true)
+    }
+}
+
+/// Checks that a task is not that of another user's `skep run`.
+pub(crate) fn require_output(scope: &Scope<'_>, task: &Task) -> Result<(), Refusal> {
+    if may_read(scope, &task.service_id, one_off::purpose_of_task(task)) {
+        return Ok(());
+    }
+    Err(scope.principal.lacks(Administer, " for the output of another user's run"))
+}
+
+fn may_read(scope: &Scope<'_>, service_id: &str, purpose: Option<Purpose>) -> bool {
+    // The revision 0 has the user who has created the job.
+    let creation = || revision::get(scope.tables, service_id, 0).ok().flatten();
+    purpose != Some(Purpose::Run)
+        || creation().is_some_and(|creation| creation.replaced_by == scope.principal.name)
+}
+
+impl Reply for SubscribeLogsMessage {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        let is_shown = |LogContext { service_id, task_id, .. }: &LogContext| {
+            match scope.find::<Service>(service_id) {
+                Ok(service) => may_read(scope, service_id, one_off::purpose_of_service(service)),
+                // The tasks of a removed service still write until they have stopped.
+                Err(_) => scope
+                    .find::<Task>(task_id)
+                    .is_ok_and(|task| require_output(scope, task).is_ok()),
+            }
+        };
+        let was_empty = self.messages.is_empty();
+        self.messages.retain(|message| message.context.as_ref().is_some_and(is_shown));
+        Ok(was_empty || !self.messages.is_empty())
     }
 }

@@ -92,7 +92,7 @@ targets! {
     skep::ExportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
     skep::UploadVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
     skep::ImportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.replace, "replace").flag(request.dry_run, "dry run");
-    skep::RestoreVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
+    skep::RestoreVolumeRequest: |request, tables| saved_volume(tables, &request.name).flag(!request.node_id.is_empty(), &format!("on {}", hostname(tables, &request.node_id))).flag(request.dry_run, "dry run");
     skep::MoveVolumesRequest: |request, tables| moved_volumes(tables, request).flag(request.replace, "replace").flag(request.dry_run, "dry run");
     skep::CancelVolumeOperationsRequest: |request, _| named(&request.name);
     skep::AddRepositoryRequest: |request, _| named("repository").flag(request.replace, "replace");
@@ -101,7 +101,7 @@ targets! {
     skep::ListBackupsRequest: |request, tables| saved_volume(tables, &request.volume);
     skep::StartBackupRunsRequest: |request, tables| started_runs(tables, request);
     skep::RestoreBackupsRequest: |request, tables| restored_volumes(tables, request);
-    skep::CancelBackupRunsRequest: |request, _| named(if request.volume.is_empty() { "all runs" } else { &request.volume });
+    skep::CancelBackupRunsRequest: |request, tables| if request.volume.is_empty() { named("all runs") } else { saved_volume(tables, &request.volume) };
     skep::SetAcmeAccountRequest: |request, _| named("account").with(request.directory());
     skep::ImportCertificateRequest: |request, _| named("certificate").flag(request.dry_run, "dry run");
     skep::RenewCertificateRequest: |request, _| named(&request.name);
@@ -128,7 +128,7 @@ targets! {
     skep::ListStackVolumesRequest: |request, _| stack(&request.stack);
     skep::ListStackObstaclesRequest: |request, _| stack(&request.stack);
     skep::SeedVolumeRequest: |request, _| stack(&request.stack).with(&request.name);
-    skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack);
+    skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack).flag(request.dry_run, "dry run");
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
     skep::GetDeploymentFilesRequest: |request, _| stack(&request.stack);
     skep::CreateOneOffRequest: |request, tables| one_off(tables, request);

@@ -25,9 +25,11 @@ impl Visible for ClusterVolume {
     }
 }
 
+/// After `skep down --volumes`, no service uses the volume.
 impl Visible for KeptData {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         show_by_services(&mut self.service_names, scope)
+            || scope.may_use_backup(&self.stack, &self.name)
     }
 }
 
@@ -56,9 +58,14 @@ impl Visible for NodeData {
 impl Visible for VolumeOperation {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         scope.scrub(&mut self.message);
-        scope.may(View, None)
-            || !self.service_names.is_empty()
-                && self.service_names.iter().all(|name| sees(scope, name))
+        if scope.may(View, None) {
+            return true;
+        }
+        if self.service_names.is_empty() {
+            let is_own = |name: &String| scope.require_volume(View, name).is_ok();
+            return !self.volumes.is_empty() && self.volumes.iter().all(is_own);
+        }
+        self.service_names.iter().all(|name| sees(scope, name))
     }
 }
 

@@ -61,7 +61,7 @@ pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
 }
 
 /// Whether anybody but an administrator may have written one of its revisions.
-fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
+pub(crate) fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
     let is_admin = |name: &String| {
         let user = users::user(tables, name).ok().flatten().unwrap_or_default();
         name.is_empty() || user.grants.iter().any(|grant| grant.has(Permission::Administer))

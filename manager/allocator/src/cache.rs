@@ -22,8 +22,10 @@ use skep_objects::{network::VXLAN_IDS_OPTION, task::has_ended};
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     interned::Interned,
-    swarmkit::{Network, NetworkAttachment, Node, Service, Task},
+    skep::RoutedAddresses,
+    swarmkit::{Network, NetworkAttachment, Node, Resource, Service, Task},
 };
+use skep_resources::routed_addresses;
 use skep_store::{Tables, Tx};
 
 use super::{
@@ -60,6 +62,8 @@ pub(super) struct Allocations {
     shared: HashMap<NetworkId, (Arc<Network>, Interned<Network>)>,
     /// The ingress network, once it was found.
     ingress: Option<NetworkId>,
+    /// The record of the addresses that are withheld, because a proxy may still use them.
+    routed: Option<Arc<Resource>>,
     /// The cache contains allocations that were not written, and must be rebuilt.
     stale: bool,
 }
@@ -76,7 +80,11 @@ impl AllocationCache {
                 Some(Allocations { cursor: allocations.cursor, ..Allocations::of(tx) });
         }
         state.lineage = tx.lineage();
-        MutexGuard::map(state, |state| state.allocations.get_or_insert_with(|| Allocations::of(tx)))
+        let mut allocations = MutexGuard::map(state, |state| {
+            state.allocations.get_or_insert_with(|| Allocations::of(tx))
+        });
+        allocations.withhold_routed(tx);
+        allocations
     }
 
     /// Has the cache rebuilt at its next use, because commits were missed.
@@ -218,8 +226,20 @@ impl Allocations {
             removed_networks: HashMap::new(),
             shared: HashMap::new(),
             ingress: None,
+            routed: None,
             stale: false,
         }
+    }
+
+    fn withhold_routed(&mut self, tables: &Tables) {
+        let stored = skep_resources::stored::<RoutedAddresses>(tables, &routed_addresses::KEY);
+        if stored.map(Arc::as_ptr) == self.routed.as_ref().map(Arc::as_ptr) {
+            return;
+        }
+        self.routed = stored.cloned();
+        // A record that cannot be read must not stop all new tasks. The leader writes it again.
+        let record = routed_addresses::get(tables).unwrap_or_default();
+        self.ipam.withhold(routed_addresses::decode(&record.addresses));
     }
 
     /// Releases addresses.

@@ -41,10 +41,12 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use skep_objects::task::state;
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
+    skep::RoutedAddresses,
     swarmkit::{Network, Node, Service, Task, TaskState},
 };
+use skep_resources::routed_addresses;
 use skep_store::{
-    By, Change, Commit, Event, Kind, Selector, Store, StoreError, Tables, Tx, Watcher,
+    By, Change, Commit, Event, Kind, Select, Selector, Store, StoreError, Tables, Tx, Watcher,
 };
 use tokio::time::sleep;
 
@@ -101,7 +103,9 @@ pub fn create(tx: &mut Tx, cache: &AllocationCache, task: Task) -> Result<(), St
 
 /// Objects that need allocations, or hold them.
 fn selector() -> Selector {
-    Selector::kinds(&[Kind::Network, Kind::Service, Kind::Node, Kind::Task])
+    let kinds = [Kind::Network, Kind::Service, Kind::Node, Kind::Task].map(Select::kind);
+    let routed = skep_resources::select::<RoutedAddresses>(&routed_addresses::KEY);
+    Selector::any(kinds.into_iter().chain([routed]))
 }
 
 struct Allocator {
@@ -194,10 +198,21 @@ impl Allocator {
                     (None, None) => {}
                 },
                 Event::Task(change) => self.task_changed(change, &mut freed),
+                Event::Resource(_) => freed.extend(self.routed_addresses_freed()),
                 _ => {}
             }
         }
         self.blocked.freed(freed);
+    }
+
+    /// The record of routed addresses has changed, so any network may have an address again.
+    fn routed_addresses_freed(&self) -> Vec<WakeCondition> {
+        let view = self.store.view();
+        let ids = view.all::<Network>().filter_map(|network| network.id.parse::<NetworkId>().ok());
+        let of_network = |id| {
+            [ipam::Family::V4, ipam::Family::V6].map(|family| WakeCondition::Address(id, family))
+        };
+        ids.flat_map(of_network).collect()
     }
 
     fn network_changed(&mut self, change: &Change<Network>, freed: &mut BTreeSet<WakeCondition>) {

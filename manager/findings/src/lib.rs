@@ -20,6 +20,7 @@ mod https;
 mod images;
 mod machines;
 mod managers;
+mod name_conflicts;
 mod networks;
 mod node_disks;
 mod nodes;
@@ -102,6 +103,7 @@ const CHECKS: &[Check] = &[
     engine_versions::known_faults,
     overlays::overlays,
     networks::addresses,
+    name_conflicts::name_conflicts,
     services::replicas,
     rollouts::paused_updates,
     rollouts::blocked_updates,

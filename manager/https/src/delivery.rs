@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 use crate::{
     Https, changes,
     proxies::{Challenges, Delivered, Proxies},
+    reservations::{Reservations, Routed},
     sites::Sites,
     traefik,
 };
@@ -55,6 +56,9 @@ struct Plan {
     service_ids: BTreeSet<String>,
     /// The time until a certificate expires, which can change the file.
     valid_for: Duration,
+    routed: Routed,
+    /// The daemons whose nodes have a proxy, also if they are down.
+    daemon_ids: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -68,10 +72,16 @@ struct ProxyNode {
 pub async fn run(https: &Https) {
     let plans = watch::Sender::default();
     https.proxies.delivered.send_replace(BTreeMap::new());
-    tokio::join!(make_plans(https, &plans), deliver_plans(&https.proxies, plans.subscribe()));
+    let daemon_ids = Sites::of(&https.store.view()).proxy_daemon_ids();
+    let reservations = Arc::new(Reservations::new(https.store.clone(), daemon_ids));
+    tokio::join!(
+        make_plans(https, &plans, &reservations),
+        deliver_plans(&https.proxies, plans.subscribe(), &reservations),
+        reservations.run()
+    );
 }
 
-async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
+async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>, reservations: &Reservations) {
     loop {
         if plans.borrow().nodes.is_empty() {
             wait_for_proxy(https).await;
@@ -86,6 +96,7 @@ async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
         let (began, now) = (Instant::now(), https.now());
         let plan =
             Arc::new(skep_host::spawn_blocking(move || plan(&view, now)).await.unwrap_or_default());
+        reservations.set_daemons(&plan.daemon_ids, |id| plan.nodes.contains_key(id)).await;
         plans.send_replace(plan.clone());
         https.proxies.delivered.send_modify(|all| {
             all.retain(|id, _| plan.nodes.contains_key(id));
@@ -98,7 +109,11 @@ async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
     }
 }
 
-async fn deliver_plans(proxies: &Arc<Proxies>, mut plans: watch::Receiver<Arc<Plan>>) {
+async fn deliver_plans(
+    proxies: &Arc<Proxies>,
+    mut plans: watch::Receiver<Arc<Plan>>,
+    reservations: &Arc<Reservations>,
+) {
     let mut workers = Workers::new(Activity::ProxyUpdates, BACKOFF);
     let mut challenges = proxies.challenges.subscribe();
     loop {
@@ -113,6 +128,7 @@ async fn deliver_plans(proxies: &Arc<Proxies>, mut plans: watch::Receiver<Arc<Pl
             workers.wake(id.clone(), |_| Delivery {
                 proxies: proxies.clone(),
                 plans: plans.clone(),
+                reservations: reservations.clone(),
                 id: id.clone(),
                 hostname: node.hostname.clone(),
             });
@@ -162,6 +178,8 @@ fn plan(tables: &Tables, now: i64) -> Plan {
         // The file would lack a certificate that the proxies are serving.
         obstacle: sites.unreadable.first().cloned(),
         nodes,
+        routed: Routed::new(sites.routed_tasks()),
+        daemon_ids: sites.proxy_daemon_ids(),
         service_ids: sites.services.iter().map(|service| service.id.clone()).collect(),
     }
 }
@@ -174,6 +192,7 @@ pub fn file_digest(file: &[u8]) -> Bytes {
 struct Delivery {
     proxies: Arc<Proxies>,
     plans: watch::Receiver<Arc<Plan>>,
+    reservations: Arc<Reservations>,
     id: String,
     hostname: String,
 }
@@ -185,10 +204,10 @@ impl Worker for Delivery {
 
     async fn pass(&mut self) -> Result<Next, Failure> {
         let Delivery { proxies, plans, id, .. } = &*self;
-        let plan = plans.borrow().clone();
-        let Some(node) = plan.nodes.get(id) else { return Ok(Next::Gone) };
+        let mut plan = plans.borrow().clone();
         let challenges = proxies.challenges.borrow().clone();
-        let sent = timeout(CALL_TIMEOUT, send(proxies, id, &plan, node, challenges.clone())).await;
+        let sent = timeout(CALL_TIMEOUT, self.send(&mut plan, &challenges)).await;
+        let Some(node) = plan.nodes.get(id) else { return Ok(Next::Gone) };
         let error = sent.unwrap_or_else(|_| Err(Status::unavailable("timeout"))).err();
         let problem = error.map(|status| {
             format!(
@@ -216,33 +235,45 @@ impl Worker for Delivery {
     }
 }
 
-async fn send(
-    proxies: &Proxies,
-    id: &str,
-    plan: &Plan,
-    node: &ProxyNode,
-    challenges: Challenges,
-) -> Result<(), Status> {
+impl Delivery {
+    /// Asks whether the daemon has the file of `plan`. If not, it gets that of the newest plan.
+    async fn send(&self, plan: &mut Arc<Plan>, challenges: &Challenges) -> Result<(), Status> {
+        let Delivery { proxies, plans, reservations, id, .. } = self;
+        let Some(probe) = command(plan, id, challenges)? else { return Ok(()) };
+        let mut answer = proxies.nodes.proxy(id, probe, Bytes::new()).await;
+        if answer.as_ref().is_err_and(|status| status.code() == Code::NotFound) {
+            *plan = plans.borrow().clone();
+            let Some(command) = command(plan, id, challenges)? else { return Ok(()) };
+            let command = ProxyCommand { checks: Some(plan.checks.clone()), ..command };
+            reservations.reserve(id, &plan.routed).await?;
+            answer = proxies.nodes.proxy(id, command, plan.file.clone()).await;
+        }
+        // A node that fails with this code has written the file, and found a fault of its proxy.
+        if answer.as_ref().err().is_none_or(|status| status.code() == Code::FailedPrecondition) {
+            reservations.confirm(id, &plan.routed).await;
+        } else {
+            reservations.mark_stale(id).await;
+        }
+        answer
+    }
+}
+
+/// `None` if the daemon has no proxy any more.
+fn command(plan: &Plan, id: &str, challenges: &Challenges) -> Result<Option<ProxyCommand>, Status> {
     if let Some(error) = &plan.obstacle {
         return Err(Status::failed_precondition(error.to_string()));
     }
+    let Some(node) = plan.nodes.get(id) else { return Ok(None) };
     let (checked_container_id, port) = node.checked.clone().unwrap_or_default();
-    let command = ProxyCommand {
+    Ok(Some(ProxyCommand {
         file_digest: plan.digest.clone(),
         container_ids: node.container_ids.clone(),
-        challenges,
+        challenges: challenges.clone(),
         probe_address: String::new(),
         checks_digest: plan.checks_digest.clone(),
         checks: None,
         checked_container_id,
         checked_port: port.target_port,
         checked_published_port: port.published_port,
-    };
-    match proxies.nodes.proxy(id, command.clone(), Bytes::new()).await {
-        Err(status) if status.code() == Code::NotFound => {
-            let command = ProxyCommand { checks: Some(plan.checks.clone()), ..command };
-            proxies.nodes.proxy(id, command, plan.file.clone()).await
-        }
-        outcome => outcome,
-    }
+    }))
 }

@@ -29,6 +29,7 @@ pub mod ports;
 mod proxies;
 mod renewals;
 pub mod requests;
+mod reservations;
 pub mod route_problems;
 mod routers;
 mod routes;

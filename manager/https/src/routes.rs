@@ -1,6 +1,9 @@
 //! Skep's routes: who is let in, and the addresses to which proxies send the requests.
 
-use std::net::SocketAddr;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 use skep_objects::{
     containers::is_running,
@@ -67,7 +70,10 @@ impl<'t> Sites<'t> {
         let Some(spec) = service.spec.as_ref().filter(|spec| https::is_routed(spec)) else {
             return Vec::new();
         };
-        let tasks = self.serving_tasks(service);
+        // An old task may be on a network that the author of this spec may not use.
+        let is_on_proxy =
+            networks(service).iter().any(|network| self.proxies_on(&network.target) > 0);
+        let tasks = if is_on_proxy { self.serving_tasks(service) } else { Vec::new() };
         let old_sites = service.previous_spec.as_ref().map(https::sites).unwrap_or_default();
         let route = |site: Site| {
             let port = site.port(spec);
@@ -86,6 +92,14 @@ impl<'t> Sites<'t> {
         };
         let sites = https::sites(spec).into_iter();
         sites.filter(|site| self.has(service, &site.clone().into())).map(route).collect()
+    }
+
+    /// The addresses in all routes, each with the ID of its task.
+    pub fn routed_tasks(&self) -> BTreeMap<IpAddr, String> {
+        let services =
+            BTreeMap::from_iter(self.claims.values().map(|service| (&service.id, *service)));
+        let tasks = services.into_values().flat_map(|service| self.serving_tasks(service));
+        tasks.filter_map(|task| Some((self.address(task, 0)?.ip(), task.id.clone()))).collect()
     }
 
     /// The redirects of a service that Skep makes.

@@ -1,9 +1,9 @@
 //! The proxies, the host names with their services, and the stored certificates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    containers::is_running,
+    containers::{is_running, reporter},
     https::{self, is_proxy},
     https_route::{self, Claim},
     service::is_job,
@@ -12,7 +12,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{CertificateSource as Source, DashboardRoute, SiteCertificate},
-    swarmkit::{ContainerSpec, Service, Task, TaskSpec, task_spec::Runtime},
+    swarmkit::{ContainerSpec, Node, Service, Task, TaskSpec, task_spec::Runtime},
 };
 use skep_resources::ReadError;
 use skep_store::{By, Tables};
@@ -138,6 +138,13 @@ impl<'t> Sites<'t> {
             .iter()
             .flat_map(|service| proxy_tasks(self.tables, service))
             .filter(|task| !is_on_lost_node(self.tables, task))
+    }
+
+    /// The daemons on whose nodes a proxy may be running, also if they are down.
+    pub fn proxy_daemon_ids(&self) -> BTreeSet<String> {
+        let tasks = self.proxies.iter().flat_map(|service| proxy_tasks(self.tables, service));
+        let nodes = tasks.filter_map(|task| self.tables.get_text::<Node>(&task.node_id));
+        nodes.map(|node| reporter(node).to_owned()).collect()
     }
 
     /// Whether the leader orders certificates for the name.

@@ -25,6 +25,8 @@ use crate::error::{ImageError, Result};
 
 /// How long a file stays that no image names: an upload may be slow, or be repeated.
 pub const LEASE: Duration = Duration::from_secs(6 * 3600);
+/// A file counts as at least this, so that the quota also limits their number.
+pub const FILE_BYTES_MIN: u64 = 128 << 10;
 /// The longest name of a stack.
 const STACK_BYTES_MAX: usize = 63;
 
@@ -58,11 +60,16 @@ pub struct Files {
     /// Until when each file stays, although no image names it. `None` until the folder was first
     /// listed. Held while files are added or removed.
     leases: Mutex<Option<BTreeMap<PathBuf, Instant>>>,
+    /// What the blobs count for the quota; `None` until that is asked.
+    counted_bytes: Mutex<Option<u64>>,
+    /// Held during a sweep, so that none ends a lease that another relies on.
+    sweeping: Mutex<()>,
 }
 
 impl Files {
     pub fn open(folder: PathBuf) -> Files {
-        let files = Files { folder, leases: Mutex::default() };
+        let (leases, counted_bytes, sweeping) = Default::default();
+        let files = Files { folder, leases, counted_bytes, sweeping };
         let _ = fs::remove_dir_all(files.temporary());
         files
     }
@@ -102,6 +109,25 @@ impl Files {
         Ok(all)
     }
 
+    /// What the blobs count for the quota. It lists them only the first time, and with `recount`.
+    pub fn counted_bytes(&self, recount: bool) -> Result<u64> {
+        let mut counted = self.counted_bytes.lock();
+        if recount || counted.is_none() {
+            *counted = Some(self.list()?.iter().map(|(_, size)| FILE_BYTES_MIN.max(*size)).sum());
+        }
+        Ok(counted.unwrap_or(0))
+    }
+
+    /// Adds, replaces or removes the file of a blob.
+    fn change(&self, key: &Key, change: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+        let mut counted = self.counted_bytes.lock();
+        let size = || self.size(key).map_or(0, |size| size.max(FILE_BYTES_MIN));
+        let before = size();
+        change(&self.path(key))?;
+        *counted = counted.map(|total| total.saturating_sub(before) + size());
+        Ok(())
+    }
+
     /// The sizes of the files that are being written.
     pub fn unfinished(&self) -> Result<Vec<u64>> {
         let found = entries(&self.temporary())?.into_iter().flat_map(|file| file.metadata());
@@ -116,9 +142,11 @@ impl Files {
         is_current: bool,
         now: Instant,
     ) -> Result<bool> {
-        self.with_leases(now, |leases| {
-            let (named, mut has_more) = (named()?, false);
-            for (key, _) in self.list()? {
+        let _turn = self.sweeping.lock();
+        // Uploads wait for the leases, so those are held only for one file at a time.
+        let (all, named, mut has_more) = (self.list()?, named()?, false);
+        for (key, _) in all {
+            self.with_leases(now, |leases| {
                 if named.contains(&key) {
                     leases.remove(&key.path);
                 } else if leases.get(&key.path).is_none_or(|until| *until <= now) {
@@ -128,13 +156,14 @@ impl Files {
                         self.remove(&key)?;
                     }
                 }
-            }
-            Ok(has_more)
-        })
+                Ok(())
+            })?;
+        }
+        Ok(has_more)
     }
 
     pub fn remove(&self, key: &Key) -> Result<()> {
-        match fs::remove_file(self.path(key)) {
+        match self.change(key, |path| fs::remove_file(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }
@@ -163,7 +192,7 @@ impl Files {
         let path = self.path(&key);
         self.with_leases(now, |leases| {
             create_folder(path.parent().unwrap_or(&path))?;
-            file.persist(&path).map_err(|error| error.error)?;
+            self.change(&key, |path| file.persist(path).map(drop).map_err(|error| error.error))?;
             leases.insert(key.path.clone(), now + LEASE);
             Ok(())
         })?;

@@ -9,13 +9,11 @@ use skep_store::Tables;
 
 use crate::{
     error::{ImageError, Result},
-    files::Files,
+    files::{FILE_BYTES_MIN, Files},
 };
 
 /// So much of the disk stays free, or a tenth of a small one.
 const FREE_BYTES_MIN: u64 = 2 << 30;
-/// A file counts as at least this, so that the quota also limits their number.
-const FILE_BYTES_MIN: u64 = 128 << 10;
 const NAMED_MAX: usize = 3;
 
 /// Checks the free space, and the quota if there is one. Blocks.
@@ -31,8 +29,10 @@ pub fn check(files: &Files, quota_bytes: Option<u64>) -> Result<()> {
         )));
     }
     let Some(quota) = quota_bytes else { return Ok(()) };
-    let sizes = files.list()?.into_iter().map(|(_, size)| size).chain(files.unfinished()?);
-    if sizes.map(|size| size.max(FILE_BYTES_MIN)).sum::<u64>() > quota {
+    let unfinished: u64 = files.unfinished()?.iter().map(|size| FILE_BYTES_MIN.max(*size)).sum();
+    let exceeds = |recount| files.counted_bytes(recount).map(|bytes| bytes + unfinished > quota);
+    // Somebody may have deleted files by hand.
+    if exceeds(false)? && exceeds(true)? {
         return Err(ImageError::NoRoom(format!(
             "the images would exceed their quota of {}; remove some, or raise it with 'skep swarm update --image-quota'",
             text(quota)

@@ -20,6 +20,7 @@ use crate::{
 
 /// The time between two passes without a change.
 const INTERVAL: Duration = Duration::from_secs(3600);
+const CHANGES_DELAY: Duration = Duration::from_secs(1);
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(2), Duration::from_secs(300));
 /// All files are read this long after the start, and then once in each interval.
 const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(3600);
@@ -56,10 +57,16 @@ impl Images {
             tokio::select! {
                 _ = changes.next() => {}
                 // Two managers that lack a file would wake each other for ever.
-                () = self.0.files_changed.notified(), if failed.is_none() => {}
+                () = self.files_have_changed(), if failed.is_none() => {}
                 () = sleep(failed.unwrap_or(INTERVAL)) => {}
             }
         }
+    }
+
+    /// A pass looks at every file, so the files of one push share it.
+    async fn files_have_changed(&self) {
+        self.0.files_changed.notified().await;
+        sleep(CHANGES_DELAY).await;
     }
 
     /// Fetches the images in use first. One that only a rollback needs may have been lost with a

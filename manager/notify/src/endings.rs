@@ -40,6 +40,7 @@ pub fn ending(kind: &str) -> String {
         Id::ManagerVersions => "the versions of the managers no longer differ",
         Id::Memory => "memory is no longer low",
         Id::MixedManagers => "the managers no longer disagree about paired managers",
+        Id::NameConflict => "another stack no longer takes the lookups of a name",
         Id::NetworkAddresses => "the network no longer lacks addresses",
         Id::NoLeader => "there is a leader again",
         Id::NodeCertificate => "the node certificate is no longer overdue",

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod audit_summary;
 pub mod authority;
 pub mod containers;
 pub mod dead_managers;

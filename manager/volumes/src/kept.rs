@@ -15,6 +15,7 @@ use skep_usage::Samples;
 
 use crate::{
     Volumes,
+    backups::Rights,
     error::{Result, VolumeError, refuse},
     pins::check_idle,
     users::{self, User, locate, service_names},
@@ -52,12 +53,18 @@ impl Volumes {
         &self,
         request: &RestoreVolumeRequest,
         transfer_id: u64,
+        rights: Option<&dyn Rights>,
     ) -> Result<RestoreVolumeResponse> {
         let RestoreVolumeRequest { name, kept_id, stop, dry_run, .. } = request;
         let node_id = choose_node(&self.store.view(), &self.reports.samples(), request)?;
         let host = hostname(&self.store.view(), &node_id).to_owned();
         check_pin(&self.store.view(), name, &node_id)?;
-        let kept = choose_data(self.inspect(&node_id, name).await?, name, kept_id, &host)?;
+        let mut facts = self.inspect(&node_id, name).await?;
+        // The name alone could also be that of a removed stack's volume.
+        facts.kept.retain(|kept| {
+            rights.is_none_or(|user| user.may_use_backup(&self.store.view(), &kept.stack, name))
+        });
+        let kept = choose_data(facts, name, kept_id, &host)?;
         // A new transfer would end that of a running operation.
         check_idle(&self.store.view(), name)?;
         let command = |action| VolumeCommand::new(action, name, transfer_id);

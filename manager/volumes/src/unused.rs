@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, stream};
-use skep_objects::labels::STACK;
+use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use skep_proto::{
     skep::{
         StickySlot, UnusedVolume, UnusedVolumes, VolumeCopy, VolumeFacts, VolumeOperation,
@@ -23,8 +23,6 @@ use crate::{
     mounted_names::MountedNames,
 };
 
-/// The label of the volumes that `docker compose` creates.
-pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 /// The volumes that nodes are asked about at a time.
 const INSPECTIONS_MAX: usize = 8;
 

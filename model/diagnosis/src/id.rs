@@ -47,6 +47,7 @@ string_enum! {
         ManagerVersions = "manager-versions",
         Memory = "memory",
         MixedManagers = "mixed-managers",
+        NameConflict = "name-conflict",
         NetworkAddresses = "network-addresses",
         NetworkDriver = "network-driver",
         NftablesFirewall = "nftables-firewall",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_input::InvalidValue;
 use skep_proto::{
     skep::backup_run::Mode,
-    swarmkit::{Service, ServiceSpec, Task, TaskSpec, service_spec},
+    swarmkit::{Annotations, Service, ServiceSpec, Task, TaskSpec, service_spec},
 };
 
 use crate::{
@@ -47,6 +47,12 @@ impl BackupPolicy {
     /// The same for a spec.
     pub fn of_spec(spec: &ServiceSpec) -> Option<BackupPolicy> {
         ServiceSettings::of(spec).backup_policy().ok()?
+    }
+
+    /// The command of a dump in these annotations, whether or not the other labels are valid.
+    pub fn command_in(annotations: Option<&Annotations>) -> Option<String> {
+        let spec = ServiceSpec { annotations: annotations.cloned(), ..Default::default() };
+        ServiceSettings::of(&spec).volume_backup_command.get()
     }
 
     /// The names of the task's volumes that get backups. A dump is filed under one volume.

@@ -1,6 +1,6 @@
 //! The host names of a service, and what makes a service a proxy.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{ServiceSpec, TaskSpec, mount::Type, port_config::Protocol};
@@ -17,6 +17,9 @@ pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 pub const DASHBOARD_SERVER_NAME: &str = "dashboard.skep.invalid";
 /// The most names of a service or a certificate; Let's Encrypt allows the same.
 pub const NAMES_MAX: usize = 100;
+/// A node reports the failure of a site when all requests for this long have failed. That is longer
+/// than one request can take.
+pub const SITE_CONFIRMATION_DELAY: Duration = Duration::from_secs(12);
 const DEFAULT_PORT: u16 = 80;
 const NAME_BYTES_MAX: usize = 253;
 const DNS_LABEL_BYTES_MAX: usize = 63;

@@ -7,6 +7,8 @@ pub use crate::settings::names::*;
 
 /// The stack that a service belongs to.
 pub const STACK: &str = "com.docker.stack.namespace";
+/// The label of the volumes that `docker compose` creates.
+pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

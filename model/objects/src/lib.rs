@@ -17,6 +17,7 @@ pub mod containers;
 pub mod cron;
 pub mod data_group;
 pub mod data_wait;
+pub mod dns_names;
 pub mod host_paths;
 pub mod htpasswd;
 pub mod https;

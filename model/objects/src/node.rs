@@ -5,7 +5,7 @@ use skep_proto::{
     pairing,
     swarmkit::{Node, NodeDescription, NodeRole, node_status::State},
 };
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 /// Prefix of the engine version that our own nodes report; they run no engine.
 const OURS: &str = "skep-";
@@ -66,6 +66,17 @@ pub fn ignores_pairs(node: &Node) -> bool {
     let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
     engine
         .is_some_and(|engine| engine.engine_version.strip_prefix(OURS).is_none_or(|v| v == "0.1.0"))
+}
+
+/// A manager that runs Skep, in a version before this major and minor one.
+pub fn manager_before(tables: &Tables, version: (u32, u32)) -> Option<&Node> {
+    let skep_version = |node: &Node| {
+        let engine = node.description.as_ref()?.engine.as_ref()?;
+        let mut parts = engine.engine_version.strip_prefix(OURS)?.split('.');
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    };
+    let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);
+    managers.find(|node| skep_version(node).is_some_and(|found| found < version))
 }
 
 /// The role that the operator has asked for.

@@ -4,8 +4,8 @@
 use skep_proto::{
     skep::OneOffOptions,
     swarmkit::{
-        Annotations, ContainerSpec, EndpointSpec, HealthConfig, ReplicatedJob, ReplicatedService,
-        RestartPolicy, Service, ServiceSpec, Task, TaskSpec, TaskState,
+        Annotations, ContainerSpec, Driver, EndpointSpec, HealthConfig, ReplicatedJob,
+        ReplicatedService, RestartPolicy, Service, ServiceSpec, Task, TaskSpec, TaskState,
         endpoint_spec::ResolutionMode, restart_policy::RestartCondition, service_spec::Mode,
         task_spec::Runtime,
     },
@@ -24,6 +24,9 @@ use crate::{
 /// name each label that a proxy, a scheduler or a monitor acts on.
 const KEPT_LABELS: [&str; 6] =
     [STACK, API_ROLE, COMPOSE, DATA_GROUP, LOCAL_DATA, labels::LOST_AFTER];
+
+/// The log drivers whose logs end with the container.
+const PRIVATE_LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
 
 /// The longest name of a service.
 const NAME_LENGTH_MAX: usize = 63;
@@ -78,7 +81,18 @@ pub fn job(
 pub fn run(service: &ServiceSpec, key: &str, options: &OneOffOptions) -> ServiceSpec {
     let suffix = format!("-run-{key}");
     let start = spec_name(service).chars().take(NAME_LENGTH_MAX.saturating_sub(suffix.len()));
-    job(service, Purpose::Run, start.chain(suffix.chars()).collect(), options)
+    let mut job = job(service, Purpose::Run, start.chain(suffix.chars()).collect(), options);
+    // The output is only for the user. Other drivers, also a default one, would pass it on.
+    if let Some(task) = &mut job.task
+        && task
+            .log_driver
+            .as_ref()
+            .is_none_or(|driver| !PRIVATE_LOG_DRIVERS.contains(&&*driver.name))
+    {
+        task.log_driver =
+            Some(Driver { name: PRIVATE_LOG_DRIVERS[0].into(), ..Default::default() });
+    }
+    job
 }
 
 fn job_labels(service: &ServiceSpec, purpose: Purpose, slot: u64) -> Vec<(String, String)> {

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use skep_ca::date_watch::TOLERANCE_SECONDS;
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Task, TaskState, restart_policy::RestartCondition},
@@ -26,7 +27,7 @@ const REGULAR_RUN_MIN: Duration = Duration::from_secs(10);
 
 /// A stored time that is this far ahead was written under a wrong date. The clocks of managers
 /// differ by much less.
-pub const WRONG_DATE_MIN: Duration = Duration::from_secs(60 * 60);
+pub const WRONG_DATE_MIN: Duration = Duration::from_secs(TOLERANCE_SECONDS.unsigned_abs());
 
 /// Labels `new`, which is `old` with its next status, if the task has ended with that.
 pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {

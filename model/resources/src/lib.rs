@@ -26,6 +26,7 @@ mod notifications;
 pub mod proven_spec;
 mod read;
 pub mod revision;
+pub mod routed_addresses;
 pub mod settings;
 pub mod sticky;
 pub mod swarm_images;

@@ -16,7 +16,10 @@ pub enum ResticError {
     #[error("the repository does not have this snapshot; 'skep backup ls' lists the backups")]
     NoSnapshot,
     /// No key of the repository opens with the password.
-    #[error("the password does not open the repository; use the one that it was created with")]
+    #[error(
+        "the password does not open the repository; use its current one. If you have changed it, \
+        give it to the swarm with 'skep backup repository add --replace'"
+    )]
     WrongPassword,
     /// The storage refuses the credentials, or a write.
     #[error("access to the repository is denied ({0}); check the storage's keys and permissions")]

@@ -41,6 +41,16 @@ struct Config {
 struct Key {
     id: String,
     current: bool,
+    #[serde(default, rename = "userName")]
+    user: String,
+    #[serde(default, rename = "hostName")]
+    host: String,
+}
+
+impl Key {
+    fn is_of_nodes(&self) -> bool {
+        (self.user.as_str(), self.host.as_str()) == ("skep", "nodes")
+    }
 }
 
 impl Restic {
@@ -72,6 +82,19 @@ impl Restic {
         Ok(Prepared { id, is_new, access, node_access })
     }
 
+    /// Removes the nodes' key `old_id`, unless it is the current one. If the repository has only
+    /// one key of an operator, all other keys of nodes are from its earlier passwords, and go too.
+    pub async fn remove_node_keys(&self, current_id: &str, old_id: &str) -> Done {
+        let (mut of_nodes, of_operators): (Vec<Key>, Vec<Key>) =
+            self.keys().await?.into_iter().partition(Key::is_of_nodes);
+        of_nodes
+            .retain(|key| key.id != current_id && (key.id == old_id || of_operators.len() == 1));
+        for key in of_nodes {
+            self.run(&Call::new(&["key", "remove", &key.id], SHORT_TIMEOUT)).await?;
+        }
+        Ok(())
+    }
+
     /// Opens the repository, and proves a write by taking a lock and releasing it.
     pub async fn probe(&self) -> Done {
         self.version().await?;
@@ -83,10 +106,13 @@ impl Restic {
         Ok(parse::<Config>(&output)?.id)
     }
 
+    async fn keys(&self) -> Done<Vec<Key>> {
+        parse(&self.run(&Call::new(&["key", "list", "--json"], SHORT_TIMEOUT)).await?)
+    }
+
     /// Each key that restic tries in vain costs half a second.
     async fn access_with_key(&self) -> Done<ResticAccess> {
-        let output = self.run(&Call::new(&["key", "list", "--json"], SHORT_TIMEOUT)).await?;
-        let key = parse::<Vec<Key>>(&output)?.into_iter().find(|key| key.current);
+        let key = self.keys().await?.into_iter().find(|key| key.current);
         let key_id = key.ok_or_else(|| unexpected("no current key"))?.id;
         Ok(ResticAccess { key_id, ..ResticAccess::clone(&self.access) })
     }

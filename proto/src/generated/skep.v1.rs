@@ -1746,6 +1746,18 @@ pub mod site_failure {
         }
     }
 }
+/// Stored: the addresses of tasks that the file of some proxy may have. The allocator gives them to nobody else.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoutedAddresses {
+    /// Each has 4 or 16 bytes.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The daemons that do not get new files. Their files have only the addresses of the next field.
+    #[prost(string, repeated, tag = "2")]
+    pub stale_daemon_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub stale_addresses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DnsProvider {
@@ -2787,6 +2799,9 @@ pub struct KeptData {
     /// The engine's volume that has the data.
     #[prost(string, tag = "8")]
     pub docker_volume: ::prost::alloc::string::String,
+    /// The stack or Compose project in the labels of the volume. Empty from older nodes.
+    #[prost(string, tag = "12")]
+    pub stack: ::prost::alloc::string::String,
     /// The manager sets the remaining fields.
     #[prost(string, tag = "9")]
     pub node_id: ::prost::alloc::string::String,
@@ -7809,6 +7824,15 @@ pub struct BackupRepository {
     pub node_access: ::core::option::Option<ResticAccess>,
     #[prost(message, optional, tag = "4")]
     pub settings: ::core::option::Option<RepositorySettings>,
+    /// Not set if an older version has written the record. Any node may have had the keys then.
+    #[prost(message, optional, tag = "5")]
+    pub key_holders: ::core::option::Option<KeyHolders>,
+}
+/// The nodes that have had the keys of the repository.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyHolders {
+    #[prost(string, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// In a request, an empty field keeps its value, or gets the default.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7906,6 +7930,9 @@ pub struct BackupRun {
     /// Whether a restore may stop the tasks that run on its volumes.
     #[prost(bool, tag = "29")]
     pub may_stop: bool,
+    /// Whether the message is about a command, and has nothing that the deployers of its stack may not know.
+    #[prost(bool, tag = "30")]
+    pub is_message_for_deployers: bool,
 }
 /// Nested message and enum types in `BackupRun`.
 pub mod backup_run {
@@ -8118,6 +8145,9 @@ pub struct BackupStatus {
     pub checks: u32,
     #[prost(bool, tag = "15")]
     pub is_damaged: bool,
+    /// As for the message of a run.
+    #[prost(bool, tag = "16")]
+    pub is_error_for_deployers: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AddRepositoryRequest {
@@ -8152,6 +8182,9 @@ pub struct RepositorySummary {
     pub is_new: bool,
     #[prost(string, repeated, tag = "7")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Not set if any node may have had the keys.
+    #[prost(message, optional, tag = "8")]
+    pub key_holders: ::core::option::Option<KeyHolders>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupsRequest {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
+    console::is_captured,
     errors::{Failure, one_line},
     input::wire_duration,
     output::Output,
@@ -34,7 +35,9 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     deployments::{self, Follower},
-    fallback, show, silent_nodes, steps,
+    fallback,
+    show::{self, Values},
+    silent_nodes, steps,
 };
 
 /// The most services whose logs a failed deployment shows, and the time for all of them.
@@ -51,6 +54,9 @@ pub struct RolloutOptions {
     progress_deadline: Option<Duration>,
     #[command(flatten)]
     dry_run: DryRun,
+    /// Let --dry-run print the values of variables, also those from .env and env_file
+    #[arg(long, requires = "dry_run")]
+    show_values: bool,
 }
 
 impl RolloutOptions {
@@ -62,7 +68,10 @@ impl RolloutOptions {
     ) -> Result<(), Failure> {
         steps::check_leader(&session.connection, &request).await?;
         if self.dry_run.is_asked() {
-            return show::dry_run(session, &request).await;
+            // The dashboard shows its review to somebody who may read the specs.
+            let values =
+                if self.show_values || is_captured() { Values::All } else { Values::OfFiles };
+            return show::dry_run(session, &request, values).await;
         }
         request.progress_deadline = self.progress_deadline.map(wire_duration);
         let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;

@@ -19,6 +19,7 @@ mod kept;
 pub(crate) mod left_data;
 pub(crate) mod list;
 mod policy;
+mod private_values;
 mod redeploy;
 pub(crate) mod remove;
 mod rollback;

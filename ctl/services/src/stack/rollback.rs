@@ -37,7 +37,7 @@ struct Target {
 impl Diff {
     /// Prints the changes.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        show::dry_run(&mut session, &self.target.request()).await
+        show::dry_run(&mut session, &self.target.request(), show::Values::All).await
     }
 }
 

@@ -29,15 +29,27 @@ use skep_proto::{
 use skep_shapes as shapes;
 use tonic::Code;
 
-use super::{deployments, list::services};
+use super::{deployments, list::services, private_values::Written};
 use crate::service::registry::image_of;
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;
 
+/// The values of variables, commands and labels that a dry run prints.
+#[derive(Clone, Copy)]
+pub enum Values {
+    All,
+    /// Those that the Compose files have.
+    OfFiles,
+}
+
 /// Prints what a request would change, and where tasks would go. Fails with [`Failure::Changes`] if
 /// there are changes.
-pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Result<(), Failure> {
+pub async fn dry_run(
+    session: &mut Session,
+    request: &DeploymentRequest,
+    values: Values,
+) -> Result<(), Failure> {
     let plan = deployments::plan(&session.connection, request).await?;
     if plan.rollback_to != 0 {
         eprintln!("{}", one_line(&rollback_summary(&plan)));
@@ -66,7 +78,15 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
             &found.unwrap_or_default(),
         )?;
     }
-    plan.payloads.iter().try_for_each(|change| show_payload(session, change))?;
+    let written = match values {
+        Values::All => None,
+        Values::OfFiles => Some(Written::of(&session.connection, request, plan.rollback_to).await),
+    };
+    let mut has_hidden = false;
+    let mut hide = |object: &str, found: &mut [Difference]| {
+        has_hidden |= written.as_ref().is_some_and(|written| written.hide_others(object, found));
+    };
+    plan.payloads.iter().try_for_each(|change| show_payload(session, change, &mut hide))?;
     changed.sort_by_key(|change| change.action() != ChangeAction::Remove);
     let directory = directory(&session.connection).await?;
     let live = services(&session.connection, &request.stack).await?;
@@ -81,7 +101,7 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
             );
             has_placement = false;
         }
-        show_service(session, change)?;
+        show_service(session, change, &mut hide)?;
         if has_placement {
             let live = live.get(change.name.as_str()).copied();
             has_placement = match show_tasks(session, &directory, live, change, kind).await {
@@ -90,6 +110,11 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
                 shown => shown?,
             };
         }
+    }
+    if has_hidden {
+        eprintln!(
+            "Values that are not in the Compose files are hidden. A deployment's dry run prints them with --show-values."
+        );
     }
     Err(Failure::Changes)
 }
@@ -150,13 +175,19 @@ pub fn noun(change: &PayloadChange) -> &'static str {
     if change.is_secret { Kind::Secret.noun() } else { Kind::Config.noun() }
 }
 
-fn show_payload(session: &mut Session, change: &PayloadChange) -> Result<(), Failure> {
+fn show_payload(
+    session: &mut Session,
+    change: &PayloadChange,
+    hide: impl FnOnce(&str, &mut [Difference]),
+) -> Result<(), Failure> {
     let Some(new) = &change.new else {
         let name = change.old.as_ref().map_or("", |old| &old.name);
         return block(session, ChangeAction::Remove, noun(change), name, &[]);
     };
     let fields = |payload: &PayloadSummary| payload_fields(payload, change.is_secret);
-    let found = differences(&change.old.as_ref().map_or_else(|| json!({}), fields), &fields(new));
+    let mut found =
+        differences(&change.old.as_ref().map_or_else(|| json!({}), fields), &fields(new));
+    hide(&change.file_name, &mut found);
     let name = if new.name == change.file_name || change.action() == ChangeAction::Update {
         new.name.clone()
     } else {
@@ -165,9 +196,14 @@ fn show_payload(session: &mut Session, change: &PayloadChange) -> Result<(), Fai
     block(session, change.action(), noun(change), &name, &found)
 }
 
-fn show_service(session: &mut Session, change: &ServiceChange) -> Result<(), Failure> {
+fn show_service(
+    session: &mut Session,
+    change: &ServiceChange,
+    hide: impl FnOnce(&str, &mut [Difference]),
+) -> Result<(), Failure> {
     let fields = |spec: Option<_>| spec.map_or_else(|| json!({}), shapes::inspect::service_spec);
-    let found = differences(&fields(change.old.as_ref()), &fields(change.new.as_ref()));
+    let mut found = differences(&fields(change.old.as_ref()), &fields(change.new.as_ref()));
+    hide(&change.name, &mut found);
     let name = match change.action() {
         ChangeAction::Replace => format!("{}: removed and created again", change.name),
         _ if change.new.as_ref().is_some_and(is_step) => {

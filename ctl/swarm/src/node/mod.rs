@@ -6,6 +6,7 @@ mod list;
 mod pretty;
 mod preview;
 mod prune;
+mod repository_keys;
 mod stranded;
 mod tasks;
 mod update;

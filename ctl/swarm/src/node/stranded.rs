@@ -45,6 +45,9 @@ pub async fn warn(connection: &Connection, nodes: &[Node], change: Change<'_>) -
     });
     warnings.extend(data.iter().map(|data| data.warning.clone()));
     warnings.extend(unknown.first().map(|failure| format!("data may stay behind: {failure}")));
+    if matches!(change, Change::Removal) {
+        warnings.extend(super::repository_keys::warning(connection, nodes).await);
+    }
     warnings.iter().for_each(|text| eprintln!("Warning: {}", one_line(text)));
     data
 }

@@ -54,7 +54,8 @@ const WEAKEST: [(Role, &str); 6] = [
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
         CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
-        PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups",
+        PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups \
+        CancelBackupRuns RestoreVolume",
     ),
 ];
 
@@ -88,15 +89,15 @@ pub(super) struct Caller {
 
 impl Caller {
     pub async fn admin(world: &World) -> Caller {
+        Caller::new(world, Role::Admin, 0).await
+    }
+
+    /// A new user with this role, at this manager.
+    pub async fn new(world: &World, role: Role, manager: usize) -> Caller {
         let client =
-            Client::new(world.cluster.managers[0].addr(), &world.user_with(Role::Admin).await);
-        Caller {
-            name: "admin".to_owned(),
-            role: Some(Role::Admin),
-            is_valid: true,
-            channel: client.grpc().await,
-            client,
-        }
+            Client::new(world.cluster.managers[manager].addr(), &world.user_with(role).await);
+        let channel = client.grpc().await;
+        Caller { name: role.to_string(), role: Some(role), is_valid: true, channel, client }
     }
 
     fn has(&self, weakest: Role) -> bool {
@@ -180,6 +181,9 @@ fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
             ("service_name", _) => text(&objects.name),
             ("stack", _) => text(objects.stack),
             ("volume" | "volumes", Kind::String) if descriptor.name().contains("Backup") => {
+                text(&format!("{}_data", objects.stack))
+            }
+            ("name", _) if descriptor.name() == "RestoreVolumeRequest" => {
                 text(&format!("{}_data", objects.stack))
             }
             // Leadership stays where it is.
@@ -269,22 +273,25 @@ pub(super) async fn messages(
     }
 }
 
+/// The body of a request with these messages.
+pub(super) fn framed(messages: &[Vec<u8>]) -> Vec<u8> {
+    let frame =
+        |message: &Vec<u8>| [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
+    messages.iter().flat_map(frame).collect()
+}
+
 /// The code of a call, and all that was answered. Of a stream only the beginning is read.
 pub(super) async fn call(
     channel: &Channel,
     method: &MethodDescriptor,
     messages: Vec<Vec<u8>>,
 ) -> (Code, Vec<u8>) {
-    let framed: Vec<u8> = messages
-        .iter()
-        .flat_map(|message| [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat())
-        .collect();
     let request =
         http::Request::post(format!("/{}/{}", method.parent_service().full_name(), method.name()))
             .header("content-type", "application/grpc");
     let (head, body) = channel
         .clone()
-        .oneshot(request.body(Body::new(Full::new(Bytes::from(framed)))).unwrap())
+        .oneshot(request.body(Body::new(Full::new(Bytes::from(framed(&messages))))).unwrap())
         .await
         .unwrap()
         .into_parts();

@@ -5,6 +5,7 @@ mod commands;
 mod fields;
 mod limits;
 mod matrix;
+mod open_calls;
 mod providers;
 mod revocation;
 mod streams;

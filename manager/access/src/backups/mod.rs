@@ -9,7 +9,10 @@ mod tests;
 
 use skep_proto::{
     roles::Permission::{self, Administer, Deploy},
-    skep::{ListBackupsRequest, RestoreBackupsRequest, StartBackupRunsRequest, backup_run},
+    skep::{
+        CancelBackupRunsRequest, ListBackupsRequest, RestoreBackupsRequest, RestoreVolumeRequest,
+        StartBackupRunsRequest, backup_run,
+    },
 };
 use skep_store::Kind;
 
@@ -33,7 +36,7 @@ impl Scope<'_> {
     }
 
     /// Checks that the volume is one of a stack in which the user has the permission.
-    fn require_volume(&self, permission: Permission, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn require_volume(&self, permission: Permission, name: &str) -> Result<(), Refusal> {
         self.volume_checker(permission, name)?.own_volume(name)
     }
 
@@ -93,5 +96,21 @@ impl Request for RestoreBackupsRequest {
             }
         }
         Ok(())
+    }
+}
+
+/// The leader checks the other volumes of each run.
+impl Request for CancelBackupRunsRequest {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        let volumes = Vec::from_iter((!self.volume.is_empty()).then(|| self.volume.clone()));
+        require_names(&volumes, "skep backup cancel VOLUME")?;
+        scope.check_volume_change(&self.volume)
+    }
+}
+
+/// The leader checks whose data the node has kept. Only a node with such data can be chosen.
+impl Request for RestoreVolumeRequest {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        scope.check_volume_change(&self.name)
     }
 }

@@ -1,14 +1,15 @@
 //! A viewer sees the schedules and the runs of its stacks' volumes, and nothing of the repository.
 
+use skep_objects::containers::service;
 use skep_proto::{
-    roles::Permission::View,
+    roles::Permission::{Deploy, View},
     skep::{
         Backup, BackupRun, BackupRuns, BackupStatus, RepositorySummary,
         backup_run::{Kind, Phase},
     },
 };
 
-use crate::{Refusal, Scope, redact::Visible, replies::Reply, volumes::sees};
+use crate::{Refusal, Scope, redact::Visible, replies::Reply, scope::stack_of, volumes::sees};
 
 /// What replaces an error. It may quote restic, and so the URL of the repository.
 const HIDDEN_CAUSE: &str = "ask an administrator, who finds the cause in the leader's log";
@@ -21,6 +22,10 @@ fn sees_service(scope: &Scope<'_>, name: &str) -> bool {
     scope.may(View, None) || sees(scope, name)
 }
 
+fn deploys(scope: &Scope<'_>, service_name: &str) -> bool {
+    service(scope.tables, service_name).is_some_and(|service| scope.may(Deploy, stack_of(service)))
+}
+
 impl Visible for Backup {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         sees_service(scope, &self.service_name) && sees_volume(scope, &self.volume)
@@ -29,7 +34,8 @@ impl Visible for Backup {
 
 impl Visible for BackupStatus {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
-        if !self.error.is_empty() {
+        let is_shown = self.is_error_for_deployers && deploys(scope, &self.service_name);
+        if !self.error.is_empty() && !is_shown {
             HIDDEN_CAUSE.clone_into(&mut self.error);
         }
         self.last.take_if(|last| !sees_service(scope, &last.service_name));
@@ -65,6 +71,8 @@ impl Visible for BackupRun {
         match (self.kind(), self.phase()) {
             // Its message is a fixed warning about damage.
             (Kind::Volumes, Phase::Done) => {}
+            (Kind::Volumes, Phase::Failed)
+                if self.is_message_for_deployers && deploys(scope, &self.service_name) => {}
             (_, Phase::Failed) => HIDDEN_CAUSE.clone_into(&mut self.message),
             _ => self.message.clear(),
         }

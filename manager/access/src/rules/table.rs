@@ -78,7 +78,7 @@ rules! {
         Check => needs(Discover);
     }
     "docker.swarmkit.v1.Logs" {
-        SubscribeLogs => needs(Logs).checks::<swarmkit::SubscribeLogsRequest>();
+        SubscribeLogs => needs(Logs).checks::<swarmkit::SubscribeLogsRequest>().filters::<swarmkit::SubscribeLogsMessage>();
     }
     "docker.swarmkit.v1.Watch" {
         Watch => needs(Discover).filters::<swarmkit::WatchMessage>();
@@ -177,7 +177,7 @@ rules! {
         SnapshotVolume => admin().names::<skep::SnapshotVolumeRequest>();
         ExportVolume => admin().names::<skep::ExportVolumeRequest>();
         ImportVolume => admin().names::<skep::ImportVolumeRequest>();
-        RestoreVolume => admin().names::<skep::RestoreVolumeRequest>();
+        RestoreVolume => needs(Deploy).checks::<skep::RestoreVolumeRequest>();
         CancelVolumeOperations => admin().names::<skep::CancelVolumeOperationsRequest>();
         ListStackVolumes => needs(Deploy).checks::<skep::ListStackVolumesRequest>();
         ListStackObstacles => needs(Deploy).checks::<skep::ListStackObstaclesRequest>();
@@ -210,7 +210,7 @@ rules! {
         StartBackupRuns => needs(Deploy).checks::<skep::StartBackupRunsRequest>().filters::<skep::BackupRuns>();
         RestoreBackups => needs(Deploy).checks::<skep::RestoreBackupsRequest>().filters::<skep::BackupRuns>();
         ListBackupRuns => needs(View).filters::<skep::BackupRuns>();
-        CancelBackupRuns => admin().names::<skep::CancelBackupRunsRequest>();
+        CancelBackupRuns => needs(Deploy).checks::<skep::CancelBackupRunsRequest>().filters::<skep::BackupRuns>();
     }
     "skep.v1.Restore" {
         RestoreBackup => admin();

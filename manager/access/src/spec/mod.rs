@@ -39,7 +39,7 @@ pub(crate) use self::{
     resources::replicas,
 };
 use crate::{
-    Refusal,
+    Refusal, name_conflicts,
     policy::{ANY_NAME, Exception, Feature, Policy},
     refusal::shell_word,
     scope::{name_of, stack_in, stack_of},
@@ -121,9 +121,18 @@ impl<'c> Checker<'c> {
             let forbidden = self.network_fields(spec).err();
             reasons.extend(self.reasons(Kind::Network, spec.annotations.as_ref(), forbidden));
         }
+        let mut changed = Vec::new();
         for (old, spec) in specs {
             let forbidden = self.service_fields(old, spec);
             reasons.extend(self.reasons(Kind::Service, spec.annotations.as_ref(), forbidden));
+            changed.extend((old != Some(spec)).then_some(spec));
+        }
+        // A spec that is refused may be of another stack.
+        if reasons.is_empty() {
+            reasons = name_conflicts::described(self.tables, &changed);
+            let exception = Exception::Feature(Feature::Aliases);
+            let missing = (!reasons.is_empty()).then_some(Missing { why: None, exception });
+            self.missing.borrow_mut().extend(missing);
         }
         self.refuse(reasons)
     }

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::quote::bare;
-use skep_proto::swarmkit::{Network, NetworkAttachmentConfig, NetworkSpec, Service, ServiceSpec};
+use skep_objects::{
+    dns_names::{attachments, on_network},
+    quote::bare,
+};
+use skep_proto::swarmkit::{Network, NetworkSpec, Service, ServiceSpec};
 use skep_store::By;
 
-use super::{Checked, Checker, Forbidden, container_of, never};
+use super::{Checked, Checker, Forbidden, never};
 use crate::{
     policy::{Exception, Feature},
     scope::stack_of,
@@ -66,8 +69,8 @@ impl Checker<'_> {
             let Some(network) = self.tables.get_text::<Network>(&attachment.target) else {
                 continue;
             };
-            let known = old.map(|old| dns_names(old, &network.id)).unwrap_or_default();
-            self.new_names(network, &dns_names(spec, &network.id) - &known)?;
+            let known = old.map(|old| on_network(old, &network.id)).unwrap_or_default();
+            self.new_names(network, &on_network(spec, &network.id) - &known)?;
         }
         Ok(())
     }
@@ -103,7 +106,7 @@ impl Checker<'_> {
             };
             if !self.has(Feature::Aliases) {
                 self.lacks(
-                    format!("{why} (rename the service or its alias)"),
+                    format!("{why} (rename the service, its alias or its hostname)"),
                     Exception::Feature(Feature::Aliases),
                 )?;
             }
@@ -129,27 +132,7 @@ impl Checker<'_> {
             .collect();
         networks
             .into_iter()
-            .flat_map(|id| others_on(id).flat_map(|other| dns_names(other, id)))
+            .flat_map(|id| others_on(id).flat_map(|other| on_network(other, id)))
             .collect()
     }
-}
-
-fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
-    spec.networks.iter().chain(spec.task.iter().flat_map(|task| &task.networks))
-}
-
-/// What resolves to the service on this network, in lower case.
-fn dns_names(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
-    let mut on_network =
-        attachments(spec).filter(|attachment| attachment.target == network_id).peekable();
-    if on_network.peek().is_none() {
-        return BTreeSet::new();
-    }
-    let names = spec
-        .annotations
-        .iter()
-        .map(|annotations| &annotations.name)
-        .chain(container_of(spec).map(|container| &container.hostname));
-    let names = names.chain(on_network.flat_map(|attachment| &attachment.aliases));
-    names.filter(|name| !name.is_empty()).map(|name| name.to_ascii_lowercase()).collect()
 }

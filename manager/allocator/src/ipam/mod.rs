@@ -15,7 +15,11 @@ mod subnet;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, fmt, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+};
 
 use ipnet::IpNet;
 use skep_proto::ids::{NetworkId, NodeId, ServiceId, TaskId};
@@ -104,12 +108,22 @@ pub struct SubnetUsage {
 pub struct Ipam {
     space: AddressSpace,
     networks: BTreeMap<NetworkId, Vec<Addresses>>,
+    withheld: BTreeSet<IpAddr>,
 }
 
 impl Ipam {
     /// Without networks. `pools` are for networks that name no subnet.
     pub fn new(pools: DefaultPools) -> Ipam {
-        Ipam { space: AddressSpace::new(pools), networks: BTreeMap::new() }
+        Ipam {
+            space: AddressSpace::new(pools),
+            networks: BTreeMap::new(),
+            withheld: BTreeSet::new(),
+        }
+    }
+
+    /// Sets the addresses that [`assign`](Self::assign) skips, also while they are free.
+    pub fn withhold(&mut self, addresses: BTreeSet<IpAddr>) {
+        self.withheld = addresses;
     }
 
     /// Allocates the requested subnets. A request without a subnet, or no request, gets the next
@@ -179,7 +193,7 @@ impl Ipam {
         let wanted = |addresses: &Addresses| family.is_none_or(|f| f == addresses.family());
         let subnets = known_mut(&mut self.networks, network)?;
         let mut found = subnets.iter_mut().filter(|addresses| wanted(addresses));
-        if let Some(address) = found.find_map(|addresses| addresses.assign(owner)) {
+        if let Some(address) = found.find_map(|addresses| addresses.assign(owner, &self.withheld)) {
             return Ok(address);
         }
         let full: Vec<&Addresses> = subnets.iter().filter(|a| wanted(a)).collect();

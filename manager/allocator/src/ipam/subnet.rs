@@ -1,6 +1,9 @@
 //! One subnet: its addresses and their owners.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use ipnet::IpNet;
 use skep_proto::ids::NetworkId;
@@ -57,7 +60,9 @@ impl Addresses {
                 return Err(IpamError::GatewayOutside { network, gateway, subnet: net });
             }
             Some(gateway) => addresses.claim(network, Owner::Gateway, gateway)?,
-            None => addresses.assign(Owner::Gateway).ok_or_else(|| too_small(net))?,
+            None => {
+                addresses.assign(Owner::Gateway, &BTreeSet::new()).ok_or_else(|| too_small(net))?
+            }
         };
         addresses.subnet.gateway = gateway.addr();
         if let Some(taken) = engine_load_balancer_address(&net, range.as_ref(), gateway.addr())
@@ -68,9 +73,21 @@ impl Addresses {
         Ok(addresses)
     }
 
-    /// The next free address, for `owner`.
-    pub fn assign(&mut self, owner: Owner) -> Option<IpNet> {
-        let number = self.serial.assign()?;
+    /// The next free address that is not `withheld`, for `owner`.
+    pub fn assign(&mut self, owner: Owner, withheld: &BTreeSet<IpAddr>) -> Option<IpNet> {
+        let mut skipped = Vec::new();
+        let found = loop {
+            match self.serial.assign() {
+                Some(number) if withheld.contains(&address(self.family(), number)) => {
+                    skipped.push(number)
+                }
+                found => break found,
+            }
+        };
+        for number in skipped {
+            self.serial.release(number);
+        }
+        let number = found?;
         self.held.insert(number, owner);
         Some(self.with_prefix(address(self.family(), number)))
     }

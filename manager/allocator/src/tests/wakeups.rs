@@ -177,3 +177,23 @@ fn no_two_passes_have_one_item() {
     dirty.finished(item);
     assert_eq!(dirty.pop(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_a_proxy_may_have_is_given_only_when_that_has_ended() {
+    let running = Running::begin().await;
+    running.put(sized("one", &["10.9.1.0/30"])).await;
+    let route = async |addresses: &[&str]| {
+        let addresses = addresses.iter().map(|text| text.parse().unwrap()).collect();
+        let record = RoutedAddresses {
+            addresses: routed_addresses::encode(&addresses),
+            ..Default::default()
+        };
+        running.store.update(|tx| skep_resources::save(tx, &record)).await.unwrap();
+    };
+    route(&["10.9.1.2"]).await;
+    running.create_tasks(vec![task("t-1", "", &["one"])]).await;
+    running.settle().await;
+    assert_eq!(running.task("t-1").status.unwrap().state(), TaskState::New);
+    route(&[]).await;
+    running.until_pending(1).await;
+}

@@ -9,6 +9,7 @@ mod imports;
 mod limits;
 mod name_servers;
 mod orders;
+mod reservations;
 mod route_options;
 mod routes;
 mod world;

@@ -176,3 +176,18 @@ async fn a_router_that_takes_all_requests_of_another_route_is_named() {
         assert!(is_right, "{web} {api}: {text}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_open_path_below_a_protected_name_is_a_problem() {
+    let protected = "skep.https=a.org;skep.https-allow=10.1.0.0/16";
+    for (web, api, is_named) in [
+        (protected, "skep.https=a.org/api/v1", true),
+        (protected, "skep.https=a.org/api;skep.https-allow=0.0.0.0/0,::/0", false),
+        (protected, "skep.https=b.org/api", false),
+        ("skep.https=a.org", "skep.https=a.org/api", false),
+    ] {
+        let found = problems(&world_with(&[("web", web), ("api", api)]).await);
+        assert_eq!(found.contains("a.org/api/v1 is open to everybody"), is_named, "{found}");
+        assert_eq!(found.is_empty(), !is_named, "{found}");
+    }
+}

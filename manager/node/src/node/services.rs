@@ -92,7 +92,7 @@ impl ManagerServices<'_> {
             clock: clock(),
             images: self.context.images.clone(),
         };
-        let volumes = VolumesService::new(leader.volumes(store()), group(), random.rng());
+        let volumes = VolumesService::new(leader.volumes(store()), group(), clock(), random.rng());
         let repository =
             RepositoryService { backups: self.context.backups.clone(), group: group() };
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());

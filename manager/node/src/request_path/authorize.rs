@@ -4,6 +4,7 @@
 
 use std::{
     convert::Infallible,
+    future::pending,
     net::IpAddr,
     sync::Arc,
     task::{Context, Poll},
@@ -16,20 +17,17 @@ use skep_access::{
     Principal, Scope,
     rules::{Decoded, Need, Rule},
 };
-use skep_api::{
-    gateway::MAX_UNARY_BYTES,
-    routes::{self, Route},
-};
+use skep_api::routes::{self, Route};
 use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
 use skep_proto::{roles::Permission, skep::SignInRequest};
-use skep_services::deployments::{self, REQUEST_BYTES_MAX};
+use skep_services::audit_summary;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
 
-use super::messages::{UserResponse, read_first, read_request};
+use super::messages::{UserResponse, decode_request, until_revoked};
 use crate::{
     access::{Access, throttled},
     audit::{Outcome, Record},
@@ -165,7 +163,17 @@ impl Call {
             self.access.audit.open().await;
         }
         let is_direct = request.extensions().get::<DirectCall>().is_some();
-        let Ok(response) = inner.oneshot(request).await;
+        // The request of a stream goes on after the response has begun.
+        if principal.is_some() && self.route.method.client_streaming {
+            request = request.map(|body| until_revoked(body, self.revoked(principal.as_ref())));
+        }
+        let revoked = self.revoked(principal.as_ref());
+        let response = tokio::select! {
+            biased;
+            Ok(response) = inner.oneshot(request) => response,
+            // Its record says that the result is unknown.
+            status = revoked => return status.into_http(),
+        };
         let status = Status::from_header_map(response.headers());
         if let Some(status) = status.as_ref().filter(|_| self.route.method.path == SIGN_IN) {
             if [SignInRequest::PENDING, SignInRequest::SLOW_DOWN].contains(&status.message()) {
@@ -178,7 +186,7 @@ impl Call {
             }
             self.access.count_failure(self.source, status.code());
         }
-        if let Some(changes) = deployments::audit::summary(response.headers()) {
+        if let Some(changes) = audit_summary::of(response.headers()) {
             self.target.object = format!("{} ({changes})", self.target.object);
         }
         let outcome = Outcome::of(status.as_ref());
@@ -282,22 +290,26 @@ impl Call {
         request: &mut Request<Body>,
         user: Option<&Principal>,
     ) -> Result<Option<Decoded>, Status> {
-        let Some(decode) = self.rule.decode else { return Ok(None) };
-        let bytes_max = MAX_UNARY_BYTES
-            + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
-        let body = std::mem::take(request.body_mut());
-        let (body, messages) = if self.rule.decodes_only_first {
-            read_first(body, MAX_UNARY_BYTES).await?
-        } else {
-            read_request(body, bytes_max).await?
+        let (revoked, reading) =
+            (self.revoked(user), decode_request(request, self.route, self.rule));
+        let decoded = tokio::select! {
+            biased;
+            decoded = reading => decoded?,
+            status = revoked => return Err(status),
         };
-        *request.body_mut() = body;
-        let decoded = decode(messages)?;
+        let Some(decoded) = decoded else { return Ok(None) };
         self.target = match user {
             Some(user) => self.access.with_scope(user, |scope| decoded.target_for(scope)),
             None => decoded.target(&self.access.store.view()),
         };
         Ok(Some(decoded))
+    }
+
+    /// Resolves when the user loses a right.
+    fn revoked(&self, user: Option<&Principal>) -> BoxFuture<'static, Status> {
+        let Some(user) = user.cloned() else { return pending().boxed() };
+        let (access, identity) = (self.access.clone(), self.identity.clone());
+        async move { access.revoked(&identity, &user).await }.boxed()
     }
 
     /// The error without the names of other stacks' objects; `None` if it has none.

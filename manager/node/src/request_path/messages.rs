@@ -5,11 +5,16 @@ use std::{future::pending, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
-use http::HeaderMap;
+use http::{HeaderMap, Request};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, BodyStream, Full, LengthLimitError, Limited, StreamBody};
-use skep_access::{Principal, rules::Filter};
+use skep_access::{
+    Principal,
+    rules::{Decoded, Filter, Rule},
+};
+use skep_api::{gateway::MAX_UNARY_BYTES, routes::Route};
 use skep_client::identity::Identity;
+use skep_services::deployments::REQUEST_BYTES_MAX;
 use tonic::{Status, body::Body};
 
 use crate::access::Access;
@@ -20,11 +25,39 @@ const PREFIX_BYTES: usize = 5;
 /// A longer reply is filtered on a blocking thread.
 const SHORT_MESSAGE_BYTES_MAX: usize = 1 << 20;
 
+/// Reads and decodes a request, unless it names nothing. The request keeps its body.
+pub(super) async fn decode_request(
+    request: &mut Request<Body>,
+    route: &Route,
+    rule: Rule,
+) -> Result<Option<Decoded>, Status> {
+    let Some(decode) = rule.decode else { return Ok(None) };
+    let bytes_max =
+        MAX_UNARY_BYTES + if route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
+    let body = std::mem::take(request.body_mut());
+    let (body, messages) = if rule.decodes_only_first {
+        read_first(body, MAX_UNARY_BYTES).await?
+    } else {
+        read_request(body, bytes_max).await?
+    };
+    *request.body_mut() = body;
+    decode(messages).map(Some)
+}
+
+/// The body of a request, which fails as soon as `revoked` resolves.
+pub(super) fn until_revoked(body: Body, revoked: BoxFuture<'static, Status>) -> Body {
+    Body::new(StreamBody::new(stream::unfold(Some((body, revoked)), |state| async {
+        let (mut body, mut revoked) = state?;
+        tokio::select! {
+            biased;
+            status = &mut revoked => Some((Err(status), None)),
+            frame = body.frame() => Some((frame?, Some((body, revoked)))),
+        }
+    })))
+}
+
 /// Reads a whole request, and returns it with its messages.
-pub(super) async fn read_request(
-    body: Body,
-    bytes_max: usize,
-) -> Result<(Body, Vec<Bytes>), Status> {
+async fn read_request(body: Body, bytes_max: usize) -> Result<(Body, Vec<Bytes>), Status> {
     let collected = Limited::new(body, bytes_max).collect().await.map_err(|error| {
         if error.is::<LengthLimitError>() {
             Status::resource_exhausted(format!("the request is larger than {bytes_max} bytes"))
@@ -43,10 +76,7 @@ pub(super) async fn read_request(
 }
 
 /// Reads the first message of a request, and returns it with the whole request.
-pub(super) async fn read_first(
-    mut body: Body,
-    bytes_max: usize,
-) -> Result<(Body, Vec<Bytes>), Status> {
+async fn read_first(mut body: Body, bytes_max: usize) -> Result<(Body, Vec<Bytes>), Status> {
     let mut read = BytesMut::new();
     let length = loop {
         if let Some(length) = complete_length(&read)? {

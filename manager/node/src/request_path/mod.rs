@@ -15,6 +15,7 @@
 mod authorize;
 mod log;
 mod messages;
+mod older_managers;
 mod switch;
 
 use std::{
@@ -63,6 +64,7 @@ impl RequestPath {
             .map_request(identify)
             .layer_fn(log::LogCalls)
             .layer_fn(|inner| authorize::Authorize { daemon: shared.clone(), inner })
+            .layer_fn(|inner| older_managers::CheckVersions { daemon: shared.clone(), inner })
             .layer(innermost)
             .service(Switch::new(daemon));
         RequestPath { daemon: shared, service: Layered::new(service) }

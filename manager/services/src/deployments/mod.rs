@@ -6,7 +6,7 @@
 //! users who lose their rights. `one_offs` has the jobs of `skep run`.
 
 mod apply;
-pub mod audit;
+mod audit;
 mod one_offs;
 pub mod revocation;
 mod run;

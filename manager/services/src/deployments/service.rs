@@ -83,14 +83,17 @@ impl Deployer {
                 request.stack.clone(),
                 skep_deployer::Author { name: author.name().to_owned(), is_restricted },
             );
-            let plan = with_swarm(&view, |swarm| {
+            let mut plan = with_swarm(&view, |swarm| {
                 skep_deployer::plan_submitted(author, submitter, swarm, request, now, &mut rng)
             })
             .map_err(refused)?;
             if is_restricted {
                 validate::allowed(&view, &stack, &plan)?;
             }
-            validate::plan(&view, &plan).map(|()| plan).map_err(refused)
+            validate::plan(&view, &plan).map_err(refused)?;
+            let conflicts = validate::names(&view, &plan).map_err(refused)?;
+            plan.changes.warnings.extend(conflicts);
+            Ok(plan)
         });
         planning.await.map_err(|error| Status::internal(format!("planning failed: {error}")))?
     }

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use skep_access::spec::Checker;
+use skep_access::{name_conflicts, spec::Checker};
 use skep_deployer::{
     Plan, Refused, Write,
     payload::{Kind, Payload},
@@ -44,6 +44,16 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
             .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
     }
     skep_deployer::check_data_groups(tables, &plan.changes)
+}
+
+/// Refuses a plan whose names conflict with others on the proxy's network, and returns a warning
+/// for each conflict on another network.
+pub(super) fn names(tables: &Tables, plan: &Plan) -> Result<Vec<String>, Refused> {
+    let specs = plan.changes.services.iter().flat_map(|change| &change.new);
+    let specs: Vec<_> = specs.map(|spec| plan.with_ids(tables, spec)).collect::<Result<_, _>>()?;
+    let specs = Vec::from_iter(&specs);
+    name_conflicts::check_proxy_network(tables, &specs).map_err(|why| Refused(why.to_string()))?;
+    Ok(name_conflicts::described(tables, &specs))
 }
 
 /// Checks the networks and services that a plan creates or changes by the policy of the stack. The

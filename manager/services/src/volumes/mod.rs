@@ -3,6 +3,7 @@
 mod metrics;
 mod node_data;
 mod repository;
+mod rights;
 mod service;
 
 pub use self::{

@@ -3,24 +3,18 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use skep_control::origin::Author;
-use skep_proto::{
-    prost_types::Timestamp,
-    skep::{
-        AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
-        ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
-        ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
-        StartBackupRunsRequest, repository_server::Repository,
-    },
+use skep_proto::skep::{
+    AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
+    ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
+    ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
+    StartBackupRunsRequest, repository_server::Repository,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::backups::runs;
-use skep_store::Tables;
-use skep_volumes::{
-    VolumeError,
-    backups::{Backups, Rights, cancel},
-};
+use skep_volumes::backups::{Backups, Rights};
 use tonic::{Request, Response, Status};
+
+use super::rights;
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -38,38 +32,11 @@ impl RepositoryService {
         Ok(&self.backups)
     }
 
-    /// Checks the request of a user again, and returns their rights; `None` for an administrator.
     fn rights<T: skep_access::Request>(
         &self,
         request: &Request<T>,
     ) -> Result<Option<Box<dyn Rights>>, Status> {
-        let (author, now) = (Author::of(request), Timestamp::from(self.backups.clock.now()));
-        let view = self.backups.volumes.store.view();
-        if author.if_restricted(&view, now, |scope| T::check(request.get_ref(), scope))?.is_none() {
-            return Ok(None);
-        }
-        Ok(Some(Box::new(UserRights { author, now })))
-    }
-}
-
-/// Looks the user up for each decision, so that a revocation also stops a slow request.
-struct UserRights {
-    author: Author,
-    now: Timestamp,
-}
-
-impl Rights for UserRights {
-    fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool {
-        let UserRights { author, now } = self;
-        let decided =
-            author.if_restricted(tables, *now, |scope| Ok(scope.may_use_backup(stack, volume)));
-        matches!(decided, Ok(None | Some(true)))
-    }
-
-    fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<(), VolumeError> {
-        let UserRights { author, now } = self;
-        let checked = author.if_restricted(tables, *now, |scope| scope.check_volume_change(name));
-        checked.map(drop).map_err(|refusal| VolumeError::Denied(refusal.to_string()))
+        rights::of(&self.backups.volumes.store.view(), self.backups.clock.now().into(), request)
     }
 }
 
@@ -134,8 +101,7 @@ impl Repository for RepositoryService {
         &self,
         request: Request<CancelBackupRunsRequest>,
     ) -> Reply<BackupRuns> {
-        let cancelled =
-            self.backups.volumes.store.update(|tx| cancel(tx, &request.get_ref().volume));
-        Ok(Response::new(cancelled.await.map_err(VolumeError::from)?))
+        let rights = self.rights(&request)?;
+        Ok(Response::new(self.backups.cancel(&request.get_ref().volume, rights.as_deref()).await?))
     }
 }

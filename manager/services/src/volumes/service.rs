@@ -9,6 +9,7 @@ use futures::{
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_access::spec::Checker;
+use skep_ca::Clock;
 use skep_control::query::QueryPool;
 use skep_csi::members;
 use skep_proto::skep::{
@@ -26,10 +27,11 @@ use skep_proto::skep::{
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tables, Tx, UpdateError};
-use skep_volumes::{VolumeError, Volumes, cancel, kept, listing, pins};
+use skep_volumes::{VolumeError, Volumes, backups::Rights, cancel, kept, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::node_data;
+use super::{node_data, rights};
+use crate::audit_summary;
 
 /// Concurrent queries.
 const QUERIES_MAX: usize = 2;
@@ -40,17 +42,31 @@ type Reply<T> = Result<Response<T>, Status>;
 pub struct VolumesService {
     volumes: Volumes,
     queries: QueryPool,
+    clock: Clock,
     rng: Mutex<StdRng>,
 }
 
 impl VolumesService {
     /// `rng` makes the IDs of uploads and restores.
-    pub fn new(volumes: Volumes, group: Arc<dyn RaftGroup>, rng: StdRng) -> VolumesService {
+    pub fn new(
+        volumes: Volumes,
+        group: Arc<dyn RaftGroup>,
+        clock: Clock,
+        rng: StdRng,
+    ) -> VolumesService {
         VolumesService {
             queries: QueryPool::new(volumes.store.clone(), group, QUERIES_MAX),
             volumes,
+            clock,
             rng: rng.into(),
         }
+    }
+
+    fn rights<T: skep_access::Request>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<Option<Box<dyn Rights>>, Status> {
+        rights::of(&self.volumes.store.view(), self.clock.now().into(), request)
     }
 
     async fn write<T>(
@@ -198,7 +214,9 @@ impl LocalVolumes for VolumesService {
     ) -> Reply<RestoreVolumeResponse> {
         self.queries.read_barrier().await?;
         let transfer_id = self.rng.lock().random_range(1..u64::MAX);
-        Ok(Response::new(self.volumes.restore(request.get_ref(), transfer_id).await?))
+        let rights = self.rights(&request)?;
+        let restored = self.volumes.restore(request.get_ref(), transfer_id, rights.as_deref());
+        Ok(Response::new(restored.await?))
     }
 
     async fn export_volume(
@@ -263,8 +281,13 @@ impl LocalVolumes for VolumesService {
         request: Request<RemoveStackVolumesRequest>,
     ) -> Reply<RemoveStackVolumesResponse> {
         self.queries.read_barrier().await?;
-        let request = request.get_ref();
-        Ok(Response::new(self.volumes.remove_of_stack(request, owned_by(&request.stack)).await?))
+        let (rights, request) = (self.rights(&request)?, request.get_ref());
+        let owns = owned_by(&request.stack);
+        let response = self.volumes.remove_of_stack(request, owns, rights.as_deref()).await?;
+        let removed = response.volumes.iter().filter(|volume| volume.problem.is_empty());
+        let removed = removed.map(|volume| format!("{} on {}", volume.name, volume.hostname));
+        let removed = removed.collect();
+        Ok(audit_summary::response(response, "", removed))
     }
 
     async fn list_volume_operations(

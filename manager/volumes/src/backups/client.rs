@@ -16,6 +16,8 @@ type Done<T> = Result<T, ResticError>;
 pub trait Repositories: Send + Sync {
     /// See [`Restic::prepare`].
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared>;
+    /// See [`Restic::remove_node_keys`].
+    async fn remove_node_keys(&self, access: ResticAccess, current: &str, old: &str) -> Done<()>;
     /// See [`Restic::snapshots`].
     async fn snapshots(&self, access: ResticAccess) -> Done<Vec<Snapshot>>;
     /// See [`Restic::save_bytes`].
@@ -60,6 +62,10 @@ impl StockRestic {
 impl Repositories for StockRestic {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
         self.open(access).prepare().await
+    }
+
+    async fn remove_node_keys(&self, access: ResticAccess, current: &str, old: &str) -> Done<()> {
+        self.open(access).remove_node_keys(current, old).await
     }
 
     async fn snapshots(&self, access: ResticAccess) -> Done<Vec<Snapshot>> {

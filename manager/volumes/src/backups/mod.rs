@@ -3,9 +3,12 @@
 //! All work is a stored run. `schedule` creates the runs that are due for the `sources`, and
 //! `restore_plan` those of restores. `runs` decides when they start, and a `worker` takes each to
 //! its end: `save`, `restore` or `maintenance`. A run never stops a task itself. It uses a snapshot
-//! or an import for that, which every leader ends safely. `rights` limits the requests of users.
+//! or an import for that, which every leader ends safely. `rights` limits the requests of users,
+//! and `keys` knows which nodes have had the keys of the repository.
 
 mod client;
+mod dump;
+mod keys;
 mod maintenance;
 mod repository;
 mod restore;
@@ -31,7 +34,6 @@ pub(crate) use self::runs::after_restore;
 pub use self::{
     client::{Repositories, StockRestic, SwarmState},
     rights::Rights,
-    runs::cancel,
 };
 use crate::{
     Volumes,

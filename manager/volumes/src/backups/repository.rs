@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use skep_cron::Schedule;
-use skep_objects::{backups::Retention, node::machines, quote::bare};
+use skep_objects::{backups::Retention, quote::bare};
 use skep_proto::{
     backups::SHORT_ID_DIGITS,
     skep::{
@@ -28,7 +28,7 @@ use skep_restic::{
 };
 use skep_store::{Tables, Tx};
 
-use super::{Backups, Rights, runs, sources, stored_repository, swarm_name};
+use super::{Backups, Rights, keys, runs, sources, stored_repository, swarm_name};
 use crate::{
     error::{Result, refuse},
     nodes::why_silent,
@@ -51,20 +51,24 @@ impl Backups {
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
         let prepared = self.repositories.prepare(access).await?;
-        let new = BackupRepository {
-            id: prepared.id,
-            access: Some(prepared.access),
-            node_access: Some(prepared.node_access),
-            settings: Some(settings),
-        };
-        let add = |tx: &mut Tx| -> Result<()> {
-            if replaced(tx, request.replace)?.is_some_and(|old| old.id != new.id) {
+        let add = |tx: &mut Tx| -> Result<_> {
+            let old = replaced(tx, request.replace)?;
+            let new = BackupRepository {
+                id: prepared.id,
+                key_holders: keys::holders_after(old.as_ref(), &prepared.access),
+                access: Some(prepared.access),
+                node_access: Some(prepared.node_access),
+                settings: Some(settings),
+            };
+            if old.as_ref().is_some_and(|old| old.id != new.id) {
                 forget_results(tx)?;
             }
-            Ok(save(tx, &new)?)
+            save(tx, &new)?;
+            Ok((old, new))
         };
-        store.update(add).await?;
-        let warnings = self.probe_nodes().await;
+        let (old, new) = store.update(add).await?;
+        let mut warnings = Vec::from_iter(self.remove_old_keys(old, &new).await);
+        warnings.extend(self.probe_nodes().await);
         Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
     }
 
@@ -129,18 +133,20 @@ impl Backups {
 
     /// Checks that restic on a node can write to the repository.
     pub(super) async fn probe(&self, node_id: &str) -> Result<()> {
-        let access = self.repository()?.node_access;
+        let access = Some(self.access_for_node(node_id).await?);
         let restic = Some(ResticCommand { access, ..Default::default() });
         let command = VolumeCommand { restic, ..VolumeCommand::new(Action::Probe, "probe", 0) };
         self.volumes.ask(node_id, command).await.map(drop)
     }
 
-    /// Why nodes cannot use the repository. Those with labelled volumes are asked first.
+    /// Why nodes cannot use the repository. A probe gives a node the keys, so only those with
+    /// labelled volumes are asked, and the machines of managers.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
             let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
             let labelled = sources::all(&view).into_iter().map(|source| source.run.node_id);
-            let reporting = machines(&view).filter(|node| why_silent(&samples, node).is_none());
+            let reporting = keys::machines_of_managers(&view)
+                .filter(|node| why_silent(&samples, node).is_none());
             let mut seen = BTreeSet::new();
             let all = labelled.chain(reporting.map(|node| node.id.clone()));
             let present = all.filter(|id| !super::restore::is_lost(&view, id));
@@ -196,12 +202,13 @@ fn merged(given: RepositorySettings, old: RepositorySettings) -> Result<Reposito
 }
 
 fn summary(tables: &Tables) -> Result<RepositorySummary> {
-    let BackupRepository { id, access, settings, .. } = stored_repository(tables)?;
+    let BackupRepository { id, access, settings, key_holders, .. } = stored_repository(tables)?;
     Ok(RepositorySummary {
         url: shown_url(&access.unwrap_or_default().url),
         id,
         host: catalog::host(&swarm_name(tables)?),
         settings,
+        key_holders,
         statuses: statuses(tables),
         ..Default::default()
     })

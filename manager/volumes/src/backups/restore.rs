@@ -65,7 +65,8 @@ impl Runner {
             let backup = volume.backup.unwrap_or_default();
             self.set(|run| (run.done_bytes, run.total_bytes) = (0, backup.size_bytes)).await?;
             let fetch = ResticCommand { snapshot_id: backup.id, ..Default::default() };
-            self.transfer(self.command(Action::Fetch, &volume.name, fetch)?).await?;
+            let fetch = self.command(Action::Fetch, &volume.name, fetch).await?;
+            self.transfer(fetch).await?;
         }
         Ok(())
     }

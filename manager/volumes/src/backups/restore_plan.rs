@@ -11,8 +11,8 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{
-        Backup, BackupRun, BackupRuns, MoveVolumesRequest, RestoreBackupsRequest, RunVolume,
-        VolumeOperation, VolumePin, backup, backup_run::Kind,
+        Backup, BackupRun, BackupRuns, KeptData, MoveVolumesRequest, RestoreBackupsRequest,
+        RunVolume, VolumeOperation, VolumePin, backup, backup_run::Kind,
     },
     swarmkit::Node,
 };
@@ -35,6 +35,7 @@ use super::{
 use crate::{
     Volumes,
     error::{Result, refuse},
+    kept,
     plan::checks::{fit, with_companions},
     users::{self, locate},
 };
@@ -79,6 +80,7 @@ impl Backups {
             match self.place(&group, request, &plan.runs, rights).await {
                 Ok(run) => {
                     plan.warnings.extend(warnings(&store.view(), &run));
+                    plan.warnings.extend(self.newer_kept_data(&run));
                     plan.runs.push(run);
                 }
                 Err(error) if volumes.is_empty() => {
@@ -99,6 +101,25 @@ impl Backups {
             plan.runs = created.into_iter().map(|run| Ok(run?)).collect::<Result<_>>()?;
         }
         Ok(plan)
+    }
+
+    /// A warning for each volume that was removed after its backup, and whose data is still kept.
+    fn newer_kept_data(&self, run: &BackupRun) -> Vec<String> {
+        let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
+        let is_newer = |kept: &KeptData| {
+            let mut backups = run.volumes.iter().flat_map(|volume| &volume.backup);
+            let kept_at = kept.kept_at.unwrap_or_default().seconds;
+            kept.is_removed
+                && backups.any(|backup| backup.volume == kept.name && backup.created_at <= kept_at)
+        };
+        let newer = kept::list(&view, &samples, &run.names()).into_iter().filter(is_newer);
+        let warning = |name| {
+            format!(
+                "volume {name} was removed after this backup, and its data is still kept; \
+                 'skep volume restore --kept {name}' brings that back"
+            )
+        };
+        BTreeSet::from_iter(newer.map(|kept| kept.name)).into_iter().map(warning).collect()
     }
 
     /// The run for the first node that passes the checks.
@@ -141,7 +162,7 @@ impl Backups {
     }
 
     /// The requested node or that of the pins. Otherwise the nodes by their free space, after one
-    /// that has the host name of the lost node.
+    /// that has the host name of the lost node, or of the one that made the backup.
     fn candidates(
         &self,
         group: &Group,
@@ -163,7 +184,10 @@ impl Backups {
         let planned = Vec::from_iter(planned.iter().map(|run| as_move(&run.node_id, &run.volumes)));
         let to = MoveVolumesRequest { to_node_id: request.node_id.clone(), ..Default::default() };
         let mut nodes = self.volumes.targets(&to, &as_move("", &group.volumes), &planned);
-        nodes.sort_by_key(|node_id| hostname(&view, node_id) != group.hostname);
+        let saved = group.volumes.iter().flat_map(|volume| &volume.backup);
+        let mut former = [&group.hostname].into_iter().chain(saved.map(|backup| &backup.hostname));
+        let former = former.find(|name| !name.is_empty()).map_or("", |name| name);
+        nodes.sort_by_key(|node_id| hostname(&view, node_id) != former);
         nodes
     }
 

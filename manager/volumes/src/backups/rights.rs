@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use skep_proto::skep::{BackupRun, backup};
+use skep_proto::skep::{BackupRun, BackupRuns, backup};
 use skep_resources::backups::lineage;
 use skep_restic::catalog::Catalog;
-use skep_store::Tables;
+use skep_store::{Tables, Tx};
 use tokio::sync::Semaphore;
 
-use super::Backups;
+use super::{Backups, runs};
 use crate::{
     error::{Result, VolumeError, refuse},
     plan::checks::with_companions,
@@ -20,13 +20,23 @@ static LISTINGS_OF_USERS: Semaphore = Semaphore::const_new(2);
 
 /// What a user may do. Calls without these rights are those of an administrator.
 pub trait Rights: Send + Sync {
-    /// Whether the user may list and restore the backups that a stack has made of a volume.
+    /// Whether the user may list and restore the backups, or the kept data, of a stack's volume.
     fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool;
     /// Checks that the user may stop the tasks of a volume, and save, replace or move its data.
     fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<()>;
 }
 
 impl Backups {
+    /// Asks the leader to end the runs of a volume, or all runs, and returns them.
+    pub async fn cancel(&self, volume: &str, rights: Option<&dyn Rights>) -> Result<BackupRuns> {
+        let cancel = |tx: &mut Tx| {
+            let cancelled = runs::cancel(tx, volume)?;
+            cancelled.runs.iter().try_for_each(|run| check_run(tx, rights, run))?;
+            Ok::<_, VolumeError>(cancelled)
+        };
+        Ok(self.volumes.store.update(cancel).await?)
+    }
+
     /// The catalog with only the backups that the caller may use. To a user, the others do not
     /// exist.
     pub(super) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {

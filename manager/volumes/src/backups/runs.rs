@@ -163,6 +163,7 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
         }
         Phase::Failed => {
             (status.failed_at, status.error) = (now, run.message.clone());
+            status.is_error_for_deployers = run.is_message_for_deployers;
             status.failures = status.failures.saturating_add(1);
         }
         // A cancelled retry is not repeated at once.

@@ -1,12 +1,7 @@
 //! The steps of a backup. Its snapshot counts only when the receipt is saved.
 
 use bytes::Bytes;
-use skep_objects::{
-    containers::is_running,
-    pinned_data::{is_unconfirmed, mark},
-    task::is_wanted,
-    volumes::service_name,
-};
+use skep_objects::pinned_data::{is_unconfirmed, mark};
 use skep_proto::{
     prost_types,
     skep::{
@@ -16,7 +11,6 @@ use skep_proto::{
         volume_command::Action,
         volume_operation,
     },
-    swarmkit::{Task, task_status::RuntimeStatus},
 };
 use skep_resources::{backups::status_key, get, save, volumes::pin};
 use skep_restic::catalog::{self, SWARM_FILE};
@@ -31,7 +25,6 @@ use super::{
 use crate::{
     error::{Result, VolumeError, refuse},
     identity::{Checked, refuse_if_wrong},
-    operation::tasks_on,
     pins::check_idle,
     plan,
 };
@@ -68,7 +61,7 @@ impl Runner {
             Mode::Files => self.begin(|tx, run| begin_upload(tx, run, tx.now().seconds)).await,
             Mode::Stop => self.begin_snapshot().await,
             Mode::Command => {
-                dump_command(&self.store().view(), &self.run)?;
+                self.dump_target()?;
                 self.begin(|_, run| {
                     run.transfer_id = transfer_id;
                     enter(run, Phase::Copying);
@@ -99,9 +92,8 @@ impl Runner {
     /// Puts the data into temporary volumes.
     async fn copy(&mut self) -> Result<()> {
         if self.run.mode() == Mode::Command {
-            let (began, name) = (self.backups.now(), self.run.names().concat());
-            let dump = dump_command(&self.store().view(), &self.run)?;
-            self.transfer(self.command(Action::Dump, &name, dump)?).await?;
+            let began = self.backups.now();
+            self.dump().await?;
             return self.write(|tx, run| begin_upload(tx, run, began)).await;
         }
         let operation = self.until_operation_ends().await?;
@@ -131,7 +123,7 @@ impl Runner {
                 previous_at: previous.created_at,
                 ..Default::default()
             };
-            let mut command = self.command(Action::Save, &backup.volume, save)?;
+            let mut command = self.command(Action::Save, &backup.volume, save).await?;
             if self.run.mode() == Mode::Files {
                 command.expected_mark = self.confirmed_mark(&backup.volume).await?;
             }
@@ -270,23 +262,4 @@ fn previous(tables: &Tables, backup: &Backup) -> Backup {
 fn record(tx: &mut Tx, backup: Backup) -> Result<()> {
     let Some(status) = status_of(tx, &backup) else { return Ok(()) };
     Ok(save(tx, &BackupStatus { last: Some(backup), ..status })?)
-}
-
-fn dump_command(tables: &Tables, run: &BackupRun) -> Result<ResticCommand> {
-    let names = run.names();
-    let is_meant = |task: &&Task| {
-        is_wanted(task) && is_running(task) && service_name(task) == run.service_name
-    };
-    let container = tasks_on(tables, &names, &run.node_id).filter(is_meant).find_map(|task| {
-        let RuntimeStatus::Container(container) = task.status.as_ref()?.runtime_status.as_ref()?;
-        Some((task.id.clone(), container.container_id.clone()))
-    });
-    let Some((task_id, container_id)) = container else {
-        // It may be restarting.
-        return Err(VolumeError::Interrupted(format!(
-            "{} has no running task on {} for the command",
-            run.service_name, run.hostname
-        )));
-    };
-    Ok(ResticCommand { command: run.command.clone(), task_id, container_id, ..Default::default() })
 }

@@ -60,6 +60,7 @@ pub async fn run(backups: &Backups) {
 impl Backups {
     /// A cleanup that is due waits until the date has settled.
     async fn start_due_runs(&self, is_date_settled: bool) -> Result<()> {
+        self.record_managers().await?;
         let (store, now) = (&self.volumes.store, self.now());
         let view = store.view();
         let found = skep_host::spawn_blocking(move || {

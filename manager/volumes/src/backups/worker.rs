@@ -57,7 +57,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
             if !workers.contains(&run.number) {
                 workers.wake(run.number, |_| {
                     let (backups, rng) = (backups.clone(), StdRng::from_rng(&mut rng));
-                    Runner { backups, run, rng, interrupted_at: None }
+                    Runner { backups, run, rng, interrupted_at: None, error_for_deployers: None }
                 });
             }
         }
@@ -76,6 +76,8 @@ pub struct Runner {
     pub rng: StdRng,
     /// The first of the interruptions in a row.
     interrupted_at: Option<Instant>,
+    /// The last error that deployers may read. Others may quote the URL of the repository.
+    error_for_deployers: Option<VolumeError>,
 }
 
 impl Worker for Runner {
@@ -125,14 +127,22 @@ impl Runner {
                 Kind::Cleanup => self.clean_up().await,
             }
         };
-        tokio::select! {
+        let error = tokio::select! {
             biased;
-            error = aborted => Err(error),
-            result = steps => result,
-        }
+            error = aborted => error,
+            result = steps => return result,
+        };
+        Err(self.for_deployers(error))
+    }
+
+    /// Lets the deployers of the service read this error, if the run ends with it.
+    pub fn for_deployers(&mut self, error: VolumeError) -> VolumeError {
+        self.error_for_deployers.insert(error).clone()
     }
 
     async fn end(&mut self, result: Result<()>) -> Result<()> {
+        let is_for_deployers =
+            result.as_ref().is_err_and(|error| Some(error) == self.error_for_deployers.as_ref());
         self.write(|tx, run| {
             let operation = get::<VolumeOperation>(tx, &[run.operation_number.to_string()]);
             if let Ok(Some(operation)) = operation
@@ -142,6 +152,7 @@ impl Runner {
             {
                 save(tx, &VolumeOperation { is_cancelled: true, ..operation })?;
             }
+            run.is_message_for_deployers = is_for_deployers;
             runs::end(tx, run, &result)
         })
         .await?;
@@ -194,13 +205,14 @@ impl Runner {
     }
 
     /// A command for the run's transfer of a volume.
-    pub fn command(
+    pub async fn command(
         &self,
         action: Action,
         name: &str,
         part: ResticCommand,
     ) -> Result<VolumeCommand> {
-        let restic = Some(ResticCommand { access: self.backups.repository()?.node_access, ..part });
+        let access = Some(self.backups.access_for_node(&self.run.node_id).await?);
+        let restic = Some(ResticCommand { access, ..part });
         Ok(VolumeCommand { restic, ..VolumeCommand::new(action, name, self.run.transfer_id) })
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
-    labels::STACK,
+    labels::{COMPOSE_PROJECT, STACK},
     node::is_ours,
     task::{is_on_lost_node, is_on_worker},
 };
@@ -21,8 +21,9 @@ use tokio::time::{sleep, timeout};
 use super::copies;
 use crate::{
     Volumes,
+    backups::Rights,
     error::{Result, VolumeError},
-    unused::{COMPOSE_PROJECT, Uses, is_removed},
+    unused::{Uses, is_removed},
 };
 
 /// How long the tasks of removed services may take to stop.
@@ -45,6 +46,7 @@ impl Volumes {
         &self,
         request: &RemoveStackVolumesRequest,
         owns: impl Fn(&Tables, &str) -> bool,
+        rights: Option<&dyn Rights>,
     ) -> Result<RemoveStackVolumesResponse> {
         let stopped = async {
             while !request.dry_run && has_stopping_tasks(&self.store.view(), &request.stack) {
@@ -62,7 +64,7 @@ impl Volumes {
         for [name, node_id] in keys {
             let has_own_name = owns(&self.store.view(), &name);
             let hostname = hostname(&self.store.view(), &node_id).to_owned();
-            let outcome = self.remove_copy(request, &name, &node_id, has_own_name).await;
+            let outcome = self.remove_copy(request, &name, &node_id, has_own_name, rights).await;
             let volume = UnusedVolume { name, node_id, hostname, ..Default::default() };
             match outcome {
                 Ok(Outcome::Removed(size_bytes)) => {
@@ -89,6 +91,7 @@ impl Volumes {
         name: &str,
         node_id: &str,
         has_own_name: bool,
+        rights: Option<&dyn Rights>,
     ) -> Result<Outcome> {
         let node = self.store.view().get_text::<Node>(node_id).cloned();
         let facts = match node {
@@ -109,6 +112,12 @@ impl Volumes {
         }
         if !(has_label(STACK) || is_adopted || has_own_name && !facts.exists) {
             return Ok(Outcome::Foreign);
+        }
+        // An exception lets a stack mount a volume, which then may get its label.
+        if rights.is_some_and(|user| user.check_volume_change(&self.store.view(), name).is_err()) {
+            return Ok(Outcome::Kept(format!(
+                "volume {name} stays, because it is not only the stack's; an administrator can remove it"
+            )));
         }
         let removed = Outcome::Removed(facts.exists.then_some(facts.size_bytes));
         if request.dry_run {

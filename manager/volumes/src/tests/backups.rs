@@ -6,7 +6,6 @@ use skep_resources::backups::{runs, statuses};
 use skep_restic::catalog;
 
 use super::*;
-use crate::backups::cancel;
 
 fn labelled(mode: &str) -> Spec {
     service("db").label(&format!("skep.volume-backup={mode}"))
@@ -191,7 +190,7 @@ async fn a_restore_stops_tasks_only_on_request_and_can_be_cancelled() {
     let number = swarm.start_restore("", true).await.unwrap();
     assert_refused(swarm.start_restore("", true).await, "has not ended");
     pass(5).await;
-    swarm.store.update(|tx| cancel(tx, "data")).await.unwrap();
+    swarm.backups.cancel("data", None).await.unwrap();
     assert_eq!(swarm.until_run(number, RunPhase::Done).await.phase(), RunPhase::Cancelled);
     assert_eq!(swarm.starts("db"), [0]);
 }
@@ -371,4 +370,26 @@ async fn a_backup_that_hangs_ends_at_its_timeout() {
     let swarm = Swarm::with_repository(spec).await;
     *swarm.nodes.fault.lock() = Some((Action::Save, None));
     assert!(swarm.finish(Kind::Volumes).await.message.contains("not ended within 1m"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_node_with_a_labelled_volume_gets_the_keys_and_a_new_password_ends_them() {
+    let swarm = Swarm::with_backup().await;
+    let holders = || swarm.backups.summary().unwrap().key_holders.unwrap().node_ids;
+    assert_eq!(holders(), ["node1"]);
+    let run = swarm.start_restore("node2", true).await.unwrap();
+    swarm.until_run(run, RunPhase::Done).await;
+    for (password, storage_key, expected) in [
+        ("secret", "", &["node1", "node2"][..]),
+        ("second", "", &["node1", "node2"]),
+        ("third", "new", &["node2"]),
+    ] {
+        let (url, password, ssh_key) = ("/backups".into(), password.into(), storage_key.into());
+        let access = Some(ResticAccess { url, password, ssh_key, ..Default::default() });
+        let request = AddRepositoryRequest { access, replace: true, settings: None };
+        swarm.backups.add(request).await.unwrap();
+        assert_eq!(holders(), expected);
+    }
+    let removed = &swarm.nodes.repository.content().removed_keys;
+    assert_eq!(*removed, ["nodes under secret", "nodes under second"]);
 }

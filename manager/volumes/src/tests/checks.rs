@@ -191,7 +191,7 @@ async fn kept_data_is_restored_only_into_an_idle_pinned_volume() {
     let restore = async |node: &str| {
         let (name, node_id) = ("data".into(), node.into());
         let request = RestoreVolumeRequest { name, node_id, stop: true, ..Default::default() };
-        swarm.volumes.restore(&request, 1).await
+        swarm.volumes.restore(&request, 1, None).await
     };
     assert_refused(restore("node2").await, "is pinned on another node than node2");
     swarm.nodes.disk("node1").inspection =

@@ -22,6 +22,7 @@ pub struct Content {
     pub is_down: bool,
     /// The part of the data that is damaged.
     pub damaged_part: Option<u32>,
+    pub removed_keys: Vec<String>,
     saved: u64,
 }
 
@@ -53,9 +54,15 @@ impl Content {
 #[async_trait::async_trait]
 impl Repositories for FakeRepository {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
-        let node_access = ResticAccess { password: "of nodes".into(), ..access.clone() };
+        let key_id = format!("nodes under {}", access.password);
+        let node_access = ResticAccess { password: "of nodes".into(), key_id, ..access.clone() };
         let is_new = self.open()?.snapshots.is_empty();
         Ok(Prepared { id: access.url.clone(), is_new, access, node_access })
+    }
+
+    async fn remove_node_keys(&self, _: ResticAccess, current: &str, old: &str) -> Done<()> {
+        self.open()?.removed_keys.extend((old != current).then(|| old.to_owned()));
+        Ok(())
     }
 
     async fn snapshots(&self, _: ResticAccess) -> Done<Vec<Snapshot>> {

@@ -73,7 +73,7 @@ async fn only_the_volumes_of_the_stack_are_removed() {
         external_names: vec!["shop_external".into()],
         dry_run: false,
     };
-    let response = swarm.volumes.remove_of_stack(&request, owns).await.unwrap();
+    let response = swarm.volumes.remove_of_stack(&request, owns, None).await.unwrap();
     let results = response.volumes.iter().map(|one| (one.name.as_str(), one.problem.is_empty()));
     assert_eq!(
         Vec::from_iter(results),

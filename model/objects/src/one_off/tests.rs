@@ -87,3 +87,15 @@ fn options_replace_the_command_as_with_docker_run() {
         assert_eq!(([command, args].concat(), env), (words(expected), words("B=2 A=3")));
     }
 }
+
+#[test]
+fn the_output_of_a_run_reaches_no_log_server() {
+    for (given, expected) in
+        [(None, "json-file"), (Some("syslog"), "json-file"), (Some("none"), "none")]
+    {
+        let log_driver = given.map(|name| Driver { name: name.into(), ..Default::default() });
+        let task = Some(TaskSpec { log_driver, ..Default::default() }.into());
+        let job = run(&ServiceSpec { task, ..Default::default() }, "key", &Default::default());
+        assert_eq!(job.task.unwrap().log_driver.as_ref().unwrap().name, expected);
+    }
+}

@@ -63,6 +63,22 @@ async fn a_repository_is_prepared_once_and_keeps_a_file_until_it_is_forgotten() 
 }
 
 #[tokio::test]
+async fn a_new_password_ends_the_key_of_the_nodes() {
+    let Some((_root, old)) = repository().await else { return };
+    let change = crate::call::Call::new(&["key", "passwd"], Duration::from_secs(120));
+    let input = "another".to_owned().into();
+    Restic::new(old.access.clone()).run(&crate::call::Call { input, ..change }).await.unwrap();
+    let access = ResticAccess { password: "another".into(), key_id: String::new(), ..old.access };
+    let new = Restic::new(access).prepare().await.unwrap();
+    let old_nodes = Restic::new(old.node_access.clone());
+    assert_eq!(old_nodes.probe().await, Ok(()));
+    let (current_id, old_id) = (&new.node_access.key_id, &old.node_access.key_id);
+    Restic::new(new.access).remove_node_keys(current_id, old_id).await.unwrap();
+    assert_eq!(old_nodes.probe().await, Err(ResticError::WrongPassword));
+    assert_eq!(Restic::new(new.node_access).probe().await, Ok(()));
+}
+
+#[tokio::test]
 async fn a_folder_comes_back_unless_the_repository_is_damaged() {
     let Some((root, prepared)) = repository().await else { return };
     let restic = Restic::new(prepared.node_access).with_cache(root.path().join("cache"));

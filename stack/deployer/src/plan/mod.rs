@@ -30,7 +30,7 @@ use skep_store::Tables;
 
 use self::{
     check::check,
-    versions::{Stored, Version},
+    versions::{Planner, Stored, Version},
 };
 use crate::{
     Refused, Swarm, Write,
@@ -122,11 +122,23 @@ pub fn plan_for(
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Result<Plan, Refused> {
-    plan_submitted(author, None, swarm, request, now, rng)
+    plan_as(Planner::Client, author, None, swarm, request, now, rng)
 }
 
-/// Like [`plan_for`], for a deployment that depends on the rights of `submitter`.
+/// Like [`plan_for`], on the leader. The deployment depends on the rights of `submitter`.
 pub fn plan_submitted(
+    author: Author,
+    submitter: Option<Submitter>,
+    swarm: Swarm<'_>,
+    request: DeploymentRequest,
+    now: Timestamp,
+    rng: &mut dyn RngCore,
+) -> Result<Plan, Refused> {
+    plan_as(Planner::Leader, author, submitter, swarm, request, now, rng)
+}
+
+fn plan_as(
+    planner: Planner,
     author: Author,
     submitter: Option<Submitter>,
     swarm: Swarm<'_>,
@@ -155,7 +167,7 @@ pub fn plan_submitted(
     let (mut content, versions, origin) = match source {
         Some(Source::File(mut file)) => {
             reuse::fill(tables, &stack, &history, &reused.unwrap_or_default(), &mut file)?;
-            let (content, versions) = from_file(tables, &stack, file, rng)?;
+            let (content, versions) = from_file(planner, tables, &stack, file, rng)?;
             (content, versions, FILE_ORIGIN.to_owned())
         }
         Some(Source::RollbackTo(number)) => {
@@ -278,13 +290,14 @@ pub fn spec_change(plan: &DeploymentPlan) -> SpecChange {
 
 /// The content of a file, whose services refer to the present versions of its secrets and configs.
 fn from_file(
+    planner: Planner,
     tables: &Tables,
     stack: &str,
     file: StackFile,
     rng: &mut dyn RngCore,
 ) -> Result<(StackContent, Vec<Version>), Refused> {
     let StackFile { networks, mut services, secrets, configs } = file;
-    let stored = Stored::read(tables);
+    let stored = Stored::read(tables, planner);
     let payloads =
         secrets.into_iter().map(Payload::from).chain(configs.into_iter().map(Payload::from));
     let mut versions = Vec::new();

@@ -3,14 +3,15 @@
 //! Their content cannot be changed. What has new content becomes a new object, whose name ends in a
 //! digest.
 
-use std::{cell::OnceCell, collections::HashMap};
+use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 
 use rand::RngCore;
+use skep_objects::node::is_ours;
 use skep_proto::{
     skep::{ChangeAction, PayloadChange, PayloadSummary},
-    swarmkit::{Config, Secret},
+    swarmkit::{Config, Node, NodeRole, Secret},
 };
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 use crate::{
     Write,
@@ -22,8 +23,21 @@ use crate::{
     payload::{Kind, Payload, StoredPayload},
 };
 
+/// Who makes a plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Planner {
+    /// It has the data of the stored secrets.
+    Leader,
+    Client,
+}
+
 /// The secrets and configs of the swarm by their name in a file, the newest first.
-pub struct Stored(HashMap<(Kind, String), Vec<StoredPayload>>);
+pub struct Stored {
+    by_name: HashMap<(Kind, String), Vec<StoredPayload>>,
+    /// Whether new secrets get fingerprints. Each is slow, and only a client that plans a
+    /// deployment needs them. It does that under a stock leader.
+    adds_fingerprints: bool,
+}
 
 /// What becomes of a secret or config of the file.
 pub struct Version {
@@ -41,7 +55,7 @@ pub struct Version {
 
 impl Stored {
     /// Reads all secrets and configs: stacks can share one by its name.
-    pub fn read(tables: &Tables) -> Stored {
+    pub fn read(tables: &Tables, planner: Planner) -> Stored {
         let secrets = tables.all::<Secret>().map(|secret| Secret::clone(secret).into());
         let configs = tables.all::<Config>().map(|config| Config::clone(config).into());
         let mut all: Vec<StoredPayload> = secrets.chain(configs).collect();
@@ -53,13 +67,19 @@ impl Stored {
             let key = (stored.payload.kind, file_name_of(&stored.payload).to_owned());
             by_name.entry(key).or_default().push(stored);
         }
-        Stored(by_name)
+        let is_stock = |manager: &Arc<Node>| {
+            manager.description.is_some() && !is_ours(manager.description.as_ref())
+        };
+        let adds_fingerprints = planner == Planner::Client
+            || tables.find::<Node>(By::Role(NodeRole::Manager)).any(is_stock);
+        Stored { by_name, adds_fingerprints }
     }
 
     /// Finds the stored object that has the content of the file, or names a new one.
     pub fn version(&self, stack: &str, mut wanted: Payload, rng: &mut dyn RngCore) -> Version {
         let file_name = wanted.name.clone();
-        let known = self.0.get(&(wanted.kind, file_name.clone())).map_or(&[][..], Vec::as_slice);
+        let known =
+            self.by_name.get(&(wanted.kind, file_name.clone())).map_or(&[][..], Vec::as_slice);
         // All versions of a secret have one salt, so that one slow digest compares with them all.
         let salted = known.iter().find_map(|stored| fingerprint_of(&stored.payload));
         let computed = OnceCell::new();
@@ -92,9 +112,14 @@ impl Stored {
         }
         let mut digest = short_digest(&wanted.data);
         if wanted.kind == Kind::Secret && wanted.driver.is_none() {
-            let fingerprint = comparable().unwrap_or_else(|| Fingerprint::new(&wanted.data, rng));
-            digest = fingerprint.digest().chars().take(DIGEST_LEN).collect();
-            wanted.labels.insert(FINGERPRINT_LABEL.into(), fingerprint.label());
+            // A name must not reveal a quick digest of the data, so it follows from the last one.
+            let last = known.first().map(|last| (&last.payload.name, last.created_at));
+            digest = short_digest(format!("{last:?}").as_bytes());
+            if self.adds_fingerprints {
+                let new = comparable().unwrap_or_else(|| Fingerprint::new(&wanted.data, rng));
+                digest = new.digest().chars().take(DIGEST_LEN).collect();
+                wanted.labels.insert(FINGERPRINT_LABEL.into(), new.label());
+            }
         }
         // The same data with another driver has the same digest.
         while known.iter().any(|stored| stored.payload.name == wanted.name) {

@@ -18,6 +18,8 @@ pub const BYTES_MAX: usize = 32 << 20;
 const FILE_BYTES_LIMIT: u64 = 1000 * 1024;
 /// Links can make a few folders appear as very many.
 const ENTRIES_MAX: usize = 10 * FILES_MAX;
+/// The work for a file grows with the square of its depth.
+const DEPTH_MAX: usize = 64;
 
 /// Names that are not content. The last two only make Git keep an empty folder.
 const SKIPPED: [&str; 3] = [".git", ".gitkeep", ".keep"];
@@ -53,6 +55,8 @@ pub struct File {
 pub enum Unreadable {
     #[error("it has more than {FILES_MAX} files")]
     TooMany,
+    #[error("it has more than {DEPTH_MAX} levels of folders")]
+    TooDeep,
     #[error("it has more than {} MiB", BYTES_MAX >> 20)]
     TooMuch,
     #[error("{0} has {limit} KiB or more", limit = FILE_BYTES_LIMIT >> 10)]
@@ -190,6 +194,9 @@ impl<'r> Walk<'r> {
     ) -> Result<(), Unreadable> {
         if self.open_folders.contains(&real) {
             return Err(Unreadable::BrokenLink(self.shown(below)));
+        }
+        if self.open_folders.len() > DEPTH_MAX {
+            return Err(Unreadable::TooDeep);
         }
         let shown = self.shown(below);
         let failed = |error| Unreadable::Io(shown.clone(), error);

@@ -88,7 +88,8 @@ pub fn decide(
                 "run the command as a user who can read it".to_owned()
             }
             _ if source.is_read_only() => {
-                format!("put it into the image, or copy it into a volume once with --seed {shown}")
+                let option = seed_option(&shown);
+                format!("put it into the image, or copy it into a volume once with {option}")
             }
             _ => advice_for_data(&shown),
         };
@@ -141,7 +142,16 @@ fn by_content(source: &Source, content: Option<Content>, context: &Context) -> D
 }
 
 fn advice_for_data(shown: &str) -> String {
-    format!("copy it into a volume once with --seed {shown}, or move it away to start empty")
+    format!(
+        "copy it into a volume once with {}, or move it away to start empty",
+        seed_option(shown)
+    )
+}
+
+/// The option that seeds a path, as it can be pasted into a shell.
+pub fn seed_option(path: &str) -> String {
+    // A NUL is all that quoting cannot express, and no path has one.
+    format!("--seed {}", shlex::Quoter::new().allow_nul(true).quote(path).unwrap_or_default())
 }
 
 fn must_exist(bind: &Bind) -> bool {

@@ -17,6 +17,7 @@ use skep_proto::swarmkit::{
 use super::{
     Bind, Source,
     content::{BYTES_MAX, Content, FILES_MAX, File, joined},
+    decide::seed_option,
     guess,
 };
 use crate::{
@@ -72,7 +73,8 @@ impl Payloads {
                 } else {
                     let cause =
                         format!("{} looks like a key, and is too large for a secret", file.name);
-                    report.refuse(&bind.entry, format_args!("{cause}: use --seed {shown}"));
+                    report
+                        .refuse(&bind.entry, format_args!("{cause}: use {}", seed_option(&shown)));
                 }
             }
             let folders = content.empty_folders.iter().filter(|folder| bind.shows(folder));
@@ -85,14 +87,15 @@ impl Payloads {
             let count = self.counts.entry(bind.service).or_default();
             *count += configs + secrets + folders.len();
             if *count > FILES_MAX {
-                let advice = format!("put some into the image, or use --seed {shown}");
+                let advice = format!("put some into the image, or use {}", seed_option(&shown));
                 let cause = format!("the service mounts more than {FILES_MAX} files: {advice}");
                 report.refuse(&bind.entry, cause);
             }
             report.change(&bind.entry, format!("{shown} becomes {}", counted(configs, secrets)));
             if !bind.is_read_only {
                 let instead = format!(
-                    "add :ro if that is right, or copy it into a volume once with --seed {shown}"
+                    "add :ro if that is right, or copy it into a volume once with {}",
+                    seed_option(&shown)
                 );
                 report.warn(&bind.entry, format!("{shown} is mounted read-only"), instead);
             }

@@ -217,6 +217,17 @@ fn links_stay_in_the_project_and_special_files_are_refused() {
 }
 
 #[test]
+fn a_very_deep_folder_is_refused_with_advice_for_a_shell() {
+    let deep = |levels| format!("my files/{}a", "d/".repeat(levels));
+    let mount = "'./my files:/c:ro'";
+    assert_eq!(project(mount, &[(&deep(64), "a")]).up().objects.configs.len(), 1);
+    let refusals = project(mount, &[(&deep(65), "a")]).refusals(&Context::default());
+    let expected = "64 levels of folders: put it into the image, or copy it into a volume once \
+        with --seed './my files'";
+    assert_lines(&refusals, &[expected]);
+}
+
+#[test]
 fn the_number_of_files_is_limited() {
     let names = Vec::from_iter((0..=1000).map(|number| format!("c/{number}")));
     let files = Vec::from_iter(names.iter().map(|name| (name.as_str(), "a")));

@@ -163,10 +163,12 @@ fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlErro
 }
 
 /// The objects that the spec refers to exist, and so does the ingress network if it needs one.
-/// No other stack has its host names.
+/// No other stack has its host names, or its names on the proxy's network.
 pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
     host_names::free(tables, spec)?;
+    skep_access::name_conflicts::check_proxy_network(tables, &[spec])
+        .map_err(|why| ControlError::argument(why.to_string()))?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {
         return Err(ControlError::Precondition(
             "service needs ingress network, but no ingress network is present".into(),

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
+use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use skep_proto::{prost_types::Timestamp, skep::KeptData};
 
 use crate::volumes::docker::{Labels, Volume};
@@ -38,6 +39,7 @@ impl Description {
     }
 
     pub fn to_message(&self, docker_volume: &str, size_bytes: Option<u64>) -> KeptData {
+        let stack = self.labels.get(STACK).or_else(|| self.labels.get(COMPOSE_PROJECT));
         KeptData {
             name: self.volume.clone(),
             id: self.id.clone(),
@@ -47,6 +49,7 @@ impl Description {
             expires_at: Some(timestamp(self.expires_at_millis())),
             transfer_id: self.replaced_by.unwrap_or(0),
             docker_volume: docker_volume.to_owned(),
+            stack: stack.cloned().unwrap_or_default(),
             ..KeptData::default()
         }
     }

@@ -181,7 +181,7 @@ fn a_paused_or_rolled_back_update_gives_exit_code_3() {
     assert_eq!(
         update(&daemon, &["--image", "nginx:2"]),
         format!(
-            "web\n! overall progress: 1 out of 1 tasks\n! Error: service web: update paused: {why}; \
+            "web\n! overall progress: 1 out of 1 tasks\n! Error: service web: {why}; \
              'skep service ps web' shows its tasks\nexit 3\n"
         )
     );

@@ -103,10 +103,11 @@ fn finding(
     } else {
         title!("some requests of visitors fail")
     };
-    let commands = [
-        actions::on_service(ActionKind::ShowService, &["explain"], service),
-        actions::on_service(ActionKind::ShowLogs, &["logs"], service),
-    ];
+    // Any other status is the program's own answer, so the route works.
+    let may_be_route = first.fault() != Fault::Status || [502, 503, 504].contains(&first.status);
+    let explain = actions::on_service(ActionKind::ShowService, &["explain"], service);
+    let logs = actions::on_service(ActionKind::ShowLogs, &["logs"], service);
+    let commands = may_be_route.then_some(explain).into_iter().chain([logs]);
     let finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
     let fails_everywhere = |name: &&&str| {
         failures.iter().filter(|(_, failure)| failure.name == **name).count() >= plan.node_ids.len()

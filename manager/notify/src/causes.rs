@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_diagnosis::Id;
 use skep_proto::skep::NotificationItem as Item;
 
 use crate::{
@@ -38,7 +39,9 @@ impl<'h> Causes<'h> {
     /// Whether the item only adds detail to what the receiver knows.
     pub fn explain(&self, item: &Item) -> bool {
         let (keys, topic) = (keys(item), topic(item));
-        if item.happened_at != 0 || matches!(topic, Topic::Machine | Topic::Outage) {
+        // A lost address is the cause of its machine's problem, and has the remedy.
+        let is_cause = item.kind == Id::AddressLost.as_str();
+        if is_cause || item.happened_at != 0 || matches!(topic, Topic::Machine | Topic::Outage) {
             return false;
         }
         let is_open = |key: &Key, topic: Topic| self.open.contains(&key.with(topic));

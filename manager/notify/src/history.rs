@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use skep_diagnosis::Id;
+use skep_objects::https::SITE_CONFIRMATION_DELAY;
 use skep_proto::skep::NotificationItem as Item;
 use tokio::time::Instant;
 
@@ -44,11 +46,22 @@ pub struct Check {
     pub failed_services: BTreeSet<String>,
     /// The IDs of the services that have a running task.
     pub running_services: BTreeSet<String>,
+    /// The IDs of the services whose tasks have only just started after a crash. Their outages
+    /// have not ended.
+    pub restarted_services: BTreeSet<String>,
+}
+
+/// When a finding began that a check has first found at this time. Nodes confirm the failure of a
+/// site before they report it.
+pub fn beginning(item: &Item, found_at: Instant) -> Instant {
+    let delay =
+        if item.kind == Id::SiteDown.as_str() { SITE_CONFIRMATION_DELAY } else { Duration::ZERO };
+    found_at.checked_sub(delay).unwrap_or(found_at)
 }
 
 #[derive(Clone, Copy)]
 struct Sighting {
-    /// The first check since the finding has last ended.
+    /// When the finding began, after it had last ended.
     began_at: Instant,
     at: Instant,
     returns: u32,
@@ -88,15 +101,17 @@ impl History {
             let since = before.get(&key).copied().unwrap_or(now);
             self.present_since.insert(key, since);
         }
-        for key in check.items.iter().flat_map(aspects) {
-            let since = self.present_since.get(&key);
-            let is_confirmed = since.is_some_and(|since| now - *since >= PROBLEM_DELAY);
-            let (sighting, is_return) = self.see(key, now);
-            sighting.returns += u32::from(is_return);
-            sighting.confirmed_at = is_confirmed.then_some(now).or(sighting.confirmed_at);
+        for item in &check.items {
+            for key in aspects(item) {
+                let since = self.present_since.get(&key);
+                let is_confirmed = since.is_some_and(|since| now - *since >= PROBLEM_DELAY);
+                let (sighting, is_return) = self.see(key, beginning(item, now), now);
+                sighting.returns += u32::from(is_return);
+                sighting.confirmed_at = is_confirmed.then_some(now).or(sighting.confirmed_at);
+            }
         }
         for key in check.expected.iter().flat_map(aspects) {
-            self.see(key, now);
+            self.see(key, now, now);
         }
         self.last_seen.retain(|_, sighting| now - sighting.at < MEMORY_TIMEOUT);
         self.past_outages.add(&check, self.now, now);
@@ -105,18 +120,13 @@ impl History {
     }
 
     /// Also returns whether the finding had ended.
-    fn see(&mut self, key: Key, now: Instant) -> (&mut Sighting, bool) {
-        let first = Sighting {
-            began_at: now,
-            at: now,
-            returns: 0,
-            has_returned: false,
-            confirmed_at: None,
-        };
+    fn see(&mut self, key: Key, began_at: Instant, now: Instant) -> (&mut Sighting, bool) {
+        let first =
+            Sighting { began_at, at: now, returns: 0, has_returned: false, confirmed_at: None };
         let sighting = self.last_seen.entry(key).or_insert(first);
         let is_return = self.now - sighting.at >= END_DELAY;
         if is_return {
-            (sighting.began_at, sighting.has_returned) = (now, true);
+            (sighting.began_at, sighting.has_returned) = (began_at, true);
         }
         sighting.at = now;
         (sighting, is_return)
@@ -171,8 +181,8 @@ impl History {
         at.is_some_and(|at| self.now - at < within)
     }
 
-    /// For how long the finding is known to be absent. Nothing is known of a machine that is down,
-    /// and the tasks and requests of a service do not work during its outage.
+    /// For how long the finding is known to be absent. Nothing is known of a machine that is down
+    /// or has lost its address. The tasks and requests of a service do not work during its outage.
     pub fn absent_for(&self, key: &Key) -> Duration {
         let has_topic = |kind: &String| {
             Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic
@@ -181,7 +191,10 @@ impl History {
             return Duration::ZERO;
         }
         let cause = match key.topic {
-            Topic::Machine => return self.now - self.seen_at(key),
+            Topic::Outage if self.check.restarted_services.contains(&key.object_id) => {
+                return Duration::ZERO;
+            }
+            Topic::Machine => Topic::Other(Id::AddressLost.to_string()),
             Topic::Tasks | Topic::Requests => Topic::Outage,
             _ => Topic::Machine,
         };

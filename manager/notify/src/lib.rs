@@ -39,7 +39,7 @@ use skep_store::Store;
 
 use self::steady_clock::SteadyClock;
 pub use self::{
-    history::Check,
+    history::{Check, END_DELAY},
     leader_gap::LastSeenFile,
     mail::refusal_text,
     past_outages::{PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN},

@@ -9,7 +9,7 @@ use skep_proto::skep::NotificationItem as Item;
 use tokio::time::Instant;
 
 use crate::{
-    history::{Check, END_DELAY},
+    history::{Check, END_DELAY, beginning},
     key::{Key, Topic, keys, topic},
     reporting::CHECK_INTERVAL,
     steady_clock::before,
@@ -48,17 +48,18 @@ pub struct PastOutages {
 impl PastOutages {
     pub fn add(&mut self, check: &Check, previous_at: Instant, now: Instant) {
         // After a pause of the checks, nothing is known about the time in between.
-        let began_at = now - (now - previous_at).min(CHECK_INTERVAL);
+        let found_at = now - (now - previous_at).min(CHECK_INTERVAL);
         let all = check.items.iter().chain(&check.expected);
         for item in all.filter(|item| topic(item) == Topic::Outage) {
+            let began_at = beginning(item, found_at);
             for key in keys(item) {
                 let has_failed = check.failed_services.contains(&key.object_id);
                 let outage = self.open.entry(key).or_insert_with_key(|key| Outage {
                     key: key.clone(),
                     subject: item.subject.clone(),
                     began_at,
-                    seen_at: began_at,
-                    downtime: Duration::ZERO,
+                    seen_at: found_at,
+                    downtime: found_at - began_at,
                     has_failed,
                 });
                 outage.downtime += now - outage.seen_at.max(previous_at);
@@ -69,7 +70,8 @@ impl PastOutages {
         for (key, outage) in std::mem::take(&mut self.open) {
             // A service that was removed or scaled to 0 has not come back.
             let is_back = check.running_services.contains(&key.object_id);
-            if now - outage.seen_at < END_DELAY {
+            let may_crash = check.restarted_services.contains(&key.object_id);
+            if now - outage.seen_at < END_DELAY || may_crash {
                 self.open.insert(key, outage);
             } else if is_back && outage.has_failed && outage.downtime >= PAST_OUTAGE_MIN {
                 self.ended.push_back((now, outage));

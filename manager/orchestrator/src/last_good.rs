@@ -146,8 +146,8 @@ fn version(task: &Task) -> u64 {
     task.spec_version.unwrap_or_default().index
 }
 
-/// A task of the proven spec in another slot: for a node of a global service that has missed it, and
-/// for a new slot in which the update has failed.
+/// A task of the proven spec in another slot: for a node of a global service that has missed it,
+/// and for a new slot in which the update has failed.
 fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'a Task> {
     let may_lack_it = is_global(service) || UpdatePhase::of(service).has_failed();
     if !may_lack_it || proof::is_recorded(tables, service) {

@@ -12,8 +12,11 @@ use skep_ctl_base::{
 use skep_ctl_operations::wait::WaitOptions;
 use skep_deployer::history::{History, Record, state_word};
 use skep_input::duration::duration;
-use skep_objects::host_paths::is_compose;
-use skep_proto::skep::{Deployment, DeploymentState, ServiceProgress};
+use skep_objects::{host_paths::is_compose, names, update_phase::UpdatePhase};
+use skep_proto::{
+    skep::{Deployment, DeploymentState, ServiceProgress},
+    swarmkit::Service,
+};
 use skep_shapes::{time, words};
 
 use super::{
@@ -86,7 +89,8 @@ impl Status {
         let active: Vec<&Record> =
             records.iter().rev().filter(|record| record.is_active()).collect();
         let Some(running) = active.first() else {
-            return print(&mut session.output, &newest.deployment);
+            print(&mut session.output, &newest.deployment)?;
+            return print_later_rollbacks(&mut session.output, &newest.deployment, &services);
         };
         for (index, record) in active.iter().enumerate() {
             if index > 0 {
@@ -124,7 +128,7 @@ impl Cancel {
 async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure> {
     let tables = fallback::read::history(&session.connection, stack).await?;
     let records = History::read(&tables, stack)?.records;
-    match (records.is_empty(), tables.count::<skep_proto::swarmkit::Service>()) {
+    match (records.is_empty(), tables.count::<Service>()) {
         (false, _) => Ok(records),
         (true, 0) => Err(Failure::NotFound { noun: "stack", name: stack.to_owned() }),
         (true, _) => Err(Failure::Invalid(format!(
@@ -166,6 +170,25 @@ fn print(output: &mut Output, deployment: &Deployment) -> Result<(), Failure> {
     if !rows.is_empty() {
         output.line("")?;
         output.table(COLUMNS, &rows)?;
+    }
+    Ok(())
+}
+
+/// The record of a deployment does not change with its services.
+fn print_later_rollbacks(
+    output: &mut Output,
+    deployment: &Deployment,
+    services: &[Service],
+) -> Result<(), Failure> {
+    let Some(finished_at) = deployment.finished_at else { return Ok(()) };
+    for service in services.iter().filter(|service| UpdatePhase::of(service).is_rollback()) {
+        let started_at = service.update_status.as_ref().and_then(|status| status.started_at);
+        if started_at
+            .is_some_and(|at| (at.seconds, at.nanos) > (finished_at.seconds, finished_at.nanos))
+        {
+            let name = one_line(names::service(service));
+            output.line(format!("Note: service {name} was rolled back after this deployment"))?;
+        }
     }
     Ok(())
 }

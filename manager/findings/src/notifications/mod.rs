@@ -70,6 +70,10 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let ids = tables.all::<Service>().map(|service| service.id.clone());
     check.running_services =
         ids.filter(|id| service_status(tables, id).running_tasks > 0).collect();
+    let restarted = tables
+        .all::<Service>()
+        .filter(|service| past_outages::is_restarted(tables, service, facts.now));
+    check.restarted_services = restarted.map(|service| service.id.clone()).collect();
     for change in changes.recent() {
         change.add_to(&mut check);
     }

@@ -4,12 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use skep_control::control::service_status;
 use skep_diagnosis::finding::shortened;
-use skep_notify::{PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN, period};
+use skep_notify::{END_DELAY, PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN, period};
 use skep_objects::{
     containers::{is_running, tasks_of},
     names,
     node::machines,
     service::is_job,
+    slot_failures::failure_times,
     task::{created_at, ended_by_itself, has_ended, is_alive, is_on_lost_node},
     task_end::{elapsed, has_finished, run_time, status_time, was_interrupted},
 };
@@ -49,6 +50,16 @@ pub fn has_failed(tables: &Tables, service: &Service, now: SystemTime) -> bool {
         .is_some_and(|task| is_running(task) && is_on_lost_node(tables, task));
     (is_lost || tasks().any(has_just_ended))
         && tasks().any(|task| run_time(task, now) >= SERVED_MIN)
+}
+
+/// Whether a task has just crashed, and none has run for long enough to end an outage.
+pub fn is_restarted(tables: &Tables, service: &Service, now: SystemTime) -> bool {
+    let alive = || tasks_of(tables, service).filter(|task| is_alive(task));
+    let follows_crash =
+        |task: &Task| failure_times(task).iter().any(|at| elapsed(*at, now) < CRASH_TIMEOUT);
+    !is_job(service)
+        && alive().any(follows_crash)
+        && alive().all(|task| run_time(task, now) < END_DELAY)
 }
 
 /// The outage in the last time without a leader, if there was one.

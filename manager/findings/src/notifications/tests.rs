@@ -352,3 +352,35 @@ async fn a_refused_recipient_is_a_finding() {
     let item = swarm.item("recipient-refused").unwrap();
     assert_eq!(item.what, "receiver mail: the mail server refused bob@a.org (550 5.1.1)");
 }
+
+#[tokio::test]
+async fn a_service_counts_as_restarted_until_a_task_has_run_for_a_while() {
+    for (seconds, count) in [(20, 1), (40, 0)] {
+        let mut task = started(seconds);
+        let crashed = ended(DAY, seconds + 5, TaskState::Failed);
+        let now = UNIX_EPOCH + Duration::from_secs((NOW - seconds) as u64);
+        skep_objects::slot_failures::inherit(&mut task, &crashed, now);
+        let swarm = Swarm::new(service("web", 1), vec![crashed, task]).await;
+        assert_eq!(swarm.check().restarted_services.len(), count, "{seconds}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_change_that_has_stopped_a_service_comes_first() {
+    let tasks = vec![ended(DAY, 26, TaskState::Shutdown), ended(25, 24, TaskState::Failed)];
+    let swarm = Swarm::new(service("web", 1), tasks).await;
+    swarm.deploy(2, DeploymentState::Failed, 20).await;
+    let items = swarm.check().items;
+    assert!(items.len() > 1);
+    assert_eq!(items[0].kind, "deployment-failed");
+}
+
+#[tokio::test]
+async fn a_reboot_is_no_past_outage_until_a_service_runs_again() {
+    for (next, is_over) in [(starting(45), false), (started(45), true)] {
+        let tasks = vec![ended(DAY, 48, TaskState::Failed), next];
+        let mut swarm = Swarm::new(service("web", 1), tasks).await;
+        swarm.set_gap(0, 600, 50, true);
+        assert_eq!(swarm.past_outage().is_some(), is_over);
+    }
+}

@@ -118,3 +118,34 @@ async fn a_swarm_without_receivers_writes_no_file() {
     pass(600).await;
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_end_while_its_tasks_crash_soon_after_their_start() {
+    let world = World::new().await;
+    world.show(&[down("service-replicas", "db")], 60).await;
+    world.outside().check.restarted_services = ["db".into()].into();
+    world.show(&[], 600).await;
+    assert_eq!(world.counts(), [(1, 0)]);
+    world.outside().check.restarted_services.clear();
+    pass(10).await;
+    assert_eq!(world.counts(), [(1, 0), (0, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_outage_of_a_site_includes_the_time_in_which_the_nodes_have_confirmed_it() {
+    let world = World::new().await;
+    pass(100).await;
+    world.show(&[down("site-down", "web")], 45).await;
+    world.show(&[], 600).await;
+    assert_eq!(world.field("title")[1], "Skep: Resolved after 52 s: web was down");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_problem_of_a_machine_does_not_end_when_a_lost_address_explains_it() {
+    let world = World::new().await;
+    world.show(&[problem("engine-frozen", &["a"])], 60).await;
+    world.show(&[problem("address-lost", &["a"])], 600).await;
+    assert_eq!(world.counts(), [(1, 0), (1, 0)]);
+    world.show(&[], 600).await;
+    assert_eq!(world.counts()[2], (0, 2));
+}

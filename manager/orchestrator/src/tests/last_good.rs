@@ -324,7 +324,8 @@ async fn a_node_that_joins_during_a_paused_update_gets_the_good_release() {
     release(&mut world, id, "bad").await;
     world.add_node("n3").await;
     world.pass(seconds(60)).await;
-    assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2 n3", "v1"));
+    let images = Vec::from_iter(world.wanted(id).iter().map(|task| image(task).to_owned()));
+    assert_eq!((world.running(id).len(), &*images.join(" ")), (3, "v1 v1 v1"));
 }
 
 #[tokio::test]

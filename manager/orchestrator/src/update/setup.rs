@@ -43,7 +43,7 @@ pub(in super::super) struct UpdateSetup<'a> {
     unfinished: Vec<Slot>,
     /// Slots that have returned to their last good spec, because these containers failed there.
     returned: Vec<Slot>,
-    /// A slot that scaling has added. A failed release is tried there first, where it stops nothing.
+    /// A slot that scaling has added. A failed release is tried there first, and stops nothing.
     added: Option<Slot>,
     /// When the update began, if this one resumes it.
     resumed_from: Option<UnixMicros>,

@@ -196,6 +196,9 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
         .filter(|record| record.node_id == node.as_str());
     let is_up = tables.get::<Node>(&node).is_some_and(|node| !is_lost(node));
     let mut hints = Vec::new();
+    if !is_up && tables.get::<Node>(&node).is_some() {
+        hints.push("it starts when its node is back; `skep doctor` says why that is down".into());
+    }
     if is_up && pin.is_some() {
         let names = Vec::from_iter(pins.iter().map(|pin| pin.name.as_str())).join(" ");
         hints.push(format!("to move it with its data, run `skep volume move {names} --to NODE`"));

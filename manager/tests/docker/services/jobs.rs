@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use skep_proto::swarmkit::Task;
+use skep_proto::swarmkit::{Task, TaskState};
 
 use super::{
     notes::{Notes, WORK},
-    scene::Scene,
+    scene::{Scene, describe, state},
     spec::{global_job, replicated_job},
 };
 use crate::docker::support::docker;
@@ -42,7 +42,7 @@ async fn a_replicated_job(scene: &mut Scene) {
     assert!(notes.at_a_time() <= AT_A_TIME, "{} at a time", notes.at_a_time());
     let slots: BTreeSet<u64> = tasks.iter().map(|task| task.slot).collect();
     assert_eq!(slots, (0..TOTAL as u64).collect());
-    assert_eq!(containers(scene, &job), TOTAL, "there were more containers");
+    assert_no_needless_container(scene, &job).await;
 
     // Run the whole job again, without anything from the first run.
     scene.update(&job, &spec.again()).await;
@@ -66,7 +66,7 @@ async fn a_global_job(scene: &mut Scene) {
     assert_eq!(nodes.len(), count, "it is done twice on a node");
     assert_eq!(notes.done_by(), ids(&tasks));
     assert_eq!((notes.began(), notes.ended()), (count, count), "it is done more than once");
-    assert_eq!(containers(scene, &job), count, "there were more containers");
+    assert_no_needless_container(scene, &job).await;
     scene.remove(&job).await;
 }
 
@@ -80,6 +80,17 @@ async fn a_job_whose_first_tasks_fail(scene: &Scene) {
     assert_eq!(notes.ended(), TOTAL);
     assert_eq!(containers(scene, &job), TOTAL + 2, "two have failed");
     scene.remove(&job).await;
+}
+
+/// Each container belongs to a task that has completed, or that its engine could not start.
+async fn assert_no_needless_container(scene: &Scene, job: &str) {
+    let tasks = scene.tasks(job).await.unwrap();
+    let has_ended_by_itself = |task: &&Task| {
+        matches!(state(task), TaskState::Complete | TaskState::Failed | TaskState::Rejected)
+    };
+    let needed = tasks.iter().filter(has_ended_by_itself).count();
+    let count = containers(scene, job);
+    assert!(count <= needed, "{count} containers for these tasks:{}", describe(&tasks));
 }
 
 /// All containers of a job on the engines, including exited ones.

@@ -408,7 +408,9 @@ fn with_update_status(
         let cause = error.map(|error| format!(": {error}")).unwrap_or_default();
         let has_steps = phase.is_rollback() && labels::has(service, PRE_START_DONE);
         let note = if has_steps { format!("; {NOT_IN_ROLLBACKS}") } else { String::new() };
-        Convergence::Failed(format!("{what}: {}{cause}{note}", status.message))
+        let message = &status.message;
+        let state = if message.starts_with(what) { String::new() } else { format!("{what}: ") };
+        Convergence::Failed(format!("{state}{message}{cause}{note}"))
     };
     let converged = matches!(convergence, Convergence::Converged { .. });
     let convergence = match phase {

@@ -16,6 +16,9 @@ use skep_store::{By, Refusal, Tx};
 
 use super::super::{ControlService, errors::ControlError, id_of, wanted};
 
+/// Entries of the blacklist that stay although they seem expired. The date may be wrong.
+const EXPIRED_KEPT: usize = 200;
+
 /// Removes a node that is no manager any more, and is down or removed by force.
 pub(in super::super) async fn remove(
     control: &ControlService,
@@ -91,14 +94,18 @@ fn certificate_expiry(node: &Node) -> Option<Timestamp> {
     Some(Timestamp::from(chain.first()?.not_after))
 }
 
-/// Takes entries off the blacklist whose certificates ran out long enough ago. Entries without an
-/// expiry stay.
+/// Takes entries off a long blacklist whose certificates ran out long enough ago, the oldest first.
+/// Entries without an expiry stay.
 pub(in super::super) fn purge_blacklist(cluster: &mut Cluster, now: Timestamp) {
-    cluster.blacklisted_certificates.retain(|_, entry| {
-        entry
-            .expiry
-            .is_none_or(|at| at.seconds.saturating_add(BLACKLIST_GRACE_SECONDS) >= now.seconds)
-    });
+    let blacklist = &mut cluster.blacklisted_certificates;
+    let expiries = blacklist.iter().filter_map(|(id, entry)| Some((entry.expiry?.seconds, id)));
+    let expired =
+        expiries.filter(|(at, _)| at.saturating_add(BLACKLIST_GRACE_SECONDS) < now.seconds);
+    let mut expired = Vec::from_iter(expired.map(|(at, id)| (at, id.clone())));
+    expired.sort_unstable();
+    for (_, id) in &expired[..expired.len().saturating_sub(EXPIRED_KEPT)] {
+        blacklist.remove(id);
+    }
 }
 
 /// What ran to its end keeps its last word; everything else is lost with the node.

@@ -198,17 +198,19 @@ async fn the_authority_decides_about_the_root() {
 }
 
 #[tokio::test]
-async fn an_update_clears_out_what_has_run_out() {
+async fn only_a_long_blacklist_loses_its_oldest_expired_entries() {
     let h = Harness::new();
-    let expiry = Some(Timestamp { seconds: NOW - 8 * 24 * 60 * 60, nanos: 0 });
+    let entry = |days: i64| {
+        let expiry = Some(Timestamp { seconds: NOW - days * 24 * 60 * 60, nanos: 0 });
+        (format!("day-{days}"), BlacklistedCertificate { expiry })
+    };
     let mut old = cluster();
-    old.blacklisted_certificates = [
-        ("gone".to_owned(), BlacklistedCertificate { expiry }),
-        ("kept".to_owned(), BlacklistedCertificate::default()),
-    ]
-    .into();
-    h.put(old).await;
+    old.blacklisted_certificates = (7..=209).map(entry).collect();
+    old.blacklisted_certificates.insert("for-ever".to_owned(), BlacklistedCertificate::default());
+    h.put(old.clone()).await;
     done!(h, update_cluster, update(&h, spec(), KeyRotation::default()));
     let kept = h.get::<Cluster>("c").unwrap();
-    assert_eq!(kept.blacklisted_certificates.keys().collect::<Vec<_>>(), ["kept"]);
+    let ids = old.blacklisted_certificates.keys();
+    let dropped = ids.filter(|id| !kept.blacklisted_certificates.contains_key(*id));
+    assert_eq!(Vec::from_iter(dropped), ["day-208", "day-209"]);
 }

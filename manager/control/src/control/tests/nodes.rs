@@ -283,6 +283,7 @@ async fn a_removed_node_is_shut_out_until_its_certificate_has_run_out() {
             ("for-ever".to_owned(), None),
             ("good".to_owned(), Some(june)),
             ("just-gone".to_owned(), Some(NOW - week)),
+            ("long-gone".to_owned(), Some(NOW - week - 1)),
         ]
     );
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use skep_objects::https::SITE_CONFIRMATION_DELAY;
 use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate, site_failure::Fault};
 use tokio::time::Instant;
 
@@ -14,10 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(50);
 const RETRY_DELAY: Duration = Duration::from_secs(4);
 /// … and after one that is.
 const FAILING_INTERVAL: Duration = Duration::from_secs(10);
-/// A failure is reported when all requests for this long have failed. That is longer than one
-/// request can take.
-const CONFIRMATION_DELAY: Duration = Duration::from_secs(12);
-/// The same while the proxy may be ordering a certificate itself.
+/// The confirmation delay while the proxy may be ordering a certificate itself.
 const ORDER_DELAY: Duration = Duration::from_secs(5 * 60);
 /// For this long, an expired certificate is requested as often as a site that fails. The date may
 /// be wrong, and the failure must end soon after its correction.
@@ -134,7 +132,7 @@ impl Schedule {
         let series = site.failing.filter(|(_, was)| *was == is_of_certificate);
         let since = series.map_or(started_at, |(since, _)| since);
         let may_be_ordered = is_of_certificate && check.certificate() == Certificate::OfResolver;
-        let delay = if may_be_ordered { ORDER_DELAY } else { CONFIRMATION_DELAY };
+        let delay = if may_be_ordered { ORDER_DELAY } else { SITE_CONFIRMATION_DELAY };
         let is_confirmed = series.is_some() && now - since >= delay;
         let is_new_expiry = failure.fault() == Fault::Expired && now - since < WRONG_DATE_PERIOD;
         if is_confirmed {

@@ -95,3 +95,54 @@ fn has_new_dump(tables: &Tables, spec: &ServiceSpec) -> bool {
     crate::redact::spec(&mut stored, false);
     ![None, whole, command(&stored)].contains(&command(spec))
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use skep_objects::labels::VOLUME_BACKUP_COMMAND;
+    use skep_proto::swarmkit::{Annotations, EngineDescription, Node, NodeDescription, NodeRole};
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::rules::Rule;
+
+    fn with_command(command: &str) -> Option<ServiceSpec> {
+        let labels = [(VOLUME_BACKUP_COMMAND.to_owned(), command.to_owned())].into();
+        let annotations = Some(Annotations { name: "db".into(), labels, ..Default::default() });
+        Some(ServiceSpec { annotations, ..Default::default() })
+    }
+
+    #[tokio::test]
+    async fn a_new_dump_command_and_a_repository_wait_for_the_upgrade() {
+        for (version, is_older) in [("skep-0.4.0", true), ("skep-0.5.0", false), ("28.5.1", false)]
+        {
+            let store = Store::system();
+            let _leader = lead_alone(&store);
+            let engine = EngineDescription { engine_version: version.into(), ..Default::default() };
+            let description = NodeDescription { engine: Some(engine), ..Default::default() };
+            let manager = Node {
+                id: "manager".into(),
+                role: NodeRole::Manager.into(),
+                description: Some(description),
+                ..Default::default()
+            };
+            let service =
+                Service { id: "db".into(), spec: with_command("old"), ..Default::default() };
+            store.update(|tx| tx.create(manager)).await.unwrap();
+            store.update(|tx| tx.create(service)).await.unwrap();
+            let is_refused = |method: &str, message: Vec<u8>| {
+                let path = METHODS.into_iter().find(|path| path.ends_with(method)).unwrap();
+                let request = Rule::of(path).decode.unwrap()(vec![message.into()]).unwrap();
+                check(&store.view(), &request).is_err()
+            };
+            let update = |command| {
+                UpdateServiceRequest { spec: with_command(command), ..Default::default() }
+                    .encode_to_vec()
+            };
+            assert_eq!(is_refused("UpdateService", update("new")), is_older);
+            assert_eq!(is_refused("AddRepository", Vec::new()), is_older);
+            assert!(!is_refused("UpdateService", update("old")));
+            assert!(!is_refused("AddReceiver", Vec::new()));
+        }
+    }
+}

@@ -38,3 +38,41 @@ fn finding(tables: &Tables, conflict: &Conflict<'_>) -> Finding {
     Finding::new(Id::NameConflict, Severity::Warning, title, what, advice)
         .objects(services.map(objects::service))
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::labels::STACK;
+    use skep_proto::swarmkit::{NetworkAttachmentConfig, Service, ServiceSpec};
+
+    use super::{super::samples::*, *};
+
+    fn with_alias(stack: &str, key: &str, alias: &str, networks: &[&str]) -> Service {
+        let name = format!("{stack}_{key}");
+        let mut annotations = named(&name);
+        annotations.labels.insert(STACK.into(), stack.into());
+        let attachment = |id: &&str| NetworkAttachmentConfig {
+            target: (*id).into(),
+            aliases: vec![alias.into()],
+            ..Default::default()
+        };
+        let networks = networks.iter().map(attachment).collect();
+        let spec = ServiceSpec { annotations: Some(annotations), networks, ..Default::default() };
+        Service { id: name, spec: Some(spec), ..Default::default() }
+    }
+
+    #[tokio::test]
+    async fn an_existing_conflict_names_both_services() {
+        for (alias, expected) in
+            [("admin", &[][..]), ("db", &["name-conflict Warning: team_web shop_admin"])]
+        {
+            let (_leader, view) = stored([
+                with_alias("shop", "admin", alias, &["proxy"]),
+                with_alias("team", "web", "web", &["proxy", "inner"]),
+                with_alias("team", "db", "db", &["inner"]),
+            ])
+            .await;
+            let found = name_conflicts(&Facts { tables: Some(&view), ..facts(&[]) });
+            assert_eq!(with_objects(found), expected);
+        }
+    }
+}

@@ -206,3 +206,23 @@ async fn a_viewer_sees_the_results_of_its_volumes_and_nothing_of_the_repository(
         assert_eq!(shown.contains("bank"), stack.is_empty(), "{shown}");
     }
 }
+
+#[tokio::test]
+async fn only_a_deployer_reads_an_error_and_only_if_it_is_marked_for_that() {
+    let view = swarm().await;
+    for (role, is_marked) in
+        [(Role::Deployer, true), (Role::Deployer, false), (Role::Operator, true)]
+    {
+        let status = BackupStatus {
+            volume: "shop_data".into(),
+            service_name: "shop_db".into(),
+            error: "exit code 3".into(),
+            is_error_for_deployers: is_marked,
+            ..Default::default()
+        };
+        let mut summary = RepositorySummary { statuses: vec![status], ..Default::default() };
+        summary.filter(&Scope { tables: &view, principal: &user(role, "shop") }).unwrap();
+        let is_shown = summary.statuses[0].error == "exit code 3";
+        assert_eq!(is_shown, role == Role::Deployer && is_marked, "{role}, {is_marked}");
+    }
+}

@@ -67,6 +67,17 @@ async fn only_secrets_that_nothing_needs_are_removed_and_the_dry_run_lists_them(
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_leader_derives_no_slow_digest_of_a_secret() {
+    let world = World::new().await;
+    for data in ["one", "two"] {
+        let file = StackFile { secrets: vec![secret("key", data)], ..Default::default() };
+        world.succeed(&shop_with(file, [service("a", "app:1").secret("key")])).await;
+    }
+    let secrets = format!("{:?}", Vec::from_iter(world.store.view().all::<Secret>()));
+    assert!(secrets.contains("key-") && !secrets.contains("fingerprint"), "{secrets}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_history_outlasts_its_configs_and_goes_with_the_stack() {
     let world = World::new().await;
     world.succeed(&version("app:1")).await;

@@ -100,7 +100,9 @@ fn has_new_dump(tables: &Tables, spec: &ServiceSpec) -> bool {
 mod tests {
     use prost::Message as _;
     use skep_objects::labels::VOLUME_BACKUP_COMMAND;
-    use skep_proto::swarmkit::{Annotations, EngineDescription, Node, NodeDescription, NodeRole};
+    use skep_proto::swarmkit::{
+        Annotations, EngineDescription, Node, NodeDescription, NodeRole, NodeSpec,
+    };
     use skep_store::{Store, solo::lead_alone};
 
     use super::*;
@@ -122,7 +124,10 @@ mod tests {
             let description = NodeDescription { engine: Some(engine), ..Default::default() };
             let manager = Node {
                 id: "manager".into(),
-                role: NodeRole::Manager.into(),
+                spec: Some(NodeSpec {
+                    desired_role: NodeRole::Manager.into(),
+                    ..Default::default()
+                }),
                 description: Some(description),
                 ..Default::default()
             };

@@ -7,6 +7,7 @@ use hyper::body::Frame;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use skep_client::channel::Channel;
 use skep_proto::skep::{self, Role, authentication_client::AuthenticationClient};
+use skep_testkit::wait;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
 use tower::ServiceExt as _;
@@ -50,6 +51,11 @@ async fn every_streaming_call_ends_when_its_user_is_removed() {
         [(Role::Admin, leader), (Role::Deployer, leader + 1), (Role::Admin, leader + 1)]
     {
         let caller = Caller::new(&world, role, manager % 3).await;
+        let sign_in = async || {
+            let mut authentication = AuthenticationClient::new(caller.channel.clone());
+            authentication.get_identity(skep::GetIdentityRequest {}).await
+        };
+        wait::until("the manager knows the user", LIMIT, &sign_in).await.unwrap();
         let mut calls = Vec::new();
         for method in &methods {
             let all = messages(method, &objects, &caller).await.0;
@@ -61,8 +67,7 @@ async fn every_streaming_call_ends_when_its_user_is_removed() {
                 calls.push((method.name(), stage, tokio::spawn(open)));
             }
         }
-        let mut authentication = AuthenticationClient::new(caller.channel.clone());
-        authentication.get_identity(skep::GetIdentityRequest {}).await.unwrap();
+        sign_in().await.unwrap();
         let name = format!("a-{role}");
         world.users().remove_user(skep::RemoveUserRequest { name }).await.unwrap();
         for (name, stage, open) in calls {
@@ -70,7 +75,9 @@ async fn every_streaming_call_ends_when_its_user_is_removed() {
             let code = timeout(LIMIT, open).await.expect(&what).unwrap();
             // A call that starts late is throttled, as its credential is wrong by then.
             let ends = [Code::Unauthenticated, Code::PermissionDenied, Code::ResourceExhausted];
-            assert!(stage > 0 || ends.contains(&code), "{what}: {code:?}");
+            // A manager of a swarm refuses a restore before it reads the request.
+            let is_refused = has("RestoreBackup RehearseRestore", name);
+            assert!(stage > 0 || is_refused || ends.contains(&code), "{what}: {code:?}");
         }
     }
 }

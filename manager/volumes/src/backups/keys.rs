@@ -86,9 +86,7 @@ pub fn holders_after(old: Option<&BackupRepository>, new: &ResticAccess) -> Opti
     let shares_keys = |old: &&BackupRepository| {
         let old = old.access.clone().unwrap_or_default();
         old.password == new.password
-            || old.environment == new.environment
-                && old.ssh_key == new.ssh_key
-                && old.url == new.url
+            || old.environment == new.environment && old.ssh_key == new.ssh_key
     };
     old.filter(shares_keys).map_or(Some(KeyHolders::default()), |old| old.key_holders.clone())
 }

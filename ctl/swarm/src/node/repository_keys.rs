@@ -3,13 +3,24 @@
 use skep_ctl_base::{connect::Connection, objects::Stored as _};
 use skep_diagnosis::finding::shortened;
 use skep_proto::{skep::GetRepositoryRequest, swarmkit::Node};
+use tonic::Code;
 
 /// The warning for those of the nodes that have had the keys.
 pub async fn warning(connection: &Connection, nodes: &[Node]) -> Option<String> {
     let request = connection.request(GetRepositoryRequest {});
-    // The call also fails if the swarm has no repository.
-    let holders =
-        connection.repository().get_repository(request).await.ok()?.into_inner().key_holders;
+    let holders = match connection.repository().get_repository(request).await {
+        Ok(reply) => reply.into_inner().key_holders,
+        // The swarm has no repository, or the leader knows none.
+        Err(status) if [Code::NotFound, Code::Unimplemented].contains(&status.code()) => {
+            return None;
+        }
+        Err(status) => {
+            let cause = status.message();
+            return Some(format!(
+                "cannot tell who has had the keys of the backup repository: {cause}"
+            ));
+        }
+    };
     let had_keys =
         |node: &&Node| holders.as_ref().is_none_or(|holders| holders.node_ids.contains(&node.id));
     let names = Vec::from_iter(nodes.iter().filter(had_keys).map(|node| node.name()));

@@ -36,7 +36,10 @@ pub mod users;
 pub mod volumes;
 mod write;
 
-pub use read::{ReadError, changed, check_versions, decode, get, list, numbers, select, stored};
+pub use read::{
+    ReadError, changed, check_versions, decode, get, get_readable, list, list_readable, numbers,
+    select, stored,
+};
 pub use write::{RecordError, Write, delete, delete_damaged, extension, put, remove, repair, save};
 
 /// The beginning of the names of all kinds. The generic rpcs for resources and extensions cannot

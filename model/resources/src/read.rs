@@ -39,6 +39,21 @@ pub fn list<'t, T: Typed>(
     tables.find::<Resource>(By::NamePrefix(name::<T>(group))).map(|resource| decode(resource))
 }
 
+/// The object with this key; `None` also if it is unreadable. Use it only where that is the safe
+/// side, as in a hint or a metric.
+pub fn get_readable<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Option<T> {
+    decode(stored::<T>(tables, key)?).ok()
+}
+
+/// The objects of a group, without the unreadable ones. Use it only where that is the safe side:
+/// never to decide that something may be deleted, replaced or left out.
+pub fn list_readable<'t, T: Typed>(
+    tables: &'t Tables,
+    group: &[&str],
+) -> impl Iterator<Item = T> + use<'t, T> {
+    list(tables, group).flatten()
+}
+
 /// The last element of each key in a group, whether or not the object can be read.
 pub(crate) fn last_elements<'t, T: Typed>(
     tables: &'t Tables,

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attachments;
+pub mod audit_summary;
 pub mod control;
 pub mod failure_throttle;
 pub mod origin;

@@ -73,7 +73,7 @@ impl Logger {
 
 /// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes
 /// them.
-const MOVED_MODULES: [(&str, &str); 13] = [
+const MOVED_MODULES: [(&str, &str); 14] = [
     // The modules of these crates have kept their names.
     ("", "skep_control"),
     ("", "skep_engine"),
@@ -81,6 +81,7 @@ const MOVED_MODULES: [(&str, &str); 13] = [
     ("", "skep_services"),
     ("::allocator", "skep_allocator"),
     ("::containers::node", "skep_engine::containers"),
+    ("::deployments", "skep_stacks"),
     ("::dispatcher", "skep_dispatcher"),
     ("::enforcer", "skep_scheduler::enforcer"),
     ("::leader::dead_managers", "skep_services::dead_managers"),

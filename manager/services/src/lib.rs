@@ -5,11 +5,9 @@
 
 #![forbid(unsafe_code)]
 
-pub mod audit_summary;
 pub mod authority;
 pub mod containers;
 pub mod dead_managers;
-pub mod deployments;
 pub mod gossip;
 pub mod https;
 pub mod images;

@@ -23,7 +23,8 @@ use skep_proto::{
     swarmkit::node_spec,
 };
 use skep_raft_group::RaftGroup;
-use skep_services::{authority, containers::Links, deployments::Deployer, logs::LogBroker};
+use skep_services::{authority, containers::Links, logs::LogBroker};
+use skep_stacks::Deployer;
 use skep_store::Store;
 use skep_usage::Reports;
 use tokio_util::sync::CancellationToken;

@@ -33,7 +33,6 @@ use skep_proto::{
 };
 use skep_services::{
     containers::ContainersService,
-    deployments::DeploymentsService,
     https::CertificatesService,
     images::{Cleaner, SwarmImagesService},
     moves::MovesService,
@@ -44,6 +43,7 @@ use skep_services::{
     volumes::{RepositoryService, VolumesService},
     workloads::WorkloadsService,
 };
+use skep_stacks::DeploymentsService;
 use tonic::{body::Body, server::NamedService, service::Routes};
 use tower::Service;
 

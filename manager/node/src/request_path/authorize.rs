@@ -21,8 +21,8 @@ use skep_api::routes::{self, Route};
 use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
+use skep_control::audit_summary;
 use skep_proto::{roles::Permission, skep::SignInRequest};
-use skep_services::audit_summary;
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};

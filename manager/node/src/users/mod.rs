@@ -12,10 +12,8 @@ mod sign_in;
 use std::sync::Arc;
 
 use skep_control::control::errors::ControlError;
-use skep_services::{
-    deployments::revocation::{self, Revoked},
-    oidc,
-};
+use skep_services::oidc;
+use skep_stacks::revocation::{self, Revoked};
 use skep_store::{Refusal, Tx, View};
 use tonic::{Response, Status};
 

@@ -13,7 +13,7 @@ use skep_proto::{
     swarmkit::Service,
 };
 use skep_resources::{ReadError, users};
-use skep_services::deployments::revocation::Revoked;
+use skep_stacks::revocation::Revoked;
 use skep_store::{BATCH_CHANGES_MAX, Object as _, Tables, Tx};
 use tonic::{Request, Response, Status};
 

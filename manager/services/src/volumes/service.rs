@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_access::spec::Checker;
 use skep_ca::Clock;
-use skep_control::query::QueryPool;
+use skep_control::{audit_summary, query::QueryPool};
 use skep_csi::members;
 use skep_proto::skep::{
     AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
@@ -31,7 +31,6 @@ use skep_volumes::{VolumeError, Volumes, backups::Rights, cancel, kept, listing,
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{node_data, rights};
-use crate::audit_summary;
 
 /// Concurrent queries.
 const QUERIES_MAX: usize = 2;

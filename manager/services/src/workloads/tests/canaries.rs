@@ -5,11 +5,11 @@ use skep_proto::skep::{
     AbortCanariesRequest, CanarySelector, DeploymentState, PromoteCanariesRequest,
     canary_selector::Target, workloads_server::Workloads as _,
 };
+use skep_stacks::testing::{rollback, shop};
 use tonic::Request;
 use update_config::FailureAction;
 
 use super::*;
-use crate::deployments::tests::world::{rollback, shop};
 
 const GATED: &[&str] = &[
     "skep.canary=1",

@@ -1,10 +1,10 @@
 //! Scheduled jobs. The clock begins at a full hour.
 
 use skep_proto::skep::{StartRunRequest, workloads_server::Workloads as _};
+use skep_stacks::testing::{CRASHES, EXITS, shop};
 use tonic::Request;
 
 use super::*;
-use crate::deployments::tests::world::{CRASHES, EXITS, shop};
 
 const EACH_MINUTE: &str = "skep.cron=* * * * *";
 

@@ -9,21 +9,24 @@ mod preparing;
 mod revisions;
 mod sticky;
 mod volumes;
+mod writers;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+    time::Duration,
+};
 
 use skep_control::control::service;
 use skep_deployer::references::container;
 use skep_objects::task::{is_alive, state};
 use skep_proto::swarmkit::{service_spec::Mode, *};
 use skep_raft_group::testing::TestGroup;
+use skep_stacks::testing::{self as world, Wanted};
 use skep_store::{By, StoreError};
 
 use super::WorkloadsService;
-use crate::{
-    deployments::tests::world::{self, Wanted, World},
-    scheduling::{Subject, explain},
-};
+use crate::scheduling::{Subject, explain};
 
 async fn pass(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -54,7 +57,28 @@ fn image(task: &Task) -> String {
     container(&mut task.spec.clone().unwrap()).unwrap().image.clone()
 }
 
+/// The swarm of the tests of stacks, with methods for single services.
+struct World(world::World);
+
+impl Deref for World {
+    type Target = world::World;
+
+    fn deref(&self) -> &world::World {
+        &self.0
+    }
+}
+
+impl DerefMut for World {
+    fn deref_mut(&mut self) -> &mut world::World {
+        &mut self.0
+    }
+}
+
 impl World {
+    async fn new() -> World {
+        World(world::World::new().await)
+    }
+
     fn workloads(&self) -> WorkloadsService {
         WorkloadsService::new(
             self.store.clone(),

@@ -1,7 +1,7 @@
 //! Stop-first updates with the real scheduler, where the new task needs the room of the old one.
 
 use super::*;
-use crate::deployments::tests::world::{CRASHES, MISSING, shop};
+use skep_stacks::testing::{CRASHES, MISSING, shop};
 
 /// Services that have a task on each of the two nodes, and no room for another one.
 fn without_room() -> [Wanted; 4] {

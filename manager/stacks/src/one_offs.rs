@@ -29,7 +29,7 @@ use skep_store::{By, Tables, Tx};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
-use super::Deployer;
+use crate::Deployer;
 
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A lease ends when this many checks have found it not renewed, which is after 30 to 35 s.
@@ -41,11 +41,11 @@ const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const KEY_LENGTH_MAX: usize = 16;
 
 /// For each job by its ID, the checks since its lease was renewed.
-pub(super) type Leases = Mutex<HashMap<String, u32>>;
+pub(crate) type Leases = Mutex<HashMap<String, u32>>;
 
 impl Deployer {
     /// Creates the job, unless an earlier attempt has. Returns its ID.
-    pub(super) async fn create_one_off(
+    pub(crate) async fn create_one_off(
         &self,
         author: &Author,
         request: &CreateOneOffRequest,
@@ -77,7 +77,7 @@ impl Deployer {
     }
 
     /// Lets the task run, unless it does already or was stopped.
-    pub(super) async fn start_one_off(
+    pub(crate) async fn start_one_off(
         &self,
         author: &Author,
         request: &StartOneOffRequest,
@@ -96,7 +96,7 @@ impl Deployer {
     }
 
     /// Renews the lease, and returns the task when it has changed, or after a short time.
-    pub(super) async fn wait_one_off(
+    pub(crate) async fn wait_one_off(
         &self,
         request: &WaitOneOffRequest,
     ) -> Result<Option<Task>, ControlError> {

@@ -12,5 +12,6 @@ mod outcomes;
 mod protection;
 mod random;
 mod steps;
-pub(crate) mod world;
 mod writers;
+
+use crate::testing as world;

@@ -20,7 +20,7 @@ use skep_store::{By, Tables};
 use skep_control::control::{errors::ControlError, network, service, validate};
 
 /// Returns the first thing that the managers would refuse.
-pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
+pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     for write in &plan.writes {
         let checked = match write {
             Write::CreateNetwork(spec) => network::new(String::new(), &Some(spec.clone()))
@@ -48,7 +48,7 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
 
 /// Refuses a plan whose names conflict with others on the proxy's network, and returns a warning
 /// for each conflict on another network.
-pub(super) fn names(tables: &Tables, plan: &Plan) -> Result<Vec<String>, Refused> {
+pub(crate) fn names(tables: &Tables, plan: &Plan) -> Result<Vec<String>, Refused> {
     let specs = plan.changes.services.iter().flat_map(|change| &change.new);
     let specs: Vec<_> = specs.map(|spec| plan.with_ids(tables, spec)).collect::<Result<_, _>>()?;
     let specs = Vec::from_iter(&specs);
@@ -58,7 +58,7 @@ pub(super) fn names(tables: &Tables, plan: &Plan) -> Result<Vec<String>, Refused
 
 /// Checks the networks and services that a plan creates or changes by the policy of the stack. The
 /// transactions that write the services do so again.
-pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
+pub(crate) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
     let mut specs = Vec::new();
     let credentials: HashMap<u32, &String> = (plan.credentials.iter())
         .flat_map(|entry| entry.services.iter().map(|index| (*index, &entry.registry_auth)))

@@ -23,7 +23,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Deployer, apply::Writer, revocation::check_not_cancelled, with_swarm};
+use crate::{Deployer, apply::Writer, revocation::check_not_cancelled, with_swarm};
 
 /// How often running deployments look at their services. It is cheaper than following each change
 /// of a task.

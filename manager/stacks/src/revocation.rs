@@ -15,7 +15,7 @@ use skep_proto::{
 use skep_resources::{deployment::key, users};
 use skep_store::{Tables, Tx};
 
-use super::apply::{Writer, apply_one, has_room};
+use crate::apply::{Writer, apply_one, has_room};
 
 /// What a revocation has removed, besides grants.
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ fn has_lost_rights(tables: &Tables, deployment: &Deployment, revoked: Revoked<'_
 }
 
 /// The rights by which this author submits the request; `None` for root.
-pub(super) fn submitter(
+pub(crate) fn submitter(
     tables: &Tables,
     author: &Author,
     request: &DeploymentRequest,
@@ -88,7 +88,7 @@ pub(super) fn submitter(
 }
 
 /// Fails if the author has lost the rights while the deployment was planned.
-pub(super) fn check_author(
+pub(crate) fn check_author(
     tx: &Tx,
     author: &Author,
     planned: &Deployment,
@@ -102,7 +102,7 @@ pub(super) fn check_author(
 
 /// Fails if the deployment was cancelled since its step was decided. The controller then decides
 /// again.
-pub(super) fn check_not_cancelled(tx: &Tx, stack: &str, number: u64) -> Result<(), ControlError> {
+pub(crate) fn check_not_cancelled(tx: &Tx, stack: &str, number: u64) -> Result<(), ControlError> {
     let found = skep_resources::get::<Deployment>(tx, &key(stack, number))?;
     if found.is_some_and(|deployment| deployment.state() == DeploymentState::Cancelled) {
         Err(ControlError::Unknown)

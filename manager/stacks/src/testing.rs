@@ -30,7 +30,7 @@ use skep_store::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::deployments::Deployer;
+use crate::Deployer;
 
 /// The images that workers treat specially. Any other runs until it is stopped.
 pub const EXITS: &str = "exits";

@@ -1,6 +1,6 @@
 //! Services that write to the same volume: renames, their rollbacks, and warnings.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use skep_deployer::references::container;
 use skep_objects::{
@@ -9,19 +9,16 @@ use skep_objects::{
     volumes::service_name,
 };
 use skep_proto::{
-    skep::{DeploymentRequest, PlanWritersRequest, workloads_server::Workloads as _},
+    skep::DeploymentRequest,
     swarmkit::{
         Mount, Node, ReplicatedService, Service, ServiceSpec, Task, TaskState, mount, node_status,
         service_spec::Mode,
     },
 };
-use skep_raft_group::testing::TestGroup;
 use skep_store::{StoreError, Tx};
 use tokio::time::{sleep, timeout};
-use tonic::Request;
 
 use super::{faults::run_for, world::*};
-use crate::workloads::WorkloadsService;
 
 fn mounting(name: &str, image: &str, source: &str, readonly: bool) -> Wanted {
     let volume = Mount {
@@ -281,30 +278,6 @@ async fn another_stack_is_warned_once_of_a_sticky_writer() {
     );
     world.succeed(&other("db:1")).await;
     assert_eq!(warnings(&world, other("db:2")).await, [""; 0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_single_service_is_warned_when_it_is_created_or_scaled_up() {
-    let world = World::new().await;
-    let stopped = writer("old", "db:1").with(|spec| scale(spec, 0));
-    world.succeed(&shop([sticky(writer("db", "db:1")), stopped])).await;
-    let group = Arc::new(TestGroup::of(&["manager"]));
-    let workloads = WorkloadsService::new(world.store.clone(), group, world.clock.clone());
-    for (wanted, of_file, count) in [
-        (writer("new", "db:1"), "", 1),
-        (writer("old", "db:1"), "", 1),
-        (writer("new", "db:1"), "db", 0),
-        (mounting("new", "db:1", "data", true), "", 0),
-        (sticky(writer("db", "db:2")), "", 0),
-    ] {
-        let request = PlanWritersRequest {
-            spec: wanted.0.spec,
-            services_of_file: vec![of_file.into()],
-            ..Default::default()
-        };
-        let found = workloads.plan_writers(Request::new(request)).await.unwrap().into_inner();
-        assert_eq!(found.warnings.len(), count, "{found:?}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ const HEADER: &str = "skep-changes-bin";
 const SUMMARY_BYTES_MAX: usize = 800;
 
 /// A response whose summary is `start`, and as many of the changes as fit.
-pub(crate) fn response<T>(message: T, start: &str, changes: Vec<String>) -> Response<T> {
+pub fn response<T>(message: T, start: &str, changes: Vec<String>) -> Response<T> {
     let mut text = start.to_owned();
     for (index, change) in changes.iter().enumerate() {
         if text.len() + change.len() > SUMMARY_BYTES_MAX {

@@ -1,12 +1,11 @@
 //! What a deployment changes, for the audit log.
 
+use skep_control::audit_summary;
 use skep_proto::skep::{ChangeAction, DeploymentPlan};
 use tonic::Response;
 
-use crate::audit_summary;
-
 /// The response to a submitted deployment: with the summary, and without the specs.
-pub(super) fn response(mut plan: DeploymentPlan) -> Response<DeploymentPlan> {
+pub(crate) fn response(mut plan: DeploymentPlan) -> Response<DeploymentPlan> {
     let changes = describe(&plan);
     for service in &mut plan.services {
         (service.old, service.new) = (None, None);

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use super::{Deployer, apply::Writer, audit, revocation, validate, with_swarm};
+use crate::{Deployer, apply::Writer, audit, revocation, validate, with_swarm};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
@@ -68,7 +68,7 @@ impl DeploymentsService {
 
 impl Deployer {
     /// Plans and validates a request. That can take seconds, for the digests of new secrets.
-    pub(super) async fn plan(
+    pub(crate) async fn plan(
         &self,
         author: Author,
         request: DeploymentRequest,
@@ -99,7 +99,7 @@ impl Deployer {
     }
 
     /// Queues a deployment.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         &self,
         author: Author,
         request: DeploymentRequest,
@@ -115,7 +115,7 @@ impl Deployer {
     }
 
     /// Cancels the unfinished deployments of a stack, and returns their numbers.
-    pub(super) async fn cancel(&self, stack: &str) -> Result<Vec<u64>, Status> {
+    pub(crate) async fn cancel(&self, stack: &str) -> Result<Vec<u64>, Status> {
         let _lock = self.stacks.lock(stack).await;
         let skep_deployer::Cancellation { numbers, writes } =
             skep_deployer::cancel(&self.store.view(), stack, self.now()).map_err(refused)?;

@@ -10,14 +10,14 @@ use tokio::sync::RwLock;
 
 /// The stacks that are in use.
 #[derive(Default)]
-pub(super) struct Stacks {
+pub(crate) struct Stacks {
     by_name: Mutex<HashMap<String, Weak<Stack>>>,
     /// Shared by the writers of single stacks.
     all: RwLock<()>,
 }
 
 #[derive(Default)]
-pub(super) struct Stack {
+pub(crate) struct Stack {
     writing: Arc<tokio::sync::Mutex<()>>,
     /// The number of the running deployment, if a later one would end it.
     pub replaceable: Mutex<Option<u64>>,

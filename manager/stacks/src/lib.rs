@@ -1,9 +1,11 @@
-//! Deployments of stacks on the leader. The crate `skep-deployer` decides; this module connects it
+//! Deployments of stacks on the leader. The crate `skep-deployer` decides; this crate connects it
 //! to the store.
 //!
 //! `service` takes requests, `validate` checks a whole plan by the rules of the Control service,
 //! `run` is the control loop, `apply` makes the writes, and `revocation` ends the deployments of
 //! users who lose their rights. `one_offs` has the jobs of `skep run`.
+
+#![forbid(unsafe_code)]
 
 mod apply;
 mod audit;
@@ -12,8 +14,10 @@ pub mod revocation;
 mod run;
 mod service;
 mod stacks;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod validate;
 
 use std::sync::Arc;

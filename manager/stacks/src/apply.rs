@@ -18,7 +18,7 @@ use skep_proto::{
 };
 use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
-use super::Deployer;
+use crate::Deployer;
 
 /// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an
 /// extension.
@@ -30,7 +30,7 @@ const WRITE_CHANGES_MAX: usize = 8;
 
 /// For whom writes are made; by default for the manager itself.
 #[derive(Default)]
-pub(super) struct Writer<'w> {
+pub(crate) struct Writer<'w> {
     pub stack: &'w str,
     pub author: Author,
     /// What must still hold in each transaction.
@@ -60,7 +60,7 @@ impl Writer<'_> {
 }
 
 /// A write that was not made. Those before it were, unless the store has refused their transaction.
-pub(super) struct Failed<'w> {
+pub(crate) struct Failed<'w> {
     pub write: &'w Write,
     pub error: ControlError,
 }
@@ -80,7 +80,7 @@ impl Failed<'_> {
 
 impl Deployer {
     /// Makes the writes in order, until one fails.
-    pub(super) async fn apply<'w>(
+    pub(crate) async fn apply<'w>(
         &self,
         mut writes: &'w [Write],
         writer: &Writer<'_>,
@@ -119,7 +119,7 @@ fn apply_some<'w>(
     Ok(writes.len())
 }
 
-pub(super) fn has_room(tx: &Tx, writes: &[Write]) -> bool {
+pub(crate) fn has_room(tx: &Tx, writes: &[Write]) -> bool {
     tx.changes() + writes.len() * WRITE_CHANGES_MAX <= BATCH_CHANGES_MAX
         && tx.bytes() + writes.iter().map(size).sum::<usize>() + OVERHEAD_BYTES
             <= PROPOSAL_BYTES_MAX
@@ -149,7 +149,7 @@ fn size(write: &Write) -> usize {
     }
 }
 
-pub(super) fn apply_one(
+pub(crate) fn apply_one(
     tx: &mut Tx,
     write: &Write,
     writer: &Writer<'_>,

@@ -7,7 +7,7 @@ use skep_proto::skep::{DependencyCondition, DeploymentRequest, DeploymentState, 
 use tokio::time::{Instant, sleep};
 
 use super::world::*;
-use crate::deployments::with_swarm;
+use crate::with_swarm;
 
 /// A database, its migration, and a web service. The versions swap two ports, rotate a secret and
 /// rename a service.

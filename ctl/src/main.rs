@@ -2,8 +2,8 @@
 //!
 //! This crate is the wiring: `commands` lists and dispatches all commands, `completion` answers
 //! Tab, and `dashboard` runs commands for the browser. The commands themselves are in the crates
-//! `skep-ctl-services`, `-swarm`, `-backup` and `-takeover`, which build on `skep-ctl-operations`
-//! and `skep-ctl-base`.
+//! `skep-ctl-services`, `-stacks`, `-swarm`, `-backup` and `-takeover`, which build on
+//! `skep-ctl-operations` and `skep-ctl-base`.
 //!
 //! Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take
 //! effect in time; 4 a diagnosis found problems; 10 a dry run of a stack found changes; 125 `exec`

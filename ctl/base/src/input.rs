@@ -161,6 +161,13 @@ pub fn pairs(given: &[String]) -> BTreeMap<String, String> {
     given.iter().map(pair).collect()
 }
 
+/// The environment of this process.
+pub fn variables() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
 /// A duration as the wire has it.
 pub fn wire_duration(duration: Duration) -> prost_types::Duration {
     prost_types::Duration {

@@ -1,5 +1,4 @@
-//! The commands of `skep` for workloads: services, stacks, tasks and their containers, secrets and
-//! configs.
+//! The commands of `skep` for services, tasks and their containers, secrets and configs.
 
 #![forbid(unsafe_code)]
 
@@ -11,11 +10,8 @@ pub mod certificate;
 pub mod config;
 pub mod container;
 mod payload;
-pub mod project;
-pub mod proxy;
 mod replace;
 pub mod secret;
 pub mod service;
-pub mod stack;
 pub mod stats;
 pub mod task;

@@ -8,7 +8,7 @@ mod import;
 mod order;
 mod remove;
 mod renew;
-pub(crate) mod report;
+pub mod report;
 mod show;
 mod tsig_key;
 
@@ -21,7 +21,7 @@ use skep_ctl_base::{
 };
 use skep_proto::skep::{ListCertificatesRequest, ListCertificatesResponse};
 
-pub(crate) use self::account::AccountOptions;
+pub use self::account::AccountOptions;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -53,7 +53,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     }
 }
 
-pub(crate) async fn list(
+pub async fn list(
     connection: &Connection,
     request: ListCertificatesRequest,
 ) -> Result<ListCertificatesResponse, Failure> {

@@ -1,11 +1,9 @@
 //! The services of the Compose project in the working directory, by their names in its file.
 
-use skep_ctl_base::{connect::Connection, errors::Failure, resolve::named};
+use skep_ctl_base::{connect::Connection, errors::Failure, input::variables, resolve::named};
 use skep_objects::labels;
 use skep_proto::swarmkit::Service;
 use skep_stack::{Search, Source, load_project, project_name};
-
-use crate::stack::files::variables;
 
 /// `None` also if there is no project.
 pub async fn service(connection: &Connection, key: &str) -> Result<Option<Service>, Failure> {

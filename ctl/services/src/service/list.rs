@@ -56,7 +56,7 @@ impl List {
     }
 
     /// Like [`List::run`], but only for the services with these labels.
-    pub(crate) async fn run_for(
+    pub async fn run_for(
         self,
         mut session: Session,
         labels: BTreeMap<String, String>,

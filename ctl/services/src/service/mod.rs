@@ -3,11 +3,11 @@
 //! `options` and `lists` turn a command line into a spec, and the crate `skep-ctl-operations`
 //! sends it to the managers and waits until the service has converged.
 
-pub(crate) mod canary;
+pub mod canary;
 mod create;
 mod explain;
 mod inspect;
-pub(crate) mod list;
+pub mod list;
 mod lists;
 mod logs;
 mod old_images;
@@ -16,15 +16,15 @@ mod parse;
 mod ports;
 mod pretty;
 mod rebalance;
-pub(crate) mod registry;
+pub mod registry;
 mod release;
-pub(crate) mod remove;
+pub mod remove;
 mod revisions;
 mod runs;
 #[cfg(test)]
 mod spellings;
 mod update;
-pub(crate) mod warnings;
+pub mod warnings;
 
 use clap::Subcommand;
 use skep_ctl_base::{connect::Connection, errors::Failure, resolve::resolve, session::Session};

@@ -10,10 +10,11 @@ use skep_deployer::content::listed;
 use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runtime};
 use skep_shapes::image::ImageReference;
 
-pub use self::{login::Credentials, lookup::Requester};
+pub use self::{
+    login::Credentials,
+    lookup::{Lookup, Pinned, Requester, look_up, look_up_volumes},
+};
 use skep_ctl_base::{connect::Connection, errors::Failure};
-
-pub(crate) use self::lookup::{Lookup, Pinned, look_up, look_up_volumes};
 
 /// The variable that turns lookups off, with the value `never`.
 const RESOLVE_VARIABLE: &str = "SKEP_RESOLVE_IMAGE";
@@ -141,7 +142,7 @@ impl NewImage {
 }
 
 /// Whether `running` is the image `name` with a digest added.
-pub(crate) fn is_pinned_from(running: &str, name: &str) -> bool {
+pub fn is_pinned_from(running: &str, name: &str) -> bool {
     let (Some(running), Some(name)) = (ImageReference::parse(running), ImageReference::parse(name))
     else {
         return false;
@@ -171,7 +172,7 @@ fn set_platforms(task: &mut TaskSpec, pinned: &Pinned) {
 }
 
 /// One warning for all images that have no digest because their lookup failed.
-pub(crate) fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
+pub fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
     let (mut missing, mut failures) = (Vec::new(), Vec::new());
     for (image, lookup) in lookups.iter().filter(|(image, _)| !image.contains('@')) {
         match lookup {

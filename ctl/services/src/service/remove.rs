@@ -11,10 +11,8 @@ use skep_ctl_operations::{dry_run::DryRun, task};
 use skep_objects::{containers::is_running, volumes::mounts};
 use skep_proto::{
     local_data::{is_local_data, local_data},
-    swarmkit::{Service, list_tasks_request::Filters},
+    swarmkit::{Mount, Service, list_tasks_request::Filters, mount::Type},
 };
-
-use crate::stack::left_data::is_anonymous;
 
 /// Remove services and stop their tasks
 ///
@@ -56,4 +54,9 @@ pub async fn preview(session: &mut Session, service: &Service) -> Result<(), Fai
         service.name(),
         String::from_iter(fates)
     )))
+}
+
+/// Whether the engine deletes the volume of this mount together with its container.
+pub fn is_anonymous(mount: &Mount) -> bool {
+    mount.r#type() == Type::Volume && mount.source.is_empty()
 }

@@ -154,7 +154,7 @@ pub fn print_new(service: &Service) {
 }
 
 /// Whether the leader lacks the gRPC service that was released with a setting.
-pub(crate) async fn leader_predates(connection: &Connection, since: Since) -> bool {
+pub async fn leader_predates(connection: &Connection, since: Since) -> bool {
     let error = match since {
         Since::Moves => {
             let probe = connection.request(ListMovesRequest::default());

@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use skep_ctl_base::input::variables;
 use skep_stack::{Search, Source};
-
-use crate::stack::files::variables;
 
 const HEADING: &str = "Project";
 

@@ -1,10 +1,11 @@
 //! The Compose files that a command is given.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
 use skep_ctl_base::{
     console::uploads,
     errors::{Failure, one_line},
+    input::variables,
 };
 use skep_proto::skep::ProjectFiles;
 use skep_stack::{Project, Source, load, load_uploaded};
@@ -103,13 +104,6 @@ pub fn check_prune(project: &Project, option: &str) -> Result<(), Failure> {
     Err(Failure::Invalid(one_line(&format!(
         "{option} with the unknown profile {profile} could remove the wrong services; correct or omit the profile"
     ))))
-}
-
-/// The environment of this process.
-pub fn variables() -> BTreeMap<String, String> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
 }
 
 /// Converts the error of a Compose file.

@@ -12,6 +12,10 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };
+use skep_ctl_services::service::registry::{
+    Lookup, Pinned, Requester, image_of, is_pinned_from, is_resolving_by_default, look_up,
+    look_up_volumes, warning,
+};
 use skep_deployer::{
     content::{listed, name},
     references::container,
@@ -29,13 +33,7 @@ use skep_proto::{
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Objects, Pull, common_platforms};
 
-use crate::{
-    service::registry::{
-        Lookup, Pinned, Requester, image_of, is_pinned_from, is_resolving_by_default, look_up,
-        look_up_volumes, warning,
-    },
-    stack::images::platforms,
-};
+use crate::stack::images::platforms;
 
 /// The values of `--pull`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -8,6 +8,7 @@ use skep_ctl_base::{
     session::Session,
     stored,
 };
+use skep_ctl_services::service::warnings::leader_predates;
 use skep_objects::{
     data_group::DataGroup,
     host_paths::{self, is_compose},
@@ -26,10 +27,7 @@ use skep_proto::{
 };
 use tonic::{Code, Request, Status};
 
-use crate::{
-    service::warnings::leader_predates,
-    stack::{deployments::Follower, list, steps::knows_projects},
-};
+use crate::stack::{deployments::Follower, list, steps::knows_projects};
 
 /// The leader asks nodes, and a node that hangs takes this long to be given up.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2 * 60);

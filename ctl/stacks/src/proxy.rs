@@ -13,6 +13,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::dry_run::DryRun;
+use skep_ctl_services::certificate::{self, AccountOptions};
 use skep_input::{InvalidValue, duration::duration};
 use skep_objects::{
     https::{PROXY_FOLDER, router_names},
@@ -22,10 +23,7 @@ use skep_objects::{
 };
 use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol, task_spec::Runtime};
 
-use crate::{
-    certificate::AccountOptions,
-    stack::{Deploy, RolloutOptions},
-};
+use crate::stack::{Deploy, RolloutOptions};
 
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
 const ON_MANAGERS: &str = "node.role==manager";
@@ -159,14 +157,14 @@ impl Enable {
         std::fs::write(&file, self.stack.file(spec.as_ref()))?;
         Deploy::of_file(file, STACK, self.rollout).run(session).await?;
         if !is_dry_run {
-            crate::certificate::report::of_routes(&connection).await;
+            certificate::report::of_routes(&connection).await;
         }
         Ok(())
     }
 }
 
 async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
-    if crate::certificate::list(connection, Default::default()).await?.account.is_none() {
+    if certificate::list(connection, Default::default()).await?.account.is_none() {
         eprintln!("Warning: without --email, the proxy serves only certificates that you import");
     }
     Ok(())

@@ -5,6 +5,7 @@ use skep_ctl_base::{
     name_arg::NameArg,
     session::Session,
 };
+use skep_ctl_services::service::registry::is_resolving_by_default;
 use skep_objects::warnings::of_spec;
 use skep_proto::skep::{
     DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
@@ -18,7 +19,6 @@ use super::{
     follow::RolloutOptions,
     images::{self, ResolveImage},
 };
-use crate::service::registry::is_resolving_by_default;
 
 /// Create or update a stack from a Compose file
 ///

@@ -13,6 +13,7 @@ use skep_ctl_operations::{
     directory::directory,
     plan,
 };
+use skep_ctl_services::service::registry::image_of;
 use skep_deployer::{
     content::listed,
     payload::Kind,
@@ -30,7 +31,6 @@ use skep_shapes as shapes;
 use tonic::Code;
 
 use super::{deployments, list::services, private_values::Written};
-use crate::service::registry::image_of;
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;

@@ -13,11 +13,10 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::task;
+use skep_ctl_services::service;
 use skep_deployer::names::STACK_LABEL;
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
-
-use crate::service;
 
 const COLUMNS: &[Column] = &[column("Name", "NAME"), column("Services", "SERVICES")];
 

@@ -16,6 +16,7 @@ use skep_ctl_operations::{
     dry_run::DryRun,
     wait::{Display, WaitOptions, print_last_lines},
 };
+use skep_ctl_services::certificate;
 use skep_deployer::{
     content::listed,
     convergence::{Progress, SlotProgress},
@@ -95,10 +96,9 @@ impl RolloutOptions {
         if !self.wait.is_detached() {
             silent_nodes::warn(&session.connection, &request.stack).await;
         }
-        crate::certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
+        certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
         let specs = plan.services.iter().filter_map(|one| one.old.as_ref().zip(one.new.as_ref()));
-        crate::certificate::report::confirm_restriction(&session.connection, specs, &self.wait)
-            .await
+        certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
     }
 
     pub(crate) fn is_quiet(&self) -> bool {

@@ -11,6 +11,7 @@ use skep_ctl_operations::{
     dry_run::DryRun,
     wait::{Operation, WaitOptions},
 };
+use skep_ctl_services::service::canary::{abort, preview, promote};
 use skep_deployer::history::{History, Record};
 use skep_proto::{
     skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
@@ -18,7 +19,6 @@ use skep_proto::{
 };
 
 use super::{deployments, fallback, follow::follow, list, show};
-use crate::service::canary::{abort, preview, promote};
 
 /// Promote the canaries of all services of a stack, or none if any has not passed
 #[derive(Debug, clap::Args)]

@@ -9,6 +9,7 @@ use skep_ctl_base::{
     objects::{Selection, Stored as _},
     session::Session,
 };
+use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
 use skep_objects::proxy;
 use skep_proto::{
@@ -24,16 +25,13 @@ use super::{
     seed::seed,
     volumes,
 };
-use crate::{
-    service::registry::Requester,
-    stack::{
-        RolloutOptions,
-        builds::ProjectBuilds,
-        deploy, deployments,
-        files::{check_prune, invalid, kept_files, warn_of_files},
-        images::{add_credentials, check_login},
-        list::services,
-    },
+use crate::stack::{
+    RolloutOptions,
+    builds::ProjectBuilds,
+    deploy, deployments,
+    files::{check_prune, invalid, kept_files, warn_of_files},
+    images::{add_credentials, check_login},
+    list::services,
 };
 
 const HEADING: &str = "Translation";

@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use clap::ValueEnum;
 use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_ctl_services::service::registry::{
+    Credentials, Requester, image_of, is_resolving_by_default, resolve_images,
+};
 use skep_deployer::{content::name, names::IMAGE_LABEL, references::container};
 use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_stack::Objects;
 
 use super::list::services;
-use crate::service::registry::{
-    Credentials, Requester, image_of, is_resolving_by_default, resolve_images,
-};
 
 /// When a registry is asked for the digest of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

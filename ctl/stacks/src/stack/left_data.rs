@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
+use skep_ctl_services::service::remove::is_anonymous;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     labels,
@@ -30,11 +31,6 @@ pub async fn warn(connection: &Connection, stack: &str, services: &[Service]) {
     for sentence in sentences(stack, services, &listed) {
         eprintln!("Warning: {}", one_line(&sentence));
     }
-}
-
-/// Whether the engine deletes the volume of this mount together with its container.
-pub fn is_anonymous(mount: &Mount) -> bool {
-    mount.r#type() == Type::Volume && mount.source.is_empty()
 }
 
 fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<String> {

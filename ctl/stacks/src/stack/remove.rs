@@ -109,7 +109,7 @@ impl Removal {
             warn_of_other_users(connection, &services, &objects).await?;
             for service in &services {
                 if self.names_left_data {
-                    crate::service::remove::preview(session, service).await?;
+                    skep_ctl_services::service::remove::preview(session, service).await?;
                 } else {
                     session
                         .output

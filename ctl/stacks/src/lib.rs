@@ -1,0 +1,11 @@
+//! The commands of `skep` that deploy Compose files: `stack`, `up`, `down` and `proxy`.
+
+#![forbid(unsafe_code)]
+
+// Replaces `eprint!` and `eprintln!`, so that the dashboard can capture a command's messages.
+#[macro_use]
+extern crate skep_ctl_base;
+
+pub mod project;
+pub mod proxy;
+pub mod stack;

@@ -8,4 +8,5 @@ extern crate skep_ctl_base;
 
 pub mod project;
 pub mod proxy;
+mod sequence;
 pub mod stack;

@@ -23,7 +23,10 @@ use skep_objects::{
 };
 use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol, task_spec::Runtime};
 
-use crate::stack::{Deploy, RolloutOptions};
+use crate::{
+    sequence::Sequence,
+    stack::{RolloutOptions, StackOptions, files::Files},
+};
 
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
 const ON_MANAGERS: &str = "node.role==manager";
@@ -134,7 +137,7 @@ impl Config {
 }
 
 impl Enable {
-    async fn run(self, session: Session) -> Result<(), Failure> {
+    async fn run(self, mut session: Session) -> Result<(), Failure> {
         let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
         let current = named::<Service>(&connection, SERVICE).await?;
         match &current {
@@ -155,7 +158,8 @@ impl Enable {
         let file = folder.path().join("proxy.yaml");
         let spec = current.and_then(|current| current.spec);
         std::fs::write(&file, self.stack.file(spec.as_ref()))?;
-        Deploy::of_file(file, STACK, self.rollout).run(session).await?;
+        let input = StackOptions::of_edit(STACK, Files::only(file)).load()?;
+        Sequence::new(self.rollout).run(&mut session, input).await?;
         if !is_dry_run {
             certificate::report::of_routes(&connection).await;
         }

@@ -3,14 +3,14 @@
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
 //! result like any other stack.
 
-mod anonymous;
+pub(crate) mod anonymous;
 mod down;
 mod files;
 mod images;
-mod seed;
+pub(crate) mod seed;
 mod up;
-mod volumes;
+pub(crate) mod volumes;
 
 pub use down::Down;
-pub(crate) use up::Login;
+pub(crate) use up::ComposeOptions;
 pub use up::Up;

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use skep_ctl_base::{
     connect::Connection,
-    console::is_captured,
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
     session::Session,
@@ -12,26 +11,22 @@ use skep_ctl_base::{
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
 use skep_objects::proxy;
-use skep_proto::{
-    skep::{DeploymentRequest, deployment_request::Source},
-    swarmkit::{Network, ServiceSpec},
-};
+use skep_proto::swarmkit::{Network, ServiceSpec};
 use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable, load_project};
 
 use super::{
-    anonymous,
     files::ProjectOptions,
     images::{Images, PullPolicy},
-    seed::seed,
     volumes,
 };
-use crate::stack::{
-    RolloutOptions,
-    builds::ProjectBuilds,
-    deploy, deployments,
-    files::{check_prune, invalid, kept_files, warn_of_files},
-    images::{add_credentials, check_login},
-    list::services,
+use crate::{
+    sequence::{Input, Login, Sequence},
+    stack::{
+        RolloutOptions,
+        builds::ProjectBuilds,
+        files::{check_prune, invalid, warn_of_files},
+        list::services,
+    },
 };
 
 const HEADING: &str = "Translation";
@@ -75,122 +70,74 @@ pub struct Up {
     rollout: RolloutOptions,
 }
 
-/// Whether the logins of registries are sent to the engines.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Login {
-    None,
-    /// Public images need no login, so a broken credential helper must not stop them.
-    IfReadable,
-    Required,
+impl Up {
+    /// Deploys the project, or shows what would change.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let Up { project, seed, convert, pull, remove_orphans: prune, rollout, .. } = self;
+        // A usage error comes before those of the files.
+        let options =
+            ComposeOptions { project, seed, pull, ..ComposeOptions::ignoring(&self.ignore)? };
+        let project = load_project(&options.project.search()).map_err(invalid)?;
+        Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
+            .run(&mut session, Input::Compose(Box::new(project), options))
+            .await
+    }
 }
 
-impl Up {
-    /// The options for a project that is loaded already, and has its built images.
-    pub(crate) fn of_edit(
-        ignore: Vec<String>,
-        remove_orphans: bool,
-        rollout: RolloutOptions,
-    ) -> Up {
-        Up {
-            project: ProjectOptions::default(),
-            ignore,
-            seed: Vec::new(),
-            convert: false,
-            no_build: true,
-            build: false,
-            pull: None,
-            remove_orphans,
-            rollout,
-        }
+/// The options and steps for files with the meaning of `docker compose`.
+#[derive(Default)]
+pub struct ComposeOptions {
+    project: ProjectOptions,
+    pub ignored: Vec<String>,
+    seed: Vec<PathBuf>,
+    pull: Option<PullPolicy>,
+}
+
+impl ComposeOptions {
+    /// Checks the fields of `--ignore`. Each may be written with its path, as the manual has it.
+    pub fn ignoring(fields: &[String]) -> Result<ComposeOptions, Failure> {
+        let name = |field: &String| match field.trim().rsplit('.').next() {
+            Some(name) if is_ignorable(name) => Ok(name.to_owned()),
+            _ => Err(Failure::Usage(one_line(&format!(
+                "--ignore {field}: no such field is refused; 'skep up --dry-run' names those that are"
+            )))),
+        };
+        let ignored = fields.iter().map(name).collect::<Result<_, _>>()?;
+        Ok(ComposeOptions { ignored, ..ComposeOptions::default() })
     }
 
-    /// Deploys the project, or shows what would change.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
-        // A usage error comes before those of the files.
-        self.ignored()?;
-        let project = load_project(&self.project.search()).map_err(invalid)?;
-        self.deploy(session, project, Login::IfReadable).await
-    }
-
-    pub(crate) async fn deploy(
-        self,
-        mut session: Session,
-        mut project: ComposeProject,
-        login: Login,
-    ) -> Result<(), Failure> {
-        let ignored = self.ignored()?;
+    /// Checks the files, and reads what their translation must know about the swarm.
+    pub async fn check(
+        &self,
+        sequence: &Sequence,
+        session: &mut Session,
+        project: &ComposeProject,
+    ) -> Result<Context, Failure> {
         warn_of_files(project.files());
-        let stack = &project.name().to_owned();
-        let running = running(&session.connection, stack).await?;
-        if self.remove_orphans {
-            check_orphans(&project, &running)?;
+        let running = running(&session.connection, project.name()).await?;
+        if sequence.prune {
+            check_orphans(project, &running)?;
         }
-        let mut context = Context {
-            ignored,
+        Ok(Context {
+            ignored: self.ignored.clone(),
             seeded: self.seed.clone(),
-            volumes: volumes::existing(&mut session, stack).await?,
+            volumes: volumes::existing(session, project.name()).await?,
             running,
             image_volumes: BTreeMap::new(),
             has_proxy: has_proxy(&session.connection).await?,
-        };
-        self.build(&session.connection, &mut project, &context).await?;
-
-        let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
-        let nobody = Requester::User { local_registries: Vec::new() };
-        images.requester = Requester::of(&session.connection).await?.unwrap_or(nobody);
-        context.image_volumes = images.look_up(&context).await;
-        context.image_volumes.extend(images.volumes_in_swarm(&session.connection).await?);
-        let Translation { mut objects, changes, warnings, empty_paths } =
-            translate(&project, &context)?;
-        warnings.iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
-        images.pin(&mut objects, &context).await;
-        if login == Login::Required {
-            add_credentials(&mut objects)?;
-            if is_captured() {
-                check_login(&mut objects)?;
-            }
-        } else if login == Login::IfReadable
-            && let Err(failure) = add_credentials(&mut objects)
-        {
-            eprintln!("Warning: no registry login is sent: {failure}");
-        }
-
-        let seeds = std::mem::take(&mut objects.seeds);
-        let file = deploy::file(objects);
-        let request = DeploymentRequest {
-            stack: stack.to_owned(),
-            source: Some(Source::File(file.clone())),
-            prune: self.remove_orphans,
-            converts: self.convert,
-            files: Some(kept_files(project.files(), context.ignored.clone())),
-            reused: project.files().reused_payloads(),
-            progress_deadline: None,
-        };
-        if self.rollout.is_dry_run() {
-            changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;
-            if !changes.is_empty() {
-                session.output.line("")?;
-            }
-        }
-        volumes::check_unused(&mut session, stack, &file, empty_paths).await?;
-        anonymous::check(&session.connection, &request).await?;
-        if !self.rollout.is_dry_run() && !seeds.is_empty() {
-            // A project that is refused must leave no volume behind.
-            deployments::plan(&session.connection, &request).await?;
-            seed(&mut session, stack, &seeds, &file).await?;
-        }
-        self.rollout.run(&mut session, request).await
+        })
     }
 
     /// Gives the services with `build` their images.
-    async fn build(
+    pub async fn build(
         &self,
+        sequence: &Sequence,
         connection: &Connection,
         project: &mut ComposeProject,
         context: &Context,
     ) -> Result<(), Failure> {
         let builds = ProjectBuilds::of(project.files(), project.name())?;
-        if self.no_build || builds.is_empty() {
+        if !sequence.build || builds.is_empty() {
             builds.without_named_images().use_last_images(project.files_mut());
             return Ok(());
         }
@@ -201,18 +148,27 @@ impl Up {
         let (files, folder) = project.paths();
         let (files, folder) = (files.to_vec(), Some(folder.to_owned()));
         let source = skep_stack::Source { files, folder, ..self.project.search().source };
-        builds.run(connection, project.files_mut(), &source, &self.rollout).await
+        builds.run(connection, project.files_mut(), &source, &sequence.rollout).await
     }
 
-    /// A field may be written with its path, as the manual has it.
-    fn ignored(&self) -> Result<Vec<String>, Failure> {
-        let name = |field: &String| match field.trim().rsplit('.').next() {
-            Some(name) if is_ignorable(name) => Ok(name.to_owned()),
-            _ => Err(Failure::Usage(one_line(&format!(
-                "--ignore {field}: no such field is refused; 'skep up --dry-run' names those that are"
-            )))),
-        };
-        self.ignore.iter().map(name).collect()
+    /// Makes the objects, prints the warnings, and pins the images.
+    pub async fn translate(
+        &self,
+        connection: &Connection,
+        project: &ComposeProject,
+        mut context: Context,
+    ) -> Result<Translation, Failure> {
+        let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
+        let nobody = Requester::User { local_registries: Vec::new() };
+        images.requester = Requester::of(connection).await?.unwrap_or(nobody);
+        context.image_volumes = images.look_up(&context).await;
+        context.image_volumes.extend(images.volumes_in_swarm(connection).await?);
+        let mut translation = translate(project, &context)?;
+        for note in &translation.warnings {
+            eprintln!("Warning: {}", one_line(&note.to_string()));
+        }
+        images.pin(&mut translation.objects, &context).await;
+        Ok(translation)
     }
 }
 

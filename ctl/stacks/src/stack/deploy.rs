@@ -1,24 +1,22 @@
 //! `skep stack deploy`.
 
 use skep_ctl_base::{
+    connect::Connection,
     errors::{Failure, one_line},
     name_arg::NameArg,
     session::Session,
 };
 use skep_ctl_services::service::registry::is_resolving_by_default;
 use skep_objects::warnings::of_spec;
-use skep_proto::skep::{
-    DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
-    deployment_request::Source,
-};
-use skep_stack::{Condition, Dependency, Objects, Project};
+use skep_stack::{Project, Translation};
 
 use super::{
     builds::ProjectBuilds,
-    files::{Files, check_prune, invalid, kept_files},
+    files::{Files, check_prune, invalid},
     follow::RolloutOptions,
-    images::{self, ResolveImage},
+    images::ResolveImage,
 };
+use crate::sequence::{Input, Login, Sequence};
 
 /// Create or update a stack from a Compose file
 ///
@@ -55,120 +53,79 @@ pub struct Deploy {
 }
 
 impl Deploy {
-    pub(crate) fn of_file(
-        file: std::path::PathBuf,
-        stack: &str,
-        rollout: RolloutOptions,
-    ) -> Deploy {
-        Deploy { files: Files::only(file), ..Deploy::of_edit(stack, false, false, rollout) }
-    }
-
-    /// The options for a project that is loaded already.
-    pub(super) fn of_edit(
-        stack: &str,
-        prune: bool,
-        with_registry_auth: bool,
-        rollout: RolloutOptions,
-    ) -> Deploy {
-        Deploy {
-            files: Files::default(),
-            prune,
-            convert: false,
-            build: false,
-            // A new digest would restart services unasked.
-            resolve_image: is_resolving_by_default().then_some(ResolveImage::Changed),
-            with_registry_auth,
-            rollout,
-            stack: Some(stack.to_owned()),
-        }
-    }
-
     /// Deploys the stack, or shows what would change.
-    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
-        let project = self.files.load()?;
-        self.deploy(session, project).await
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let Deploy { files, prune, convert, build, resolve_image, rollout, stack, .. } = self;
+        let login = if self.with_registry_auth { Login::Required } else { Login::None };
+        let input = StackOptions { stack, files, resolve_image }.load()?;
+        Sequence { prune, convert, build, login, rollout }.run(&mut session, input).await
+    }
+}
+
+/// The options and steps for files with the meaning of `docker stack deploy`.
+pub struct StackOptions {
+    stack: Option<String>,
+    files: Files,
+    pub resolve_image: Option<ResolveImage>,
+}
+
+impl StackOptions {
+    /// Looks up only changed images, because a new digest would restart services unasked.
+    pub fn of_edit(stack: &str, files: Files) -> StackOptions {
+        let resolve_image = is_resolving_by_default().then_some(ResolveImage::Changed);
+        StackOptions { stack: Some(stack.to_owned()), files, resolve_image }
     }
 
-    pub(super) async fn deploy(
-        self,
-        mut session: Session,
-        mut project: Project,
-    ) -> Result<(), Failure> {
-        let (is_strict, source) = (self.files.strict, self.files.source());
-        if !self.build {
-            self.files.check_notes(&project)?;
+    pub fn load(self) -> Result<Input, Failure> {
+        Ok(Input::Stack(Box::new(self.files.load()?), self))
+    }
+
+    /// Checks the files, and returns the name of the stack.
+    pub fn check(&self, sequence: &Sequence, project: &Project) -> Result<String, Failure> {
+        if !sequence.build {
+            self.files.check_notes(project)?;
         }
-        if self.prune {
-            check_prune(&project, "--prune")?;
+        if sequence.prune {
+            check_prune(project, "--prune")?;
         }
         for note in project.relative_binds() {
             eprintln!("Warning: {}", one_line(&note.to_string()));
         }
-        let stack = self.stack.clone().or(project.name().map(str::to_owned)).ok_or_else(|| {
+        self.stack.clone().or(project.name().map(str::to_owned)).ok_or_else(|| {
             let text =
                 "name the stack: 'skep stack deploy -c FILE NAME', or 'name: NAME' in the file";
             Failure::Usage(text.into())
-        })?;
-        if self.build {
-            // A mistake in the file is found before a long build.
-            let (builds, mut checked) = (ProjectBuilds::of(&project, &stack)?, project.clone());
-            builds.use_last_images(&mut checked);
-            self.files.check_notes(&checked)?;
-            checked.objects(&stack).map_err(invalid)?;
-            builds.run(&session.connection, &mut project, &source, &self.rollout).await?;
-        }
-        let mut objects = project.objects(&stack).map_err(invalid)?;
-        let mut warnings = objects
-            .services
-            .iter()
-            .flat_map(|service| of_spec(&service.spec))
-            .filter(|_| is_strict);
-        if let Some(warning) = warnings.next() {
-            return Err(Failure::Invalid(format!(
-                "{} (a warning is an error with --strict)",
-                one_line(&warning)
-            )));
-        }
-        if self.with_registry_auth {
-            images::add_credentials(&mut objects)?;
-        }
-        images::resolve(&session.connection, &stack, self.resolve_image, &mut objects).await?;
-        if self.with_registry_auth && skep_ctl_base::console::is_captured() {
-            images::check_login(&mut objects)?;
-        }
-        let source = Some(Source::File(file(objects)));
-        let request = DeploymentRequest {
-            stack,
-            source,
-            prune: self.prune,
-            progress_deadline: None,
-            converts: self.convert,
-            files: Some(kept_files(&project, Vec::new())),
-            reused: project.reused_payloads(),
-        };
-        self.rollout.run(&mut session, request).await
+        })
     }
-}
 
-/// The objects as a request has them.
-pub fn file(objects: Objects) -> StackFile {
-    let Objects { networks, secrets, configs, services, .. } = objects;
-    let service = |service: skep_stack::Service| StackService {
-        after: service.after.into_iter().map(dependency).collect(),
-        spec: Some(service.spec),
-    };
-    StackFile { networks, services: services.into_iter().map(service).collect(), secrets, configs }
-}
+    /// Gives the services with `build` their images, if asked.
+    pub async fn build(
+        &self,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &mut Project,
+        stack: &str,
+    ) -> Result<(), Failure> {
+        if !sequence.build {
+            return Ok(());
+        }
+        let builds = ProjectBuilds::of(project, stack)?;
+        // A mistake in the file is found before a long build.
+        let mut checked = project.clone();
+        builds.use_last_images(&mut checked);
+        self.files.check_notes(&checked)?;
+        checked.objects(stack).map_err(invalid)?;
+        builds.run(connection, project, &self.files.source(), &sequence.rollout).await
+    }
 
-fn dependency(dependency: Dependency) -> ServiceDependency {
-    let condition = match dependency.condition {
-        Condition::Started => DependencyCondition::Started,
-        Condition::Healthy => DependencyCondition::Healthy,
-        Condition::Completed => DependencyCondition::Completed,
-    };
-    ServiceDependency {
-        service: dependency.service,
-        condition: condition.into(),
-        optional: !dependency.required,
+    /// Makes the objects exactly as the files have them.
+    pub fn translate(&self, project: &Project, stack: &str) -> Result<Translation, Failure> {
+        let objects = project.objects(stack).map_err(invalid)?;
+        let specs = objects.services.iter().map(|service| &service.spec);
+        if let Some(warning) = specs.flat_map(of_spec).find(|_| self.files.strict) {
+            let text = format!("{} (a warning is an error with --strict)", one_line(&warning));
+            return Err(Failure::Invalid(text));
+        }
+        Ok(Translation { objects, changes: vec![], warnings: vec![], empty_paths: vec![] })
     }
 }

@@ -39,7 +39,7 @@ pub struct Files {
 }
 
 impl Files {
-    pub(super) fn only(file: PathBuf) -> Files {
+    pub(crate) fn only(file: PathBuf) -> Files {
         Files { files: vec![file], ..Files::default() }
     }
 

@@ -8,7 +8,7 @@
 pub(crate) mod builds;
 mod canary;
 mod config;
-pub(crate) mod deploy;
+mod deploy;
 pub(crate) mod deployments;
 mod fallback;
 pub(crate) mod files;
@@ -16,7 +16,7 @@ mod follow;
 mod history;
 pub(crate) mod images;
 mod kept;
-pub(crate) mod left_data;
+mod left_data;
 pub(crate) mod list;
 mod policy;
 mod private_values;
@@ -30,7 +30,7 @@ pub(crate) mod steps;
 
 use clap::Subcommand;
 
-pub(crate) use deploy::Deploy;
+pub(crate) use deploy::StackOptions;
 pub(crate) use follow::RolloutOptions;
 pub use list::services_by_stack;
 

@@ -6,8 +6,11 @@ use skep_ctl_base::{
 };
 use skep_stack::{Edit, Edited};
 
-use super::{Deploy, RolloutOptions, builds::ProjectBuilds, files::invalid, kept::Kept};
-use crate::project::{Login, Up};
+use super::{RolloutOptions, StackOptions, builds::ProjectBuilds, files::invalid, kept::Kept};
+use crate::{
+    project::ComposeOptions,
+    sequence::{Input, Login, Sequence},
+};
 
 /// Deploy the files of 'skep stack files' again, with your changes
 ///
@@ -45,7 +48,7 @@ const HEADING: &str = "Files";
 
 impl Redeploy {
     /// Deploys the stack with the meaning that the files had, or shows what would change.
-    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Redeploy { deployment, files, env_file, prune, with_registry_auth, rollout, stack } =
             self;
         let read = |path: &str| input::payload(path).map(|data| Bytes::copy_from_slice(&data));
@@ -58,17 +61,17 @@ impl Redeploy {
         let (images, ignored) =
             (kept.files.built_images.clone(), kept.files.ignored_fields.clone());
         let edit = Edit { deployment: kept.number, kept: kept.files, files, variables };
-        match edit.load(&stack).map_err(invalid)? {
+        let input = match edit.load(&stack).map_err(invalid)? {
             Edited::Stack(mut project) => {
                 ProjectBuilds::of(&project, &stack)?.use_images(&mut project, images);
-                let deploy = Deploy::of_edit(&stack, prune, sends_login, rollout);
-                deploy.deploy(session, *project).await
+                Input::Stack(project, StackOptions::of_edit(&stack, Default::default()))
             }
             Edited::Compose(mut project) => {
                 ProjectBuilds::of(project.files(), &stack)?.use_images(project.files_mut(), images);
-                let login = if sends_login { Login::Required } else { Login::None };
-                Up::of_edit(ignored, prune, rollout).deploy(session, *project, login).await
+                Input::Compose(project, ComposeOptions::ignoring(&ignored)?)
             }
-        }
+        };
+        let login = if sends_login { Login::Required } else { Login::None };
+        Sequence { prune, login, ..Sequence::new(rollout) }.run(&mut session, input).await
     }
 }

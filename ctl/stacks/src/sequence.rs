@@ -1,0 +1,138 @@
+//! The steps of `skep up`, `stack deploy` and `stack redeploy`, after they have loaded their files.
+//!
+//! 1. Check the files, and print their warnings.
+//! 2. Build the images, if asked, and send them to the managers.
+//! 3. Make the objects. The translation of a Compose project also pins its images.
+//! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
+//! 5. For a Compose project, refuse what would lose data, and fill the new volumes.
+//! 6. Submit the request and follow the rollout, or show the plan of a dry run.
+
+use skep_ctl_base::{
+    console::is_captured,
+    errors::{Failure, one_line},
+    session::Session,
+};
+use skep_proto::skep::{
+    DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
+    deployment_request::Source,
+};
+use skep_stack::{ComposeProject, Condition, Dependency, Objects, Project, Translation};
+
+use crate::{
+    project::{ComposeOptions, anonymous, seed::seed, volumes},
+    stack::{RolloutOptions, StackOptions, deployments, files::kept_files, images},
+};
+
+/// Loaded files, with the options for their meaning.
+pub enum Input {
+    Stack(Box<Project>, StackOptions),
+    Compose(Box<ComposeProject>, ComposeOptions),
+}
+
+/// Whether the logins of registries are sent to the engines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Login {
+    None,
+    /// Public images need no login, so a broken credential helper must not stop them.
+    IfReadable,
+    Required,
+}
+
+/// The options that both meanings have.
+pub struct Sequence {
+    pub prune: bool,
+    pub convert: bool,
+    pub build: bool,
+    pub login: Login,
+    pub rollout: RolloutOptions,
+}
+
+impl Sequence {
+    /// A sequence with all options turned off.
+    pub fn new(rollout: RolloutOptions) -> Sequence {
+        Sequence { prune: false, convert: false, build: false, login: Login::None, rollout }
+    }
+
+    /// Deploys the files, or shows what would change.
+    pub async fn run(self, session: &mut Session, mut input: Input) -> Result<(), Failure> {
+        let (stack, Translation { mut objects, changes, empty_paths, .. }) = match &mut input {
+            Input::Stack(project, options) => {
+                let stack = options.check(&self, project)?;
+                options.build(&self, &session.connection, project, &stack).await?;
+                let translation = options.translate(project, &stack)?;
+                (stack, translation)
+            }
+            Input::Compose(project, options) => {
+                let context = options.check(&self, session, project).await?;
+                options.build(&self, &session.connection, project, &context).await?;
+                let translation = options.translate(&session.connection, project, context).await?;
+                (project.name().to_owned(), translation)
+            }
+        };
+
+        match self.login {
+            Login::None => {}
+            Login::IfReadable => images::add_credentials(&mut objects)
+                .unwrap_or_else(|why| eprintln!("Warning: no registry login is sent: {why}")),
+            Login::Required => images::add_credentials(&mut objects)?,
+        }
+        if let Input::Stack(_, StackOptions { resolve_image, .. }) = input {
+            images::resolve(&session.connection, &stack, resolve_image, &mut objects).await?;
+        }
+        if self.login == Login::Required && is_captured() {
+            images::check_login(&mut objects)?;
+        }
+
+        let (files, ignored) = match &input {
+            Input::Stack(project, _) => (&**project, Vec::new()),
+            Input::Compose(project, options) => (project.files(), options.ignored.clone()),
+        };
+        let seeds = std::mem::take(&mut objects.seeds);
+        let request = DeploymentRequest {
+            stack: stack.clone(),
+            source: Some(Source::File(file(objects))),
+            prune: self.prune,
+            converts: self.convert,
+            files: Some(kept_files(files, ignored)),
+            reused: files.reused_payloads(),
+            progress_deadline: None,
+        };
+        if self.rollout.is_dry_run() && !changes.is_empty() {
+            changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;
+            session.output.line("")?;
+        }
+        if let (Input::Compose(..), Some(Source::File(file))) = (&input, &request.source) {
+            volumes::check_unused(session, &stack, file, empty_paths).await?;
+            anonymous::check(&session.connection, &request).await?;
+            if !self.rollout.is_dry_run() && !seeds.is_empty() {
+                // A project that is refused must leave no volume behind.
+                deployments::plan(&session.connection, &request).await?;
+                seed(session, &stack, &seeds, file).await?;
+            }
+        }
+        self.rollout.run(session, request).await
+    }
+}
+
+/// The objects as a request has them.
+fn file(objects: Objects) -> StackFile {
+    let Objects { networks, secrets, configs, services, .. } = objects;
+    let service = |service: skep_stack::Service| StackService {
+        after: service.after.into_iter().map(dependency).collect(),
+        spec: Some(service.spec),
+    };
+    StackFile { networks, services: services.into_iter().map(service).collect(), secrets, configs }
+}
+
+fn dependency(dependency: Dependency) -> ServiceDependency {
+    let condition = match dependency.condition {
+        Condition::Started => DependencyCondition::Started,
+        Condition::Healthy => DependencyCondition::Healthy,
+        Condition::Completed => DependencyCondition::Completed,
+    };
+    ServiceDependency {
+        service: dependency.service,
+        condition: condition.into(),
+        optional: !dependency.required,
+    }
+}

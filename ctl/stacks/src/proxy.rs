@@ -138,7 +138,8 @@ impl Config {
 
 impl Enable {
     async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
+        let connection = session.connection.clone();
+        let is_dry_run = self.rollout.is_dry_run();
         let current = named::<Service>(&connection, SERVICE).await?;
         match &current {
             Some(current) if !self.force && !is_dry_run && has_additions(current) => {

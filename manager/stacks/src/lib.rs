@@ -1,9 +1,11 @@
 //! Deployments of stacks on the leader. The crate `skep-deployer` decides; this crate connects it
 //! to the store.
 //!
-//! `service` takes requests, `validate` checks a whole plan by the rules of the Control service,
-//! `run` is the control loop, `apply` makes the writes, and `revocation` ends the deployments of
-//! users who lose their rights. `one_offs` has the jobs of `skep run`.
+//! 1. `service` plans a request, has `validate` check the whole plan, and stores it as queued.
+//! 2. `run` has a controller for each stack, which takes its deployments in turn, step by step.
+//! 3. `apply` makes the writes of each step. A new leader continues from what is stored.
+//!
+//! `revocation` ends the deployments of users who lose their rights. `one_offs` serves `skep run`.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,8 @@
 //! The jobs of `skep run`, and their leases.
 //!
+//! 1. The client creates the job, waits until its task is prepared, and starts it.
+//! 2. It waits for the task's end, and removes the job. The leader does so if the lease ends.
+//!
 //! A client renews its lease by waiting for its task. Leases are only in the leader's memory: they
 //! cost no write, and a new leader starts them all again, so an election ends none.
 
@@ -148,7 +151,7 @@ fn is_run(service: &Service) -> bool {
 fn check_source(tables: &Tables, source: &Service) -> Result<(), ControlError> {
     let name = names::service(source);
     if let Some((_, service)) =
-        one_off::of(source.spec.as_ref().and_then(|s| s.annotations.as_ref()))
+        one_off::of(source.spec.as_ref().and_then(|spec| spec.annotations.as_ref()))
     {
         return Err(ControlError::argument(format!("{name} is a one-off job; name {service}")));
     }

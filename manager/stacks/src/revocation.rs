@@ -31,11 +31,13 @@ pub enum Revoked<'r> {
 /// Cancels deployments that have lost their rights, as many as fit into the transaction. Returns a
 /// sentence for each.
 pub fn cancel(tx: &mut Tx, revoked: Revoked<'_>) -> Result<Vec<String>, ControlError> {
-    let all = skep_resources::list::<Deployment>(tx, &[]).flatten().filter(is_unfinished);
+    // No controller starts an unreadable deployment, and it must not prevent a revocation.
+    let all = skep_resources::list_readable::<Deployment>(tx, &[]).filter(is_unfinished);
     let ended: Vec<Deployment> =
         all.filter(|deployment| has_lost_rights(tx, deployment, revoked)).collect();
     // These writes create nothing, so they draw no IDs.
-    let (mut notes, mut rng) = (Vec::new(), StdRng::seed_from_u64(0));
+    let mut notes = Vec::new();
+    let mut rng = StdRng::seed_from_u64(0);
     for deployment in ended {
         let Deployment { number, stack, .. } = &deployment;
         let note = format!(

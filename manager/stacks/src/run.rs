@@ -107,16 +107,19 @@ impl Deployer {
     async fn migrate_all(&self) -> BTreeSet<String> {
         let _lock = self.stacks.lock_all().await;
         let view = self.store.view();
-        let mut stacks: BTreeSet<String> =
-            skep_resources::list::<Deployment>(&view, &[]).flatten().map(|d| d.stack).collect();
+        let deployments = skep_resources::list_readable::<Deployment>(&view, &[]);
+        let mut stacks = BTreeSet::from_iter(deployments.map(|deployment| deployment.stack));
         stacks.extend(
             view.all::<Config>().filter_map(|config| stack_of(&**config)).map(str::to_owned),
         );
         drop(view);
         for stack in &stacks {
             for change in [skep_deployer::remove_stale, skep_deployer::migrate] {
-                let writes = change(&self.store.view(), stack).unwrap_or_default();
-                self.apply_or_log(&writes).await;
+                let writes = change(&self.store.view(), stack);
+                match writes {
+                    Ok(writes) => self.apply_or_log(&writes).await,
+                    Err(error) => debug!(stack, %error, "reading the history of a stack failed"),
+                }
             }
             tokio::task::yield_now().await;
         }
@@ -134,7 +137,8 @@ impl Deployer {
 
     /// Runs the deployments of a stack until none is left. Returns its name.
     async fn control(self, stack: String, changed: Arc<Notify>) -> String {
-        let (mut controller, shared) = (Controller::new(&stack), self.stacks.get(&stack));
+        let mut controller = Controller::new(&stack);
+        let shared = self.stacks.get(&stack);
         let mut changed_at = Instant::now();
         loop {
             let mut rest = Duration::ZERO;
@@ -201,10 +205,9 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
             (event, skep_resources::changed::<Deployment>(event))
         {
             controllers.wake(&deployment.stack);
-            let before =
-                change.old.as_ref().and_then(|old| skep_resources::decode::<Deployment>(old).ok());
-            if before.is_some_and(|before| before.state != deployment.state) {
-                log_state(&deployment);
+            match change.old.as_deref().map(skep_resources::decode::<Deployment>) {
+                Some(Ok(before)) if before.state != deployment.state => log_state(&deployment),
+                Some(Ok(_) | Err(_)) | None => {}
             }
         }
     }

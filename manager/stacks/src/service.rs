@@ -73,16 +73,16 @@ impl Deployer {
         author: Author,
         request: DeploymentRequest,
     ) -> Result<Plan, Status> {
-        let (view, now, mut rng) = (self.store.view(), self.now(), self.fork_rng());
+        let view = self.store.view();
+        let now = self.now();
+        let mut rng = self.fork_rng();
         let planning = skep_host::spawn_blocking(move || {
             let is_restricted = author
                 .if_restricted(&view, now, |scope| skep_access::Request::check(&request, scope))?
                 .is_some();
             let submitter = revocation::submitter(&view, &author, &request, now)?;
-            let (stack, author) = (
-                request.stack.clone(),
-                skep_deployer::Author { name: author.name().to_owned(), is_restricted },
-            );
+            let stack = request.stack.clone();
+            let author = skep_deployer::Author { name: author.name().to_owned(), is_restricted };
             let mut plan = with_swarm(&view, |swarm| {
                 skep_deployer::plan_submitted(author, submitter, swarm, request, now, &mut rng)
             })
@@ -140,7 +140,8 @@ impl Deployments for DeploymentsService {
         &self,
         request: Request<Streaming<DeploymentRequestPart>>,
     ) -> Result<Response<DeploymentPlan>, Status> {
-        let (author, request) = (Author::of(&request), receive(request.into_inner()).await?);
+        let author = Author::of(&request);
+        let request = receive(request.into_inner()).await?;
         self.group.read_barrier().await.map_err(ControlError::from)?;
         Ok(Response::new(self.deployer.plan(author, request).await?.changes))
     }
@@ -150,7 +151,8 @@ impl Deployments for DeploymentsService {
         request: Request<Streaming<DeploymentRequestPart>>,
     ) -> Result<Response<DeploymentPlan>, Status> {
         self.check_leader(&request)?;
-        let (author, request) = (Author::of(&request), receive(request.into_inner()).await?);
+        let author = Author::of(&request);
+        let request = receive(request.into_inner()).await?;
         self.group.read_barrier().await.map_err(ControlError::from)?;
         // Once the request is complete, a client that goes away does not leave it half written.
         let deployer = self.deployer.clone();

@@ -69,7 +69,8 @@ impl World {
         let solo = lead_alone(&store);
         store.update(create_swarm).await.unwrap();
         let deployer = Deployer::new(store.clone(), clock.clone(), StdRng::seed_from_u64(3));
-        let (starts, metric) = (Arc::default(), Arc::default());
+        let starts = Arc::default();
+        let metric = Arc::default();
         let mut world = World {
             store,
             deployer,
@@ -88,8 +89,9 @@ impl World {
     /// Starts the control loops anew, as the next leader does; without the controller of
     /// deployments.
     pub fn restart_loops(&mut self) {
-        let (store, clock, allocator) =
-            (|| self.store.clone(), || self.clock.clone(), AllocatorStatus::default());
+        let store = || self.store.clone();
+        let clock = || self.clock.clone();
+        let allocator = AllocatorStatus::default();
         let metric = Arc::clone(&self.metric);
         let query: MetricQuery =
             Arc::new(move |_, _| Box::pin(std::future::ready(Ok(metric.lock().clone()))));

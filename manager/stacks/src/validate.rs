@@ -33,8 +33,8 @@ pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     let kind = skep_deployer::spec_change(&plan.changes);
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
-        let (whole, mut existing) =
-            (plan.with_ids(tables, spec)?, by_id(&without_missing(spec, tables), tables)?);
+        let whole = plan.with_ids(tables, spec)?;
+        let mut existing = by_id(&without_missing(spec, tables), tables)?;
         if password_secret(spec).is_some_and(|name| creates_secret(plan, name)) {
             existing.annotations.get_or_insert_default().labels.remove(HTTPS_PASSWORD);
         }
@@ -107,7 +107,8 @@ fn service_spec(
     existing: &ServiceSpec,
     kind: SpecChange,
 ) -> Result<(), ControlError> {
-    let (whole, now) = (Some(whole), Timestamp::default());
+    let whole = Some(whole);
+    let now = Timestamp::default();
     let spec = validate::service_spec(&whole)?;
     if let Some(old) = old {
         service::next_service(tables, old, spec, kind, 0, now)?;

@@ -81,7 +81,8 @@ impl Images {
         self.lookups =
             look_up(due.map(|image| &*image.name).collect(), &self.requester, None).await;
 
-        let (mut changed, mut unpinned) = (BTreeMap::new(), BTreeMap::new());
+        let mut changed = BTreeMap::new();
+        let mut unpinned = BTreeMap::new();
         let mut unknown = BTreeSet::new();
         for Image { service, name, pull } in &self.of_services {
             let Some(pinned) = self.pinned(service, name, context) else {
@@ -156,7 +157,9 @@ impl Images {
             eprintln!("Warning: {warning}");
         }
 
-        for warning in objects.services.iter().filter_map(|one| self.unnamed_warning(&one.spec)) {
+        for warning in
+            objects.services.iter().filter_map(|service| self.unnamed_warning(&service.spec))
+        {
             eprintln!("Warning: {}", one_line(&warning));
         }
 
@@ -184,9 +187,10 @@ impl Images {
     }
 
     fn unnamed_warning(&self, spec: &ServiceSpec) -> Option<String> {
-        let (service, mounts) = (name(Some(spec)), mounts(spec.task.as_deref()));
+        let service = name(Some(spec));
+        let mounts = mounts(spec.task.as_deref());
         let mut paths = self.unnamed.get(service)?.clone();
-        paths.retain(|path| mounts.iter().all(|one| Path::new(&one.target) != Path::new(path)));
+        paths.retain(|path| mounts.iter().all(|mount| Path::new(&mount.target) != Path::new(path)));
         if paths.is_empty() || is_job_spec(spec) || is_disposable(spec.annotations.as_ref()) {
             return None;
         }

@@ -1,4 +1,7 @@
 //! Fills new volumes with the files of the project, before their first tasks start.
+//!
+//! 1. Send the volume's name and the services around it, from which the leader chooses the node.
+//! 2. Send a tar archive in parts, and then an end mark. Without the mark, no volume appears.
 
 use std::{
     io::{self, BufWriter, Write},
@@ -57,7 +60,8 @@ pub async fn seed(
         };
         let hostname = upload(session, first, seed.source.clone()).await?;
         let origin = seed.source.as_ref().map(|source| format!(" from {}", source.display()));
-        let (name, origin) = (&seed.volume, origin.unwrap_or_default());
+        let name = &seed.volume;
+        let origin = origin.unwrap_or_default();
         session.output.line(one_line(&format!("Created volume {name} on {hostname}{origin}")))?;
     }
     Ok(())
@@ -66,10 +70,11 @@ pub async fn seed(
 /// The services that mount the volume, and the other members of their data groups.
 fn neighbours(file: &StackFile, name: &str) -> Vec<ServiceSpec> {
     let specs = || file.services.iter().filter_map(|service| service.spec.as_ref());
-    let mounts = |spec: &ServiceSpec| mounted_volumes(spec).iter().any(|one| one.name == name);
+    let mounts =
+        |spec: &ServiceSpec| mounted_volumes(spec).iter().any(|volume| volume.name == name);
     let groups = Vec::from_iter(specs().filter(|spec| mounts(spec)).filter_map(DataGroup::of));
     let is_member =
-        |spec: &ServiceSpec| DataGroup::of(spec).is_some_and(|one| groups.contains(&one));
+        |spec: &ServiceSpec| DataGroup::of(spec).is_some_and(|group| groups.contains(&group));
     specs().filter(|spec| mounts(spec) || is_member(spec)).map(outline).collect()
 }
 
@@ -79,9 +84,10 @@ async fn upload(
     first: SeedVolumeRequest,
     source: Option<PathBuf>,
 ) -> Result<String, Failure> {
-    let ((queue, mut queued), (failure, mut unreadable)) =
-        (mpsc::channel(QUEUED_PARTS), oneshot::channel());
-    let (name, what) = (first.name.clone(), source.clone().unwrap_or_default());
+    let (queue, mut queued) = mpsc::channel(QUEUED_PARTS);
+    let (error_tx, mut error_rx) = oneshot::channel();
+    let name = first.name.clone();
+    let what = source.clone().unwrap_or_default();
     let mut parts =
         Parts { queue, name: name.clone(), sent: 0, total: 0, shown_at: Instant::now() };
     // An error is sent before the stream ends, and so before the reply comes.
@@ -89,12 +95,12 @@ async fn upload(
         if let Err(error) = parts.send_archive(source.as_deref())
             && !parts.queue.is_closed()
         {
-            let _ = failure.send(error);
+            let _ = error_tx.send(error);
         }
     });
     let rest = stream::poll_fn(move |context| queued.poll_recv(context));
     let reply = session.connection.volumes().seed_volume(stream::iter([first]).chain(rest)).await;
-    if let Ok(source) = unreadable.try_recv() {
+    if let Ok(source) = error_rx.try_recv() {
         return Err(Failure::Input { what: what.display().to_string(), source });
     }
     Ok(reply.map_err(failed(format!("create volume {name}")))?.into_inner().hostname)
@@ -155,7 +161,8 @@ impl Write for Parts {
 
 /// Writes the archive of a folder of root that has only this file, or nothing.
 fn pack_file(file: Option<&Path>, out: impl Write) -> io::Result<()> {
-    let (mut builder, mut root) = (Builder::new(out), Header::new_gnu());
+    let mut builder = Builder::new(out);
+    let mut root = Header::new_gnu();
     builder.sparse(false);
     root.set_entry_type(EntryType::Directory);
     root.set_mode(0o755);

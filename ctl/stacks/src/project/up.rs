@@ -146,7 +146,8 @@ impl ComposeOptions {
         builds.use_last_images(checked.files_mut());
         translate(&checked, context)?;
         let (files, folder) = project.paths();
-        let (files, folder) = (files.to_vec(), Some(folder.to_owned()));
+        let files = files.to_vec();
+        let folder = Some(folder.to_owned());
         let source = skep_stack::Source { files, folder, ..self.project.search().source };
         builds.run(connection, project.files_mut(), &source, &sequence.rollout).await
     }

@@ -113,7 +113,8 @@ pub async fn remove(
     let reply = connection.volumes().remove_stack_volumes(request).await;
     let reply = reply.map_err(failed(format!("remove the volumes of {stack}")))?.into_inner();
     reply.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
-    let (mut failures, mut had_files) = (Vec::new(), false);
+    let mut failures = Vec::new();
+    let mut had_files = false;
     for UnusedVolume { name, hostname, problem, size_bytes, .. } in reply.volumes {
         if problem.is_empty() {
             had_files |= !dry_run && size_bytes.is_some_and(|bytes| bytes > 0);

@@ -34,7 +34,7 @@ impl ProjectBuilds {
 
     /// Gives the services the images that were last sent for them.
     pub fn use_last_images(&self, project: &mut Project) {
-        let name = |it: &Build| (it.key.clone(), build::last_image(&self.stack, &it.key));
+        let name = |build: &Build| (build.key.clone(), build::last_image(&self.stack, &build.key));
         project.set_built_images(&self.builds, &BTreeMap::from_iter(self.builds.iter().map(name)));
     }
 
@@ -77,7 +77,7 @@ impl ProjectBuilds {
             project_options.extend(paths.iter().flat_map(|path| [option.into(), path.into()]));
         }
         project_options
-            .extend(source.profiles.iter().flat_map(|it| ["--profile".into(), it.into()]));
+            .extend(source.profiles.iter().flat_map(|name| ["--profile".into(), name.into()]));
         let builds = Builds {
             connection,
             stack: &self.stack,

@@ -80,7 +80,8 @@ impl RolloutOptions {
         print_objects(&mut session.output, &plan)?;
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
         if plan.waits_for != 0 {
-            let (earlier, stack) = (plan.waits_for, one_line(&request.stack));
+            let earlier = plan.waits_for;
+            let stack = one_line(&request.stack);
             eprintln!(
                 "Deployment {number} starts when deployment {earlier} has ended; see 'skep stack status {stack}'"
             );
@@ -97,7 +98,8 @@ impl RolloutOptions {
             silent_nodes::warn(&session.connection, &request.stack).await;
         }
         certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
-        let specs = plan.services.iter().filter_map(|one| one.old.as_ref().zip(one.new.as_ref()));
+        let specs =
+            plan.services.iter().filter_map(|change| change.old.as_ref().zip(change.new.as_ref()));
         certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
     }
 
@@ -232,9 +234,11 @@ async fn outcome(
         print_causes(connection, deployment).await;
     }
     let tables = fallback::read::history(connection, &deployment.stack).await.unwrap_or_default();
-    let records = History::read(&tables, &deployment.stack)
-        .map(|history| history.records)
-        .unwrap_or_default();
+    let records = match History::read(&tables, &deployment.stack) {
+        Ok(history) => history.records,
+        // The history only chooses the hint, and must not hide the deployment's error.
+        Err(_) => Vec::new(),
+    };
     let is_way_back =
         |other: &Deployment| other.has_worked && other.content_digest != deployment.content_digest;
     let hint = match records.first() {

@@ -34,7 +34,8 @@ pub async fn warn(connection: &Connection, stack: &str, services: &[Service]) {
 }
 
 fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<String> {
-    let (mut anonymous, mut others) = (Vec::new(), BTreeSet::new());
+    let mut anonymous = Vec::new();
+    let mut others = BTreeSet::new();
     let named = named_volumes(services, listed);
     for service in services {
         for mount in local_mounts(service) {

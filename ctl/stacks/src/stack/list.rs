@@ -94,7 +94,8 @@ pub fn services_by_stack(services: &[Service]) -> BTreeMap<&str, usize> {
     let mut stacks = BTreeMap::new();
     for service in services {
         let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-        if let Some(stack) = annotations.and_then(|a| a.labels.get(STACK_LABEL)) {
+        if let Some(stack) = annotations.and_then(|annotations| annotations.labels.get(STACK_LABEL))
+        {
             *stacks.entry(stack.as_str()).or_default() += 1;
         }
     }
@@ -114,7 +115,7 @@ pub async fn services(connection: &Connection, stack: &str) -> Result<Vec<Servic
     let services = Service::list(connection, of_stack(stack)).await;
     let mut services =
         services.map_err(Failure::call(format!("list the services of stack {stack}")))?;
-    services.sort_by(|a, b| a.name().cmp(b.name()));
+    services.sort_by(|left, right| left.name().cmp(right.name()));
     Ok(services)
 }
 

@@ -58,8 +58,8 @@ impl Redeploy {
         // Without any upload, the dashboard would send the logins of its own machine.
         let sends_login = with_registry_auth && uploads().is_none_or(|all| !all.is_empty());
         let kept = Kept::get(&session.connection, &stack, deployment).await?;
-        let (images, ignored) =
-            (kept.files.built_images.clone(), kept.files.ignored_fields.clone());
+        let images = kept.files.built_images.clone();
+        let ignored = kept.files.ignored_fields.clone();
         let edit = Edit { deployment: kept.number, kept: kept.files, files, variables };
         let input = match edit.load(&stack).map_err(invalid)? {
             Edited::Stack(mut project) => {

@@ -1,4 +1,8 @@
-//! `skep stack rm`.
+//! `skep stack rm`. After an interruption, the same command removes the rest.
+//!
+//! 1. Cancel the stack's deployments.
+//! 2. Remove its services, and wait until their tasks have stopped.
+//! 3. Remove its secrets, configs and networks, each when nothing uses it; then its history.
 
 use std::time::Duration;
 

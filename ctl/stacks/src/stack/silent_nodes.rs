@@ -26,7 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Warns of each silent node that has tasks of the stack. An election does not matter: each manager
 /// has its own links to the nodes.
 pub async fn warn(connection: &Connection, stack: &str) {
-    let (group, stack) = (UsageGroup::Task.into(), stack.to_owned());
+    let group = UsageGroup::Task.into();
+    let stack = stack.to_owned();
     let request = connection.request(GetUsageRequest { group, stack, ..Default::default() });
     let Ok(reply) = connection.stats().get_usage(request).await else { return };
     let mut by_host: BTreeMap<String, Vec<UsageRow>> = BTreeMap::new();

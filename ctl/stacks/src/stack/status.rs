@@ -65,7 +65,8 @@ impl Status {
     /// Prints the unfinished deployments, or else the last one.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let records = records(&session, &self.stack).await?;
-        let (newest, stack) = (&records[0], one_line(&self.stack));
+        let newest = &records[0];
+        let stack = one_line(&self.stack);
         if self.follow {
             if !newest.is_typed || newest.deployment.state() == DeploymentState::Detached {
                 let text = format!(

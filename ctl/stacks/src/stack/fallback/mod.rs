@@ -167,7 +167,7 @@ async fn compare_secret(
 ) -> Result<(), Failure> {
     let stored = StoredPayload::from(secret.clone());
     let is_named = |spec: &&SecretSpec| {
-        spec.annotations.as_ref().is_some_and(|a| a.name == file_name_of(&stored.payload))
+        spec.annotations.as_ref().is_some_and(|named| named.name == file_name_of(&stored.payload))
     };
     let is_known =
         stored.payload.driver.is_some() || stored.payload.labels.contains_key(FINGERPRINT_LABEL);

@@ -45,7 +45,8 @@ impl Listed {
     /// than they are.
     pub async fn refresh(&mut self, connection: &Connection, stack: &str) -> Result<(), Failure> {
         let deployments = resources::<Deployment>(connection, stack).await?;
-        let (objects, all) = (&mut self.objects, Selection::default);
+        let objects = &mut self.objects;
+        let all = Selection::default;
         // A deployment is written after the networks, secrets and configs that it needs.
         if deployments.is_empty() || deployments != self.deployments {
             objects.resources = resources::<DeploymentPart>(connection, stack).await?;

@@ -10,6 +10,7 @@
 pub mod backend;
 pub mod channel;
 pub mod containers;
+pub mod demux;
 pub mod entrance;
 pub mod events;
 pub mod identity;

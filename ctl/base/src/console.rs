@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use skep_proto::swarmkit::LogStream;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
@@ -107,6 +108,12 @@ impl Stream {
             (None, Stream::Out) => write(&mut io::stdout()),
             (None, Stream::Err) => write(&mut io::stderr()),
         })
+    }
+}
+
+impl From<LogStream> for Stream {
+    fn from(stream: LogStream) -> Stream {
+        if stream == LogStream::Stderr { Stream::Err } else { Stream::Out }
     }
 }
 

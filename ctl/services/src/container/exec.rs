@@ -11,6 +11,7 @@ use serde_json::Value;
 use skep_client::{
     backend::Backend,
     containers::{self, DETACH_KEYS, FrameReceiver},
+    demux::Demux,
 };
 use skep_ctl_base::{
     console::Stream,
@@ -28,9 +29,8 @@ use tokio::{
 use tonic::Status;
 
 use super::{
-    Chosen,
-    demux::{Demux, Prefixed},
-    described, find, find_all,
+    Chosen, described, find, find_all,
+    prefixed::Prefixed,
     stdio::{Printer, send_stdin},
     terminal::{self, RawMode},
     variables,
@@ -233,6 +233,7 @@ impl<'c> Command<'c> {
                 continue;
             }
             while let Some((stream, piece)) = demux.next(&mut data) {
+                let stream = Stream::from(stream);
                 let piece = lines.as_mut().map_or(piece.clone(), |lines| {
                     lines[usize::from(stream == Stream::Err)].lines(&piece)
                 });

@@ -2,10 +2,10 @@
 //! `skep port-forward`.
 
 mod copy;
-mod demux;
 mod exec;
 mod forward;
 mod pack;
+mod prefixed;
 mod project;
 mod run;
 mod state;

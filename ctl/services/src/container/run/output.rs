@@ -6,13 +6,14 @@ use std::{collections::HashMap, future::pending, io, pin::pin, time::Duration};
 use skep_client::{
     backend::Backend,
     containers::{self, DETACH_KEYS, FrameReceiver, FrameSender},
+    demux::Demux,
     log_stream::LogStream,
 };
 use skep_ctl_base::{console::Stream, errors::Failure};
 use skep_proto::{
     log_notice::is_notice,
     skep::{ContainerCall, ContainerOperation as Operation},
-    swarmkit::{LogMessage, LogSelector, LogStream as LogKind, LogSubscriptionOptions, Task},
+    swarmkit::{LogMessage, LogSelector, LogSubscriptionOptions, Task},
 };
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -23,7 +24,6 @@ use tonic::{Code, Status};
 use super::job::{Job, has_run};
 use crate::container::{
     broken,
-    demux::Demux,
     stdio::{Printer, send_stdin},
     terminal,
 };
@@ -114,7 +114,7 @@ impl Output {
                 continue;
             }
             while let Some((stream, piece)) = demux.next(&mut data) {
-                printer.print(stream, piece).await?;
+                printer.print(stream.into(), piece).await?;
             }
         }
         Ok(())
@@ -189,10 +189,8 @@ impl Log<'_> {
                 let position = next_position(read.get(&message.stream), &message);
                 read.insert(message.stream, position);
                 if self.printed.get(&message.stream).is_none_or(|last| *last < position) {
-                    let (kind, is_error) = (message.stream, message.stream() == LogKind::Stderr);
-                    let to = if is_error { Stream::Err } else { Stream::Out };
-                    self.printer.print(to, message.data).await?;
-                    self.printed.insert(kind, position);
+                    self.printer.print(message.stream().into(), message.data).await?;
+                    self.printed.insert(message.stream, position);
                 }
             }
         }

@@ -2,14 +2,19 @@
 
 use std::{io, os::unix::fs::FileExt as _, path::Path, time::Duration};
 
+use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use skep_client::demux::Demux;
 use skep_docker::server::engine::{get, post, take_hijacked};
-use skep_proto::skep::{ResticProgress, VolumeCommand};
+use skep_proto::{
+    skep::{ResticProgress, VolumeCommand},
+    swarmkit::LogStream,
+};
 use skep_restic::{Progress, catalog::DUMP_FILE};
 use tokio::{
     fs::File,
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, BufWriter},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufWriter},
     time::sleep,
 };
 use tonic::Status;
@@ -25,10 +30,9 @@ use crate::volumes::{
 /// Prints an end marker after the command. The engine ends the stream in the same way, and still
 /// reports exit code 0, if it has dropped the last output.
 const SCRIPT: &str = r#"/bin/sh -c "$1" && echo "$2""#;
-const STDOUT: u8 = 1;
 const STDERR_BYTES_MAX: usize = 500;
 /// The engine's frames have 32 KiB.
-const FRAME_BYTES_MAX: u32 = 16 << 20;
+const READ_BYTES: usize = 64 << 10;
 const BUFFER_BYTES: usize = 1 << 20;
 /// The engine may record the exit code a moment after the end of the stream.
 const EXIT_INTERVAL: Duration = Duration::from_millis(100);
@@ -76,7 +80,7 @@ async fn run(
     let mut response = docker.0.pass(start).await.map_err(failed)?;
     let upgrade = take_hijacked(&mut response).ok_or_else(|| broke_off("it did not start"))?;
     let frames = TokioIo::new(upgrade.await.map_err(broke_off)?);
-    let (frames, file) = (BufReader::new(frames), BufWriter::with_capacity(BUFFER_BYTES, file));
+    let file = BufWriter::with_capacity(BUFFER_BYTES, file);
     let stderr = demultiplex(frames, file, progress).await?;
     match exit_code(docker, id).await? {
         0 => Ok(()),
@@ -84,29 +88,29 @@ async fn run(
     }
 }
 
-/// Writes the standard output, and returns the end of the standard error. A frame has the number of
-/// its stream, three unused bytes, and its length.
+/// Writes the standard output, and returns the end of the standard error.
 async fn demultiplex(
     mut frames: impl AsyncRead + Unpin,
     mut stdout: impl AsyncWrite + Unpin,
     progress: &Progress,
 ) -> Done<Vec<u8>> {
-    let (mut stderr, mut data, mut header) = (Vec::new(), Vec::new(), [0_u8; 8]);
-    while frames.read(&mut header[..1]).await.map_err(broke_off)? > 0 {
-        frames.read_exact(&mut header[1..]).await.map_err(broke_off)?;
-        let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
-        if length > FRAME_BYTES_MAX {
-            return Err(broke_off("invalid frame"));
+    let mut demux = Demux::default();
+    let mut stderr = Vec::new();
+    let mut buffer = vec![0; READ_BYTES];
+    while let count @ 1.. = frames.read(&mut buffer).await.map_err(broke_off)? {
+        let mut data = Bytes::copy_from_slice(&buffer[..count]);
+        while let Some((stream, piece)) = demux.next(&mut data) {
+            if stream == LogStream::Stdout {
+                stdout.write_all(&piece).await.map_err(disk_error)?;
+                progress.send_modify(|progress| progress.done_bytes += piece.len() as u64);
+            } else {
+                stderr.extend_from_slice(&piece);
+                stderr.drain(..stderr.len().saturating_sub(STDERR_BYTES_MAX));
+            }
         }
-        data.resize(length as usize, 0);
-        frames.read_exact(&mut data).await.map_err(broke_off)?;
-        if header[0] == STDOUT {
-            stdout.write_all(&data).await.map_err(disk_error)?;
-            progress.send_modify(|progress| progress.done_bytes += u64::from(length));
-        } else {
-            stderr.extend_from_slice(&data);
-            stderr.drain(..stderr.len().saturating_sub(STDERR_BYTES_MAX));
-        }
+    }
+    if demux.is_within_frame() {
+        return Err(broke_off("early eof"));
     }
     stdout.flush().await.map_err(disk_error)?;
     Ok(stderr)

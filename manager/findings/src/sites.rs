@@ -18,9 +18,6 @@ use skep_usage::Samples;
 
 use super::{Facts, LISTED_MAX, actions, objects};
 
-/// The title if each name of a service fails through each proxy.
-pub const ALL_FAIL: &str = "visitors cannot reach the service";
-
 /// A failure, and the node that reports it.
 pub type Reported<'a> = (&'a Node, &'a SiteFailure);
 
@@ -98,8 +95,9 @@ fn finding(
         return Some(finding.parts(failing).objects([objects::service(service)]));
     }
     let checked = plan.checks.iter().filter(|check| check.service_id == service.id).count();
-    let title = if failures.len() >= checked * plan.node_ids.len() {
-        skep_diagnosis::Title::from_text(ALL_FAIL)
+    let is_total = failures.len() >= checked * plan.node_ids.len();
+    let title = if is_total {
+        title!("visitors cannot reach the service")
     } else {
         title!("some requests of visitors fail")
     };
@@ -108,7 +106,8 @@ fn finding(
     let explain = actions::on_service(ActionKind::ShowService, &["explain"], service);
     let logs = actions::on_service(ActionKind::ShowLogs, &["logs"], service);
     let commands = may_be_route.then_some(explain).into_iter().chain([logs]);
-    let finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
+    let mut finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
+    finding.extent.is_total = is_total;
     let fails_everywhere = |name: &&&str| {
         failures.iter().filter(|(_, failure)| failure.name == **name).count() >= plan.node_ids.len()
     };
@@ -227,9 +226,11 @@ pub(crate) mod tests {
         assert!(fail_at("inner").is_empty());
         assert_eq!(web_site(), "web.org: has no route", "it is on no network");
         assert_eq!(fail_at("a")[0].title.as_str(), "some requests of visitors fail");
+        assert!(!fail_at("a")[0].extent.is_total);
         assert_eq!(web_site(), "web.org: answers 502");
         let found = fail_at("b");
-        assert_eq!(found[0].title.as_str(), ALL_FAIL);
+        assert_eq!(found[0].title.as_str(), "visitors cannot reach the service");
+        assert!(found[0].extent.is_total);
         assert_eq!(
             found[0].detail,
             "service web: requests for web.org through the proxy on a, b get the status 502"

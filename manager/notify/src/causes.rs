@@ -10,7 +10,7 @@ use skep_proto::skep::NotificationItem as Item;
 
 use crate::{
     history::History,
-    key::{Key, Topic, keys, topic},
+    key::{Key, Topic, keys, kind, topic},
 };
 
 /// A problem waits at most this long for its consequences. Tasks that are not replaced count as
@@ -40,16 +40,16 @@ impl<'h> Causes<'h> {
     pub fn explain(&self, item: &Item) -> bool {
         let (keys, topic) = (keys(item), topic(item));
         // A lost address is the cause of its machine's problem, and has the remedy.
-        let is_cause = item.kind == Id::AddressLost.as_str();
+        let is_cause = kind(item) == Id::AddressLost;
         if is_cause || item.happened_at != 0 || matches!(topic, Topic::Machine | Topic::Outage) {
             return false;
         }
         let is_open = |key: &Key, topic: Topic| self.open.contains(&key.with(topic));
-        let is_of_outage = |key: &Key| match item.kind.as_str() {
-            "service-update" | "sticky-slots" | "service-replicas" | "site-down" => {
+        let is_of_outage = |key: &Key| match kind(item) {
+            Id::ServiceUpdate | Id::StickySlots | Id::ServiceReplicas | Id::SiteDown => {
                 is_open(key, Topic::Outage)
             }
-            "service-failures" => {
+            Id::ServiceFailures => {
                 is_open(key, Topic::Outage)
                     || self.history.had_outage(&key.with(Topic::Outage), FAILURES_TIMEOUT)
             }
@@ -62,7 +62,7 @@ impl<'h> Causes<'h> {
             keys.iter().all(|key| is_open(key, Topic::Machine))
         };
         let is_shortage =
-            !item.is_problem && (topic == Topic::Tasks || item.kind == "quorum-margin");
+            !item.is_problem && (topic == Topic::Tasks || kind(item) == Id::QuorumMargin);
         is_of_machine
             || keys.iter().all(is_of_outage)
             || is_shortage && keys.iter().all(|key| self.began_with_machine(key))
@@ -80,7 +80,10 @@ impl<'h> Causes<'h> {
 }
 
 fn is_about_paths(item: &Item) -> bool {
-    item.kind.starts_with("overlay-") || item.kind.ends_with("-port")
+    matches!(
+        kind(item),
+        Id::OverlayMtu | Id::OverlayPeers | Id::OverlayTraffic | Id::GossipPort | Id::SwarmPort
+    )
 }
 
 /// Whether the consequences of these new findings are still unknown.
@@ -94,7 +97,7 @@ pub fn are_unfolding<'i>(began: impl Iterator<Item = &'i Item>, history: &Histor
     began.filter(|item| item.is_problem).any(|item| match topic(item) {
         _ if has_fresh => true,
         // A manager is silent some time before its node counts as down, and its tasks as lost.
-        Topic::Machine => item.kind == "manager-unreachable" || !starting.is_empty(),
+        Topic::Machine => kind(item) == Id::ManagerUnreachable || !starting.is_empty(),
         _ => item.object_ids.iter().any(|id| starting.contains(&id)),
     })
 }

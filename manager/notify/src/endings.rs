@@ -6,8 +6,8 @@
 use skep_diagnosis::Id;
 
 /// The sentence for the end of a finding of this kind.
-pub fn ending(kind: &str) -> String {
-    let text = match Id::from(kind) {
+pub fn ending(kind: Id) -> String {
+    let text = match kind {
         Id::AddressLost => "the address is no longer missing",
         Id::AdminSockets => "tasks no longer control the swarm",
         Id::Autolock => "the keys no longer differ from the autolock setting",

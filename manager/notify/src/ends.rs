@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use skep_diagnosis::finding::shortened;
+use skep_diagnosis::{Id, finding::shortened};
 use skep_proto::skep::{NotificationItem as Item, NotificationReceiver as Receiver};
 
 use crate::{
     compose::{TEXT_BYTES_MAX, WARNING_DELAY, findings, narrowed},
     history::{END_DELAY, History},
-    key::{Aspect, Key, keys, lasting_aspects},
+    key::{Aspect, Key, keys, kind, lasting_aspects},
     news::has_begun_again,
     steady_clock::before,
     text::cut,
@@ -130,7 +130,7 @@ fn with_end(mut item: Item, ended: &[Key], history: &History, now: i64) -> Item 
 /// What is still wrong with an object that is no longer down.
 fn other_problem(ended: &Item, history: &History) -> Option<String> {
     // Failed tasks are counted for five minutes, so that finding says nothing about the present.
-    let is_current = |item: &&Item| item.happened_at == 0 && item.kind != "service-failures";
+    let is_current = |item: &&Item| item.happened_at == 0 && kind(item) != Id::ServiceFailures;
     let mut problems = history.check.items.iter().filter(|item| item.is_problem).filter(is_current);
     let other =
         problems.find(|item| item.object_ids.iter().any(|id| ended.object_ids.contains(id)));

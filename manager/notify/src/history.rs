@@ -8,10 +8,11 @@ use std::{
 use skep_diagnosis::Id;
 use skep_objects::https::SITE_CONFIRMATION_DELAY;
 use skep_proto::skep::NotificationItem as Item;
+use skep_work::Activity;
 use tokio::time::Instant;
 
 use crate::{
-    key::{Aspect, Key, Topic, aspects, keys},
+    key::{Aspect, Key, Topic, aspects, keys, kind},
     past_outages::PastOutages,
 };
 
@@ -41,7 +42,7 @@ pub struct Check {
     /// problem of the same object waits for them.
     pub expected: Vec<Item>,
     /// The kinds that have too many findings to list. None of them ends.
-    pub truncated_kinds: Vec<String>,
+    pub truncated_kinds: Vec<Id>,
     /// The IDs of the services that are down after a failure, and not because of a planned change.
     pub failed_services: BTreeSet<String>,
     /// The IDs of the services that have a running task.
@@ -54,8 +55,7 @@ pub struct Check {
 /// When a finding began that a check has first found at this time. Nodes confirm the failure of a
 /// site before they report it.
 pub fn beginning(item: &Item, found_at: Instant) -> Instant {
-    let delay =
-        if item.kind == Id::SiteDown.as_str() { SITE_CONFIRMATION_DELAY } else { Duration::ZERO };
+    let delay = if kind(item) == Id::SiteDown { SITE_CONFIRMATION_DELAY } else { Duration::ZERO };
     found_at.checked_sub(delay).unwrap_or(found_at)
 }
 
@@ -184,9 +184,8 @@ impl History {
     /// For how long the finding is known to be absent. Nothing is known of a machine that is down
     /// or has lost its address. The tasks and requests of a service do not work during its outage.
     pub fn absent_for(&self, key: &Key) -> Duration {
-        let has_topic = |kind: &String| {
-            Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic
-        };
+        let has_topic =
+            |kind: &Id| Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic;
         if self.check.truncated_kinds.iter().any(has_topic) {
             return Duration::ZERO;
         }
@@ -194,7 +193,7 @@ impl History {
             Topic::Outage if self.check.restarted_services.contains(&key.object_id) => {
                 return Duration::ZERO;
             }
-            Topic::Machine => Topic::Other(Id::AddressLost.to_string()),
+            Topic::Machine => Topic::Other(Id::AddressLost),
             Topic::Tasks | Topic::Requests => Topic::Outage,
             _ => Topic::Machine,
         };
@@ -213,7 +212,7 @@ impl History {
     pub fn end_delay(&self, key: &Key) -> Duration {
         match self.last_seen.get(key) {
             Some(sighting) if sighting.returns >= FLAPPING_RETURNS_MIN => FLAPPING_END_DELAY,
-            _ if matches!(&key.topic, Topic::Other(kind) if kind == "backup") => BACKUP_END_DELAY,
+            _ if key.topic == Topic::Other(Activity::Backup.id().into()) => BACKUP_END_DELAY,
             _ => self.confirmation_delay(key),
         }
     }

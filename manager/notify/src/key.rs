@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_diagnosis::Extent;
+use skep_diagnosis::{Extent, Id};
 use skep_proto::skep::NotificationItem as Item;
 
 /// The kinds of findings that are stages of one incident.
@@ -17,30 +17,35 @@ pub enum Topic {
     Requests,
     /// Some tasks of a service are missing, or keep failing.
     Tasks,
-    Other(String),
+    Other(Id),
 }
 
 impl Topic {
-    pub fn of(kind: &str, is_outage: bool) -> Topic {
+    pub fn of(kind: &Id, is_outage: bool) -> Topic {
         match kind {
-            "node-down"
-            | "nodes-held"
-            | "engine-stopped"
-            | "engine-frozen"
-            | "manager-unreachable"
-            | "daemon-down" => Topic::Machine,
-            "service-replicas" | "site-down" if is_outage => Topic::Outage,
-            "site-down" => Topic::Requests,
-            "service-replicas" | "service-failures" | "sticky-slots" => Topic::Tasks,
-            other => Topic::Other(other.to_owned()),
+            Id::NodeDown
+            | Id::NodesHeld
+            | Id::EngineStopped
+            | Id::EngineFrozen
+            | Id::ManagerUnreachable
+            | Id::DaemonDown => Topic::Machine,
+            Id::ServiceReplicas | Id::SiteDown if is_outage => Topic::Outage,
+            Id::SiteDown => Topic::Requests,
+            Id::ServiceReplicas | Id::ServiceFailures | Id::StickySlots => Topic::Tasks,
+            other => Topic::Other(other.clone()),
         }
     }
 }
 
+/// Parses the stored ID of an item's finding. That of a newer version is kept as `Id::Other`.
+pub fn kind(item: &Item) -> Id {
+    item.kind.as_str().into()
+}
+
 /// The topic of an item.
 pub fn topic(item: &Item) -> Topic {
-    let is_outage = if item.kind == "site-down" { item.is_down } else { item.is_problem };
-    Topic::of(&item.kind, is_outage)
+    let is_outage = if kind(item) == Id::SiteDown { item.is_down } else { item.is_problem };
+    Topic::of(&kind(item), is_outage)
 }
 
 /// One statement about a finding. Each begins and ends on its own, so a finding has become worse
@@ -101,7 +106,7 @@ pub fn aspects_of(item: &Item, key: &Key) -> BTreeSet<Key> {
 /// service has only one update: the next one that fails takes its place.
 pub fn lasting_aspects(item: &Item, key: &Key) -> BTreeSet<Key> {
     let mut aspects = aspects_of(item, key);
-    aspects.retain(|key| item.kind != "service-update" || !matches!(key.aspect, Aspect::Part(_)));
+    aspects.retain(|key| kind(item) != Id::ServiceUpdate || !matches!(key.aspect, Aspect::Part(_)));
     aspects
 }
 
@@ -112,10 +117,10 @@ pub fn aspects(item: &Item) -> Vec<Key> {
 
 /// The stages of a machine's failure and of an outage are kinds of findings.
 fn level(item: &Item) -> u32 {
-    match (topic(item), item.kind.as_str()) {
-        (Topic::Machine, "node-down" | "nodes-held") => 2,
-        (Topic::Machine, "engine-stopped" | "engine-frozen")
-        | (Topic::Outage, "service-replicas") => 1,
+    match (topic(item), kind(item)) {
+        (Topic::Machine, Id::NodeDown | Id::NodesHeld) => 2,
+        (Topic::Machine, Id::EngineStopped | Id::EngineFrozen)
+        | (Topic::Outage, Id::ServiceReplicas) => 1,
         (Topic::Machine | Topic::Outage, _) => 0,
         _ => item.level.min(Extent::LEVEL_MAX),
     }
@@ -131,4 +136,16 @@ pub fn select(item: &Item, is_selected: impl Fn(&Key) -> bool) -> Option<Item> {
         item.parts.retain(|part| selected.contains(&part.object_id));
         item
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_id_of_a_newer_version_is_a_topic_of_its_own() {
+        let of = |id: &str| topic(&Item { kind: id.into(), ..Default::default() });
+        assert_eq!(of("new-check"), Topic::Other(Id::Other("new-check".into())));
+        assert_eq!(of("node-down"), Topic::Machine);
+    }
 }

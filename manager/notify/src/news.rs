@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use skep_diagnosis::Id;
 use skep_proto::skep::{NotificationItem as Item, NotificationReceiver as Receiver};
 
 use crate::{
     compose::{TEXT_BYTES_MAX, findings},
     history::History,
-    key::{Aspect, Key, Topic, aspects, aspects_of, keys, lasting_aspects, select},
+    key::{Aspect, Key, Topic, aspects, aspects_of, keys, kind, lasting_aspects, select},
     past_outages::{is_past_outage, is_same_outage},
     steady_clock::before,
     text::cut,
@@ -32,7 +33,7 @@ pub struct News {
 /// A manager whose disk is full may run only for seconds at a time, on its reserve. An outage that
 /// is over cannot flicker.
 pub fn cannot_wait(item: &Item) -> bool {
-    item.is_problem && item.kind == "disk-space" || is_past_outage(item)
+    item.is_problem && kind(item) == Id::DiskSpace || is_past_outage(item)
 }
 
 /// What two checks in a row have found, and the receiver does not know.

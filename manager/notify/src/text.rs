@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use skep_diagnosis::Id;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Notification, NotificationItem as Item},
@@ -12,7 +13,7 @@ use skep_proto::{
 
 use crate::{
     endings::ending,
-    key::{Topic, topic},
+    key::{Topic, kind, topic},
     past_outages::{SERVICE_WAS_DOWN, is_past_outage},
 };
 
@@ -173,7 +174,7 @@ fn ended_lines(message: &Notification) -> Vec<String> {
 
 fn ended_line(item: &Item) -> String {
     // These findings outlast the outage that they belong to, or come without one.
-    let is_timed = !["service-failures", "service-update"].contains(&item.kind.as_str());
+    let is_timed = !matches!(kind(item), Id::ServiceFailures | Id::ServiceUpdate);
     let after = if is_timed && item.began_at != 0 && item.began_at <= item.ended_at {
         format!(" after {}", duration(item.ended_at - item.began_at))
     } else {
@@ -186,8 +187,8 @@ fn ended_line(item: &Item) -> String {
         }
         "" if is_partial => format!("Improved{after}: {}", item.kind),
         _ if is_partial => format!("Improved{after}: {subject}"),
-        "" => format!("Resolved{after}: {}", ending(&item.kind)),
-        _ => format!("Resolved{after}: {subject}: {}", ending(&item.kind)),
+        "" => format!("Resolved{after}: {}", ending(kind(item))),
+        _ => format!("Resolved{after}: {subject}: {}", ending(kind(item))),
     }
 }
 

@@ -47,6 +47,8 @@ pub struct Extent {
     pub level: u32,
     /// The names of what it affects within its objects, such as the host names of a service.
     pub parts: Vec<String>,
+    /// Whether no part works, on any node.
+    pub is_total: bool,
 }
 
 impl Extent {

@@ -4,7 +4,7 @@
 macro_rules! string_enum {
     ($(#[$attribute:meta])* $Name:ident { $($Variant:ident = $text:literal,)* }) => {
         $(#[$attribute])*
-        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum $Name {
             $(#[doc = concat!("`", $text, "`")] $Variant,)*
             /// A value that is not in this table, for example one of a newer release.

@@ -22,7 +22,7 @@ use skep_proto::{
 use skep_store::Tables;
 
 use self::failed_changes::FailedChanges;
-use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health, sites};
+use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health};
 
 /// The parts of one finding that are told apart.
 const PARTS_MAX: usize = 50;
@@ -40,14 +40,14 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         })
     };
     let changes = FailedChanges::new(facts, tables);
-    let mut counts = BTreeMap::<String, usize>::new();
+    let mut counts = BTreeMap::<Id, usize>::new();
     // Advice on a spec is printed when it is deployed, and a single manager is a choice.
     let is_advice =
         |id: &Id| *id == Id::ServiceSpec || *id == Id::QuorumMargin && facts.managers.len() == 1;
     let is_news =
         |finding: &Finding| finding.severity <= Severity::Warning && !is_advice(&finding.id);
     for finding in findings(facts).into_iter().filter(is_news) {
-        *counts.entry(finding.id.to_string()).or_default() += 1;
+        *counts.entry(finding.id.clone()).or_default() += 1;
         let id = finding.id.clone();
         let service = finding.object_ids().first().and_then(|id| tables.get_text::<Service>(id));
         let item = item(tables, finding);
@@ -140,7 +140,7 @@ fn is_down(tables: &Tables, finding: &Finding) -> bool {
         && match finding.id {
             Id::NodeDown | Id::NodesHeld => true,
             Id::ServiceReplicas => finding.object_ids().iter().all(has_no_task),
-            Id::SiteDown => finding.title.as_str() == sites::ALL_FAIL,
+            Id::SiteDown => finding.extent.is_total,
             _ => false,
         }
 }

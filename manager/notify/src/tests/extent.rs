@@ -124,7 +124,7 @@ async fn a_failing_name_does_not_hide_a_paused_update() {
 #[test]
 fn each_ending_reads_as_an_end() {
     for kind in Id::KNOWN.iter().chain(&["image-cleanup"]) {
-        let text = ending(kind);
+        let text = ending(Id::from(*kind));
         assert!(
             ["no longer", "again", "back", "ended"].iter().any(|end| text.contains(end)),
             "{text}"

@@ -110,7 +110,7 @@ pub fn credentials(facts: &Facts<'_>) -> Vec<Finding> {
             user.credentials.iter().filter_map(|credential| expiry(&user.name, credential, now)),
         )
     };
-    skep_resources::list(tables, &[]).flatten().flat_map(of_user).take(LISTED_MAX).collect()
+    skep_resources::list_readable(tables, &[]).flat_map(of_user).take(LISTED_MAX).collect()
 }
 
 fn expiry(user: &str, credential: &UserCredential, now: i64) -> Option<Finding> {

@@ -60,7 +60,7 @@ pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// What Skep's own request for the name has found is clearer than the CA's error.
 fn order_advice(tables: &Tables, name: &str) -> String {
-    let record = skep_resources::get::<SiteCertificate>(tables, &[name]).ok().flatten();
+    let record = skep_resources::get_readable::<SiteCertificate>(tables, &[name]);
     let step = match record.filter(|record| !record.check_problem.is_empty()) {
         Some(record) => capitalized(&record.check_problem),
         None => "Check the DNS records of the name, and what the CA has answered".to_owned(),

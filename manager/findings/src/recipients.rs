@@ -8,7 +8,7 @@ use super::Facts;
 
 /// One finding for each receiver. Its other recipients get the messages, and this one too.
 pub fn refused(facts: &Facts<'_>) -> Vec<Finding> {
-    let all = facts.tables.iter().flat_map(|tables| skep_resources::list::<Receiver>(tables, &[]));
+    let all = facts.tables.iter().flat_map(|tables| skep_resources::list_readable(tables, &[]));
     let finding = |receiver: Receiver| {
         let Receiver { name, refused, .. } = &receiver;
         Finding::new(
@@ -23,5 +23,5 @@ pub fn refused(facts: &Facts<'_>) -> Vec<Finding> {
         .parts(refused.iter().map(|refusal| &refusal.address))
     };
     // An unreadable receiver is shown by `skep notify ls`.
-    all.flatten().filter(|receiver| !receiver.refused.is_empty()).map(finding).collect()
+    all.filter(|receiver: &Receiver| !receiver.refused.is_empty()).map(finding).collect()
 }

@@ -69,9 +69,11 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);
-        let canary = skep_resources::canary::get(tables, service)
-            .ok()?
-            .filter(|canary| canary.is_holding)?;
+        let canary = match skep_resources::canary::get(tables, service) {
+            Ok(canary) => canary.filter(|canary| canary.is_holding)?,
+            // Without its record, it is unknown whether there is anything to decide.
+            Err(_) => return None,
+        };
         let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
         let finding = Finding::new(
             Id::ServiceCanary,

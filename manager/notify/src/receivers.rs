@@ -10,7 +10,7 @@ pub fn watch(store: &Store) -> (Vec<Receiver>, impl Future<Output = ()> + use<>)
     let changed = async move {
         while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(is_of_receiver)) {}
     };
-    (skep_resources::list(&view, &[]).flatten().collect(), changed)
+    (skep_resources::list_readable(&view, &[]).collect(), changed)
 }
 
 /// Whether the receiver gets messages, and not only heartbeats.
@@ -37,7 +37,7 @@ pub fn id(receiver: &Receiver) -> Id {
 
 /// The current version of a receiver, if it can be read.
 pub fn find(store: &Store, wanted: &Id) -> Option<Receiver> {
-    let stored = skep_resources::get::<Receiver>(&store.view(), &[&wanted.name]).ok()?;
+    let stored = skep_resources::get_readable(&store.view(), &[&wanted.name]);
     stored.filter(|receiver| id(receiver) == *wanted)
 }
 

@@ -43,7 +43,11 @@ pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
 
 /// How to restore the last backup of a pinned volume, if it has one.
 pub fn hint(tables: &Tables, pin: &VolumePin, now: i64) -> Option<String> {
-    repository(tables).ok()??;
+    match repository(tables) {
+        Ok(Some(_)) => {}
+        // An unreadable record has its own finding, and no restore works without it.
+        Ok(None) | Err(_) => return None,
+    }
     let (name, last) = (&pin.name, status_of(tables, pin)?.last?);
     let age = age(now, last.created_at);
     Some(match last.kind() {

@@ -72,7 +72,7 @@ impl<'f> FailedChanges<'f> {
 
     /// The recent failures that have no finding, the newest first.
     pub fn recent(&self) -> Vec<FailedChange> {
-        let all = Vec::from_iter(skep_resources::list::<Deployment>(self.tables, &[]).flatten());
+        let all = Vec::from_iter(skep_resources::list_readable::<Deployment>(self.tables, &[]));
         let deployments = all.iter().filter_map(|deployment| self.deployment(deployment, &all));
         let rollbacks = self.tables.all::<Service>().filter_map(|service| self.rollback(service));
         let mut changes = Vec::from_iter(deployments.chain(rollbacks));

@@ -1,0 +1,367 @@
+//! Submits a deployment, prints what it does, and waits for its outcome.
+
+use std::time::Duration;
+
+use skep_ctl_base::{
+    connect::Connection,
+    console::is_captured,
+    errors::{Failure, one_line},
+    input::wire_duration,
+    output::Output,
+    resolve::resolve,
+    session::Session,
+    wait::{self, Stop},
+};
+use skep_ctl_operations::{
+    dry_run::DryRun,
+    wait::{Display, WaitOptions, print_last_lines},
+};
+use skep_ctl_services::certificate;
+use skep_deployer::{
+    content::listed,
+    convergence::{Progress, SlotProgress},
+    describe,
+    history::{History, is_unfinished},
+};
+use skep_input::duration::duration;
+use skep_objects::update_phase::UpdatePhase;
+use skep_proto::{
+    canary::STEP_MESSAGE,
+    skep::{
+        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
+    },
+    swarmkit::Service,
+};
+use tokio::time::{Instant, timeout};
+
+use super::{
+    deployments::{self, Follower},
+    fallback,
+    show::{self, Values},
+    silent_nodes, steps,
+};
+
+/// The most services whose logs a failed deployment shows, and the time for all of them.
+const CAUSES_MAX: usize = 3;
+const CAUSES_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The options of commands that start a deployment.
+#[derive(Debug, clap::Args)]
+pub struct RolloutOptions {
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Fail the deployment after this time without progress; 0 for never [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    progress_deadline: Option<Duration>,
+    #[command(flatten)]
+    dry_run: DryRun,
+    /// Let --dry-run print the values of variables, also those from .env and env_file
+    #[arg(long, requires = "dry_run")]
+    show_values: bool,
+}
+
+impl RolloutOptions {
+    /// Shows what a request would change, or submits it and waits.
+    pub(crate) async fn run(
+        &self,
+        session: &mut Session,
+        mut request: DeploymentRequest,
+    ) -> Result<(), Failure> {
+        steps::check_leader(&session.connection, &request).await?;
+        if self.dry_run.is_asked() {
+            // The dashboard shows its review to somebody who may read the specs.
+            let values =
+                if self.show_values || is_captured() { Values::All } else { Values::OfFiles };
+            return show::dry_run(session, &request, values).await;
+        }
+        request.progress_deadline = self.progress_deadline.map(wire_duration);
+        let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
+        show::warn(&plan);
+        print_objects(&mut session.output, &plan)?;
+        let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
+        if plan.waits_for != 0 {
+            let earlier = plan.waits_for;
+            let stack = one_line(&request.stack);
+            eprintln!(
+                "Deployment {number} starts when deployment {earlier} has ended; see 'skep stack status {stack}'"
+            );
+            if self.wait.is_detached()
+                && Follower::new(&session.connection, &request.stack, number)
+                    .has_controller()
+                    .await?
+            {
+                return Ok(());
+            }
+        }
+        follow(session, &request.stack, number, &plan.services, &self.wait).await?;
+        if !self.wait.is_detached() {
+            silent_nodes::warn(&session.connection, &request.stack).await;
+        }
+        certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
+        let specs =
+            plan.services.iter().filter_map(|change| change.old.as_ref().zip(change.new.as_ref()));
+        certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.wait.is_quiet()
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry_run.is_asked()
+    }
+}
+
+/// Waits for a deployment as `wait` says. Prints a line for each of `services` that it changes.
+pub async fn follow(
+    session: &mut Session,
+    stack: &str,
+    number: u64,
+    services: &[ServiceChange],
+    wait: &WaitOptions,
+) -> Result<(), Failure> {
+    let mut follower = Follower::new(&session.connection, stack, number);
+    let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
+    let mut lines = Lines { services, applied: 0, removed: 0 };
+    let mut last = Deployment::default();
+    let mut lost_data = wait.lost_data();
+    let poll = async || {
+        last = follower.next().await.inspect_err(|_| display.end())?;
+        lines.print(&mut session.output, &mut display, &last)?;
+        if !is_unfinished(&last) {
+            return Ok(wait::Progress::Done(()));
+        }
+        if last.state() == DeploymentState::Queued {
+            return Ok(wait::Progress::Streaming);
+        }
+        display.show(&progress(&last), None, Instant::now());
+        if let Some(news) = held_canaries(&session.connection, &last).await {
+            display.end();
+            news.iter().for_each(|line| eprintln!("{line}"));
+            let stack = one_line(stack);
+            eprintln!(
+                "Deployment {number} waits for your decision: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' undoes it."
+            );
+            return Ok(wait::Progress::Done(()));
+        }
+        if wait.is_detached()
+            && (!follower.runs_here() || last.applied.len() == deployed_services(&last))
+        {
+            return Ok(wait::Progress::Done(()));
+        }
+        let pending = last.progress.iter().filter(|service| !service.has_converged);
+        let troubles = pending.map(|service| service.trouble.as_str());
+        if let Some(trouble) = lost_data.check(troubles, Instant::now()) {
+            display.end();
+            return Err(Failure::Paused(one_line(&format!(
+                "a task is {trouble}. Deployment {number} continues: see 'skep stack status {stack}'"
+            ))));
+        }
+        Ok(wait::Progress::Streaming)
+    };
+    let why = match wait.start().poll(poll).await {
+        Ok(()) if is_unfinished(&last) => return Ok(()),
+        Ok(()) => return outcome(&session.connection, &last, &mut display).await,
+        Err(Stop::Failed(failure)) => return Err(failure),
+        Err(Stop::Interrupted) => "interrupted".to_owned(),
+        Err(Stop::TimedOut(limit)) => {
+            display.end();
+            print_causes(&session.connection, &last).await;
+            let limit = humantime::format_duration(limit);
+            format!("stack {} did not converge: not within {limit}", one_line(stack))
+        }
+    };
+    let pending = last
+        .progress
+        .iter()
+        .filter(|service| !service.has_converged && !service.summary.is_empty());
+    let pending = listed(pending.map(describe).collect(), "; ");
+    let stack = one_line(stack);
+    let next = if follower.runs_here() {
+        format!(
+            "deployment {number} pauses, because the leader does not run deployments: 'skep stack status --follow {stack}' continues it"
+        )
+    } else {
+        format!("deployment {number} continues: see 'skep stack status {stack}'")
+    };
+    let separator = if pending.is_empty() { "" } else { ": " };
+    Err(Failure::Rollout(format!(
+        "{why}{separator}{}; {next}, or end it with 'skep stack cancel {stack}'",
+        one_line(&pending)
+    )))
+}
+
+/// Whether canaries wait for the operator, and all other services have converged or wait for them.
+/// If so, returns the status lines that its progress does not have yet.
+async fn held_canaries(connection: &Connection, deployment: &Deployment) -> Option<Vec<String>> {
+    let underway = || {
+        let services = deployment.progress.iter();
+        services.filter(|service| !service.has_converged && !service.summary.is_empty())
+    };
+    if !underway().all(|service| service.summary.starts_with(STEP_MESSAGE)) {
+        return None;
+    }
+    let mut news = Vec::new();
+    // The progress of a deployment lags behind a promotion, so this checks the services.
+    for canary in underway() {
+        let service = resolve::<Service>(connection, &canary.name).await.ok()?;
+        if UpdatePhase::of(&service) != UpdatePhase::AwaitsPromotion {
+            return None;
+        }
+        let message = service.update_status?.message;
+        if !canary.summary.contains(&message) {
+            news.push(one_line(&format!("{}: {message}", canary.name)));
+        }
+    }
+    underway().next().map(|_| news)
+}
+
+/// Reports how a deployment has ended.
+async fn outcome(
+    connection: &Connection,
+    deployment: &Deployment,
+    display: &mut Display,
+) -> Result<(), Failure> {
+    let stack = one_line(&deployment.stack);
+    if deployment.state() == DeploymentState::Complete {
+        display.converged(&progress(deployment), &format!("stack {stack}"), Instant::now());
+        deployment.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+        return Ok(());
+    }
+    display.show(&progress(deployment), None, Instant::now());
+    display.end();
+    if deployment.state() == DeploymentState::Failed {
+        print_causes(connection, deployment).await;
+    }
+    let tables = fallback::read::history(connection, &deployment.stack).await.unwrap_or_default();
+    let records = match History::read(&tables, &deployment.stack) {
+        Ok(history) => history.records,
+        // The history only chooses the hint, and must not hide the deployment's error.
+        Err(_) => Vec::new(),
+    };
+    let is_way_back =
+        |other: &Deployment| other.has_worked && other.content_digest != deployment.content_digest;
+    let hint = match records.first() {
+        Some(newest) if newest.deployment.number != deployment.number => {
+            format!("see 'skep stack status {stack}'")
+        }
+        _ if records.iter().any(|record| is_way_back(&record.deployment)) => {
+            format!("'skep stack rollback {stack}' goes back")
+        }
+        Some(_) if !deployment.has_worked && deployment.state() == DeploymentState::Failed => {
+            "correct that, and deploy again".to_owned()
+        }
+        _ => format!("see 'skep stack ps {stack}'"),
+    };
+    Err(Failure::Rollout(format!(
+        "stack {stack} did not converge: {}; {hint}",
+        one_line(&deployment.error)
+    )))
+}
+
+/// Prints the last output of the tasks that have kept services from converging.
+async fn print_causes(connection: &Connection, deployment: &Deployment) {
+    let mut unfinished = Vec::from_iter(
+        deployment
+            .progress
+            .iter()
+            .filter(|service| !service.has_converged && !service.summary.is_empty()),
+    );
+    unfinished.sort_by_key(|service| !deployment.error.contains(&format!(" {}: ", service.name)));
+    let print = async {
+        for progress in unfinished.into_iter().take(CAUSES_MAX) {
+            if let Ok(service) = resolve::<Service>(connection, &progress.name).await {
+                print_last_lines(connection, &service, deployment.submitted_at).await;
+            }
+        }
+    };
+    // The error matters more.
+    let _ = timeout(CAUSES_TIMEOUT, print).await;
+}
+
+/// The number of services that a deployment applies.
+pub fn deployed_services(deployment: &Deployment) -> usize {
+    (deployment.services as usize).saturating_sub(deployment.left.len())
+}
+
+fn progress(deployment: &Deployment) -> Progress {
+    let Deployment { stack, converged, progress, .. } = deployment;
+    let slot = |service: &skep_proto::skep::ServiceProgress| SlotProgress {
+        label: service.name.clone(),
+        state: service.state.map(|_| service.state()),
+        // A canary step says what it waits for.
+        trouble: if service.trouble.is_empty() && service.summary.starts_with(STEP_MESSAGE) {
+            service.summary.clone()
+        } else {
+            service.trouble.clone()
+        },
+    };
+    Progress {
+        headline: format!(
+            "stack {}: {converged} out of {} services converged",
+            one_line(stack),
+            deployed_services(deployment)
+        ),
+        slots: progress.iter().map(slot).collect(),
+        ..Progress::default()
+    }
+}
+
+fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failure> {
+    if plan.rollback_to != 0 {
+        output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
+    }
+    for network in plan.networks.iter().filter(|change| change.action() == ChangeAction::Create) {
+        output.line(format!("Creating network {}", one_line(show::network_name(network))))?;
+    }
+    for change in &plan.payloads {
+        let Some(new) = &change.new else { continue };
+        let doing = if change.action() == ChangeAction::Update { "Updating" } else { "Creating" };
+        output.line(format!("{doing} {} {}", show::noun(change), one_line(&new.name)))?;
+    }
+    Ok(())
+}
+
+/// Prints what a deployment has done with services, each line once.
+struct Lines<'s> {
+    services: &'s [ServiceChange],
+    /// How many of the applied and of the removed services were seen.
+    applied: usize,
+    removed: usize,
+}
+
+impl Lines<'_> {
+    fn print(
+        &mut self,
+        output: &mut Output,
+        display: &mut Display,
+        deployment: &Deployment,
+    ) -> Result<(), Failure> {
+        if deployment.state() == DeploymentState::Queued
+            || self.services.is_empty() && deployment.services > 0
+        {
+            return Ok(());
+        }
+        let removed = deployment.removed.iter().skip(self.removed);
+        let mut lines = Vec::from_iter(removed.map(|name| ("Removing", name.as_str())));
+        for applied in deployment.applied.iter().skip(self.applied) {
+            let Some(ServiceChange { name, .. }) = self.services.get(applied.index as usize) else {
+                continue;
+            };
+            let doing: &[&str] = match applied.action() {
+                ChangeAction::Create => &["Creating"],
+                ChangeAction::Update => &["Updating"],
+                ChangeAction::Replace => &["Removing", "Creating"],
+                ChangeAction::Remove => &["Removing"],
+                ChangeAction::Keep => &[],
+            };
+            lines.extend(doing.iter().map(|doing| (*doing, name.as_str())));
+        }
+        (self.applied, self.removed) = (deployment.applied.len(), deployment.removed.len());
+        for (doing, name) in lines {
+            display.end();
+            output.line(format!("{doing} service {}", one_line(name)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,17 @@
+//! Deployments with the real store, allocator, orchestrator and scheduler, in virtual time. A loop
+//! plays the workers.
+
+mod deployers;
+mod faults;
+mod files;
+mod history;
+mod kinds;
+mod losses;
+mod one_offs;
+mod outcomes;
+mod protection;
+mod random;
+mod steps;
+mod writers;
+
+use crate::testing as world;

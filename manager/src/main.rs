@@ -6,6 +6,7 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, anyhow};
 use clap::{CommandFactory as _, FromArgMatches as _};
+use skep_backups::state::Schedule;
 use skep_ca::Clock;
 use skep_engine::local_engine;
 use skep_manager::{
@@ -16,7 +17,6 @@ use skep_manager::{
     unused_options::unused_options,
 };
 use skep_node::{
-    backup::schedule::Schedule,
     config::manager_addr,
     control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
@@ -159,7 +159,9 @@ async fn daemon(
     tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
     if let Some(schedule) = schedule {
-        tasks.spawn(schedule.run(daemon.clone(), shutdown.clone()));
+        let daemon = daemon.clone();
+        let status = daemon.schedule_status().clone();
+        tasks.spawn(schedule.run(move || daemon.manager_for_backups(), status, shutdown.clone()));
     }
     if let Some(listener) = metrics_listener {
         tasks.spawn(metrics::serve(listener, daemon.clone(), shutdown.clone()));

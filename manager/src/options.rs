@@ -6,9 +6,10 @@ use std::{
 };
 
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum, builder::BoolishValueParser};
+use skep_backups::state::BackupOptions;
 use skep_engine::socket_mounts::helper;
 use skep_input::{InvalidValue, trimmed};
-use skep_node::{backup::options::BackupOptions, config::MANAGER_PORT, logging::LogFormat};
+use skep_node::{config::MANAGER_PORT, logging::LogFormat};
 
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";

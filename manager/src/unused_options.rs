@@ -1,7 +1,7 @@
 //! Options of `skepd` that have no effect in their combination. They are only warned of, because a
 //! unit file that has them must keep starting.
 
-use skep_node::backup::options::{EVERY_DEFAULT, KEEP_DEFAULT};
+use skep_backups::state::{EVERY_DEFAULT, KEEP_DEFAULT};
 
 use crate::options::{DaemonOptions, DockerAddress, EngineOption};
 

@@ -5,12 +5,11 @@ use std::{
     path::PathBuf,
 };
 
+use skep_backups::state::ScheduleStatus;
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec;
 
-use crate::{
-    address::AddressStatus, backup::schedule::ScheduleStatus, engine::EngineHandle, node::NodeFiles,
-};
+use crate::{address::AddressStatus, engine::EngineHandle, node::NodeFiles};
 
 /// The port that SwarmKit's managers listen on.
 pub const MANAGER_PORT: u16 = 2377;

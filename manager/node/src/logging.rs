@@ -73,13 +73,14 @@ impl Logger {
 
 /// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes
 /// them.
-const MOVED_MODULES: [(&str, &str); 13] = [
+const MOVED_MODULES: [(&str, &str); 14] = [
     // The modules of these crates have kept their names.
     ("", "skep_control"),
     ("", "skep_engine"),
     ("", "skep_node"),
     ("", "skep_services"),
     ("::allocator", "skep_allocator"),
+    ("::backup", "skep_backups::state"),
     ("::containers::node", "skep_engine::containers"),
     ("::dispatcher", "skep_dispatcher"),
     ("::enforcer", "skep_scheduler::enforcer"),

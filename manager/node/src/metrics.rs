@@ -15,6 +15,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use skep_allocator::AllocatorStatus;
+use skep_backups::state::ScheduleState;
 use skep_diagnosis::certificates::root_end;
 use skep_proto::{
     skep::GetRaftStatusResponse,
@@ -28,7 +29,6 @@ use tracing::warn;
 
 use self::format::Format;
 use crate::{
-    backup::schedule::ScheduleState,
     daemon::{Daemon, State},
     leader::LeaderServices,
     logging::failures,

@@ -44,8 +44,10 @@ impl VolumeError {
     }
 }
 
+/// The result of a request or an operation.
 pub type Result<T> = std::result::Result<T, VolumeError>;
 
+/// Fails with [`VolumeError::Refused`].
 pub fn refuse<T>(why: impl Into<String>) -> Result<T> {
     Err(VolumeError::Refused(why.into()))
 }

@@ -15,9 +15,9 @@ use skep_usage::Samples;
 
 use crate::{
     Volumes,
-    backups::Rights,
     error::{Result, VolumeError, refuse},
     pins::check_idle,
+    rights::Rights,
     users::{self, User, locate, service_names},
 };
 

@@ -5,7 +5,7 @@
 //! a snapshot for an export, an import and a job that needs
 //! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
 //! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
-//! the store. [`backups`] saves volumes in a repository, and restores them through such operations.
+//! the store. `skep-backups` saves and restores volumes through such operations.
 //! `host_paths` finds or creates the sources of bind mounts, and `stacks` serves `skep up`.
 
 #![forbid(unsafe_code)]
@@ -13,7 +13,6 @@
 
 pub mod anonymous;
 mod archives;
-pub mod backups;
 mod error;
 mod groups;
 mod host_paths;
@@ -28,13 +27,18 @@ pub mod pins;
 mod plan;
 mod prune;
 mod removal;
+mod restored_backups;
+mod rights;
 #[cfg(test)]
 mod single_node;
 mod stacks;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod unused;
-mod users;
+#[allow(missing_docs)]
+pub mod users;
 
 use std::sync::Arc;
 
@@ -43,9 +47,15 @@ use skep_store::Store;
 use skep_usage::Reports;
 
 pub use self::{
-    error::VolumeError,
-    nodes::{Data, Nodes},
-    operation::cancel,
+    error::{Result, VolumeError, refuse},
+    identity::{Checked, refuse_if_wrong, set_data},
+    nodes::{Data, Nodes, no_input, why_silent},
+    operation::{cancel, tasks_on, transitions::replace_tasks},
+    plan::{
+        checks::{fit, with_companions},
+        create as create_operation, new as new_operation,
+    },
+    rights::Rights,
 };
 
 /// The volumes of a swarm. Cheap to clone.

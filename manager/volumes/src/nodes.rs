@@ -49,6 +49,7 @@ pub trait Nodes: Send + Sync {
 /// The answer of a node, whose errors name that node.
 pub type Answer = BoxStream<'static, Result<Bytes>>;
 
+/// The input of a command that takes none.
 pub fn no_input() -> Data {
     stream::empty().boxed()
 }
@@ -82,17 +83,13 @@ pub fn check_reachable(samples: &Samples, node: &Node) -> Result<()> {
 }
 
 impl Volumes {
-    pub(crate) async fn call(
-        &self,
-        node_id: &str,
-        command: VolumeCommand,
-        input: Data,
-    ) -> Result<Answer> {
+    /// Starts a command on a node. Dropping the answer ends it.
+    pub async fn call(&self, node_id: &str, command: VolumeCommand, input: Data) -> Result<Answer> {
         self.call_node(&*self.check_node(node_id)?, command, input).await
     }
 
     /// Returns the node if it takes commands.
-    pub(crate) fn check_node(&self, node_id: &str) -> Result<Arc<Node>> {
+    pub fn check_node(&self, node_id: &str) -> Result<Arc<Node>> {
         let node = self.node(node_id)?;
         check_reachable(&self.reports.samples(), &node).map(|()| node)
     }
@@ -139,15 +136,16 @@ impl Volumes {
         })
     }
 
-    /// The same without input, and with a timeout.
-    pub(crate) async fn ask(&self, node_id: &str, command: VolumeCommand) -> Result<Vec<u8>> {
+    /// Runs a command with a short answer, without input and with a timeout.
+    pub async fn ask(&self, node_id: &str, command: VolumeCommand) -> Result<Vec<u8>> {
         let answer = timeout(COMMAND_TIMEOUT, self.execute(node_id, command, no_input())).await;
         answer.unwrap_or_else(|_| {
             refuse(format!("a command for node {node_id} timed out; check its disk"))
         })
     }
 
-    pub(crate) async fn inspect(&self, node_id: &str, name: &str) -> Result<VolumeFacts> {
+    /// Asks a node for the size of a volume, and for its free space.
+    pub async fn inspect(&self, node_id: &str, name: &str) -> Result<VolumeFacts> {
         let answer = self.ask(node_id, VolumeCommand::new(Action::Inspect, name, 0)).await?;
         VolumeFacts::decode(&*answer).or_else(|error| refuse(error.to_string()))
     }

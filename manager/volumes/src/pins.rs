@@ -198,7 +198,7 @@ pub(crate) fn add_own_pin(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> 
 }
 
 /// A volume takes one operation at a time.
-pub(crate) fn check_idle(tables: &Tables, name: &str) -> Result<()> {
+pub fn check_idle(tables: &Tables, name: &str) -> Result<()> {
     volumes::active_operation(tables, name).map_or(Ok(()), |active| {
         refuse(format!(
             "volume {name} is busy with {}; wait, or run 'skep volume cancel {name}'",

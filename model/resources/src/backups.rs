@@ -70,6 +70,13 @@ pub fn runs(tables: &Tables) -> Vec<BackupRun> {
     all
 }
 
+/// The readable runs that have not ended, the oldest first.
+pub fn open_runs(tables: &Tables) -> Vec<BackupRun> {
+    let mut all = runs(tables);
+    all.retain(|run| !run.has_ended());
+    all
+}
+
 /// The readable statuses.
 pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
     list(tables, &[]).flatten().collect()
@@ -91,4 +98,13 @@ pub fn slot_of(pin: &VolumePin) -> u64 {
 /// The status of a pinned volume, if it has or had the label.
 pub fn status_of(tables: &Tables, pin: &VolumePin) -> Option<BackupStatus> {
     get(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin))).ok()?
+}
+
+/// The status without its schedule and its failures. Damage stays until a check has passed.
+pub fn unscheduled(status: BackupStatus) -> BackupStatus {
+    let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
+    if status.is_damaged {
+        return status;
+    }
+    BackupStatus { error: String::new(), failures: 0, ..status }
 }

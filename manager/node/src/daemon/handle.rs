@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use skep_backups::state::{LocalManager, ScheduleStatus};
 use skep_ca::{Clock, UnlockKey};
 use skep_proto::swarmkit::node_spec;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -15,7 +16,6 @@ use super::{
     request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest, SetAddressOptions},
 };
 use crate::{
-    backup::schedule::ScheduleStatus,
     config::Config,
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
     node::{Node, NodeError},
@@ -74,6 +74,14 @@ impl Daemon {
     /// The state of scheduled backups.
     pub fn schedule_status(&self) -> &ScheduleStatus {
         &self.config.backups
+    }
+
+    /// The running manager, as the schedule of backups needs it.
+    pub fn manager_for_backups(&self) -> Option<LocalManager> {
+        let State::Active(node) = self.state() else { return None };
+        let manager = node.manager()?;
+        let cluster_id = node.identity().cluster_id.to_string();
+        Some(LocalManager { source: manager.backups().clone(), cluster_id, leads: manager.leads() })
     }
 
     /// The Docker Engine of this machine.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use skep_api::ChannelPool;
+use skep_backups::state::ScheduleStatus;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
 use skep_proto::skep::{
@@ -23,7 +24,6 @@ use tokio::{
 use super::connections;
 use crate::{
     address::AddressStatus,
-    backup::schedule::ScheduleStatus,
     engine::EngineHandle,
     leader::LeaderServices,
     logging::{failures, recent},

@@ -45,7 +45,7 @@ pub struct ManagerContext {
     /// Services that work only while this manager leads.
     pub services: LeaderServices,
     /// The backups in the swarm's repository. They too work only on the leader.
-    pub backups: skep_volumes::backups::Backups,
+    pub backups: skep_backups::Backups,
     /// The images that the managers keep.
     pub images: skep_images::Images,
 }

@@ -25,6 +25,7 @@ use skep_api::{
     ChannelPool, Gateway,
     raft_transport::{Refusal, RefusalReason},
 };
+use skep_backups::state::{BackupSource, ScheduleStatus};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_control::control::ControlService;
 use skep_proto::{skep::GetRaftStatusResponse, swarmkit::Cluster};
@@ -45,8 +46,6 @@ use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, r
 use crate::{
     access::{Access, port::UserPort},
     address::AddressStatus,
-    backup::capture::BackupSource,
-    backup::schedule::ScheduleStatus,
     diagnosis::{DiagnosisService, Reporter},
     engine::EngineHandle,
     leader::{LeaderServices, defaults::ClusterSeed},

@@ -8,6 +8,7 @@ use skep_api::{
     Health, RaftServices,
     routes::{self, Listener},
 };
+use skep_backups::state::BackupService;
 use skep_control::{attachments::AttachmentService, control::ControlService, watch::WatchService};
 use skep_proto::{
     skep::{
@@ -49,12 +50,8 @@ use tower::Service;
 
 use super::raft_admin::RaftAdminService;
 use crate::{
-    access::Access,
-    audit::AuditService,
-    backup::{former_members::FormerMembersService, service::BackupService},
-    diagnosis::DiagnosisService,
-    leader::ManagerContext,
-    users::UsersService,
+    access::Access, audit::AuditService, backup::former_members::FormerMembersService,
+    diagnosis::DiagnosisService, leader::ManagerContext, users::UsersService,
 };
 
 /// The parts from which a manager's services are built.

@@ -52,9 +52,9 @@ fn register_repository(registry: &mut Registry, tables: &Tables) {
         registry.register(name, help, family.clone());
         family
     });
-    let (mut statuses, mut runs) = (backups::statuses(tables), backups::runs(tables));
+    let runs = backups::open_runs(tables);
+    let mut statuses = backups::statuses(tables);
     statuses.retain(|status| !status.schedule.is_empty());
-    runs.retain(|run| !run.has_ended());
     for status in statuses {
         let kind = status.kind().word().to_owned();
         let labels = ByStatus { kind, volume: status.volume.clone(), slot: status.slot };

@@ -1,4 +1,5 @@
-//! The services and the metrics of local volumes and backups. `skep-volumes` has the rules.
+//! The services and the metrics of local volumes and backups. `skep-volumes` and `skep-backups`
+//! have the rules.
 
 mod metrics;
 mod node_data;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use skep_backups::Backups;
 use skep_proto::skep::{
     AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
     ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
@@ -11,7 +12,7 @@ use skep_proto::skep::{
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::backups::runs;
-use skep_volumes::backups::{Backups, Rights};
+use skep_volumes::Rights;
 use tonic::{Request, Response, Status};
 
 use super::rights;
@@ -66,7 +67,8 @@ impl Repository for RepositoryService {
         &self,
         request: Request<ListBackupsRequest>,
     ) -> Reply<ListBackupsResponse> {
-        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        let current = self.current().await?;
+        let rights = self.rights(&request)?;
         let backups = current.list(request.get_ref(), rights.as_deref()).await?;
         Ok(Response::new(ListBackupsResponse { backups }))
     }
@@ -83,12 +85,14 @@ impl Repository for RepositoryService {
         &self,
         request: Request<StartBackupRunsRequest>,
     ) -> Reply<BackupRuns> {
-        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        let current = self.current().await?;
+        let rights = self.rights(&request)?;
         Ok(Response::new(current.start(request.get_ref(), rights.as_deref()).await?))
     }
 
     async fn restore_backups(&self, request: Request<RestoreBackupsRequest>) -> Reply<BackupRuns> {
-        let (current, rights) = (self.current().await?, self.rights(&request)?);
+        let current = self.current().await?;
+        let rights = self.rights(&request)?;
         Ok(Response::new(current.restore(request.get_ref(), rights.as_deref()).await?))
     }
 

@@ -3,7 +3,7 @@
 use skep_control::origin::Author;
 use skep_proto::prost_types::Timestamp;
 use skep_store::Tables;
-use skep_volumes::{VolumeError, backups::Rights};
+use skep_volumes::{Rights, VolumeError};
 use tonic::{Request, Status};
 
 /// Checks the request of a user again, and returns their rights; `None` for an administrator.

@@ -27,7 +27,7 @@ use skep_proto::skep::{
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tables, Tx, UpdateError};
-use skep_volumes::{VolumeError, Volumes, backups::Rights, cancel, kept, listing, pins};
+use skep_volumes::{Rights, VolumeError, Volumes, cancel, kept, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{node_data, rights};

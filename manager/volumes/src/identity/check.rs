@@ -41,7 +41,7 @@ pub enum Checked {
 
 impl Volumes {
     /// Brings a pin up to date. An error is one of the store.
-    pub(crate) async fn check_data(&self, name: &str, node_id: &str) -> Result<Checked> {
+    pub async fn check_data(&self, name: &str, node_id: &str) -> Result<Checked> {
         for _ in 0..STEPS_MAX {
             let Some(pin) = volumes::pin(&self.store.view(), name, node_id)? else {
                 return Ok(Checked::Current);
@@ -112,7 +112,8 @@ impl Volumes {
         Ok(())
     }
 
-    pub(crate) async fn identify(&self, node_id: &str, name: &str) -> Result<FoundData> {
+    /// Asks a node which data a volume has.
+    pub async fn identify(&self, node_id: &str, name: &str) -> Result<FoundData> {
         let answer =
             self.ask_at_once(node_id, VolumeCommand::new(Action::Identify, name, 0)).await?;
         FoundData::decode(&*answer).or_else(|error| refuse(error.to_string()))

@@ -79,7 +79,7 @@ fn finish(tx: &mut Tx) -> Result<()> {
     for operation in volumes::operations(tx).into_iter().filter(|one| !one.has_ended()) {
         save(tx, &VolumeOperation { is_cancelled: true, ..operation })?;
     }
-    crate::backups::after_restore(tx)?;
+    crate::restored_backups::after_restore(tx)?;
     let Some(mut cluster) = cluster::get(tx).map(|cluster| Cluster::clone(cluster)) else {
         return Ok(());
     };

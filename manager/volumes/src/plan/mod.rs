@@ -64,7 +64,8 @@ impl Volumes {
         Ok(new(&view, kind, vec![name.to_owned()], &locate(&view, name, node_id)?))
     }
 
-    pub(crate) async fn check(&self, operation: &mut VolumeOperation) -> Result<()> {
+    /// Checks a new operation against the store and its nodes, and sets its size.
+    pub async fn check(&self, operation: &mut VolumeOperation) -> Result<()> {
         operation.volumes.iter().try_for_each(|name| check_idle(&self.store.view(), name))?;
         if operation.max_downtime.is_some_and(|limit| limit.seconds < 1) {
             return refuse("--max-downtime must be at least 1s");

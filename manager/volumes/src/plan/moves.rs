@@ -71,7 +71,7 @@ impl Volumes {
     }
 
     /// The requested node, or else those that the constraints allow, by their free space.
-    pub(crate) fn targets(
+    pub fn targets(
         &self,
         request: &MoveVolumesRequest,
         operation: &VolumeOperation,

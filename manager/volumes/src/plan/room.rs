@@ -15,10 +15,7 @@ pub fn total_bytes(volumes: &[VolumeFacts]) -> u64 {
 
 impl Volumes {
     /// Returns what the source says about each volume.
-    pub(crate) async fn check_nodes(
-        &self,
-        operation: &VolumeOperation,
-    ) -> Result<Vec<VolumeFacts>> {
+    pub async fn check_nodes(&self, operation: &VolumeOperation) -> Result<Vec<VolumeFacts>> {
         let mut sources = Vec::new();
         for name in &operation.volumes {
             let source = self.inspect(&operation.node_id, name).await?;

@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 use super::copies;
 use crate::{
     Volumes,
-    backups::Rights,
     error::{Result, VolumeError},
+    rights::Rights,
     unused::{Uses, is_removed},
 };
 

@@ -83,3 +83,20 @@ async fn only_the_volumes_of_the_stack_are_removed() {
     assert!(swarm.pins().is_empty());
     assert!(skep_resources::sticky::slots(&swarm.store.view(), "shop_db").is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deployer_removes_no_volume_that_its_stack_may_only_mount() {
+    let swarm = Swarm::new().await;
+    for name in ["data", "uploads"] {
+        let labels = [(skep_objects::labels::STACK.to_owned(), "shop".to_owned())].into();
+        swarm.nodes.disk("node1").others.insert(name.into(), labels);
+    }
+    pass(15).await;
+    let own_names = vec!["data".into(), "uploads".into()];
+    let request =
+        RemoveStackVolumesRequest { stack: "shop".into(), own_names, ..Default::default() };
+    let removal = swarm.volumes.remove_of_stack(&request, |_, _| false, Some(&Deployer("shop")));
+    let warnings = removal.await.unwrap().warnings;
+    assert!(matches!(&warnings[..], [only] if only.contains("uploads stays")), "{warnings:?}");
+    assert!(swarm.nodes.disk("node1").others.contains_key("uploads"));
+}

@@ -5,6 +5,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_api::{ChannelPool, Gateway, GatewayContext, Health, routes::Listener};
+use skep_backups::{
+    Backups, StockRestic,
+    state::{BackupService, BackupSource},
+};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_control::random::RandomSource;
 use skep_images::{Images, ImagesConfig};
@@ -14,7 +18,6 @@ use skep_raft_group::RaftGroup;
 use skep_relay::{OwnManager, Relay, Term};
 use skep_services::gossip;
 use skep_store::Store;
-use skep_volumes::backups::{Backups, StockRestic};
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -22,7 +25,7 @@ use super::{Manager, ManagerTask, default_port::DefaultPort, open::RunningRaft};
 use crate::{
     access::{Access, port::UserPort},
     audit::AuditLog,
-    backup::{capture::BackupSource, former_members::FormerMembersService, service::BackupService},
+    backup::former_members::FormerMembersService,
     diagnosis::{DiagnosisService, ManagerParts, Reporter},
     leader::{LeaderContext, LeaderServices, ManagerContext, defaults::ClusterSeed},
     node::{
@@ -200,7 +203,12 @@ impl Frontend {
         let (reports, links) = (services.reports.clone(), services.links.clone());
         let requests = skep_services::usage::request_samples(store.clone(), reports, links);
         tokio::spawn(stop.clone().run_until_cancelled_owned(requests));
-        let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
+        let backups = BackupSource {
+            raft: raft.clone(),
+            store: store.clone(),
+            clock: clock.clone(),
+            membership_to_wire: crate::node::machine::membership_to_wire,
+        };
         let audit = AuditLog::new(&self.reporter.state_dir, clock.clone());
         let access =
             Arc::new(Access::new(store.clone(), group.clone(), clock.clone(), pool.clone(), audit));

@@ -15,22 +15,20 @@ use skep_proto::{
 use skep_resources::{backups::status_key, get, save, volumes::pin};
 use skep_restic::catalog::{self, SWARM_FILE};
 use skep_store::{Tables, Tx};
+use skep_volumes::{
+    Checked, Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse,
+    refuse_if_wrong,
+};
 use tokio::time::Instant;
 
-use super::{
+use crate::{
     retention::has_shrunk,
     sources, swarm_name,
     worker::{Runner, enter},
 };
-use crate::{
-    error::{Result, VolumeError, refuse},
-    identity::{Checked, refuse_if_wrong},
-    pins::check_idle,
-    plan,
-};
 
 impl Runner {
-    pub(super) async fn save_volumes(&mut self) -> Result<()> {
+    pub(crate) async fn save_volumes(&mut self) -> Result<()> {
         let is_copying = self.run.phase() == Phase::Copying;
         if self.run.phase() == Phase::Waiting || is_copying && self.run.mode() == Mode::Command {
             self.begin_backup().await?;
@@ -74,13 +72,13 @@ impl Runner {
 
     async fn begin_snapshot(&mut self) -> Result<()> {
         let (kind, run) = (volume_operation::Kind::Snapshot, &self.run);
-        let mut operation = plan::new(&self.store().view(), kind, run.names(), &run.node_id);
+        let mut operation = new_operation(&self.store().view(), kind, run.names(), &run.node_id);
         operation.is_for_backup = true;
         operation.max_downtime =
             Some(prost_types::Duration { seconds: run.max_downtime_seconds.max(1), nanos: 0 });
         self.backups.volumes.check(&mut operation).await?;
         self.begin(|tx, run| {
-            plan::create(tx, &mut operation)?;
+            create_operation(tx, &mut operation)?;
             run.operation_number = operation.number;
             run.stopped_service_names = operation.service_names;
             enter(run, Phase::Copying);
@@ -146,7 +144,7 @@ impl Runner {
         Ok(())
     }
 
-    pub(super) async fn save_state(&mut self) -> Result<()> {
+    pub(crate) async fn save_state(&mut self) -> Result<()> {
         if self.run.swarm_backup.is_some() {
             return Ok(());
         }

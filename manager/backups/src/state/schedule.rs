@@ -22,11 +22,7 @@ use skep_work::{Activity, Attempts, Failure};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{capture::Capture, options::BackupOptions};
-use crate::{
-    daemon::{Daemon, State},
-    node::Manager,
-};
+use super::{BackupOptions, BackupSource, Capture};
 
 /// How often the schedule looks whether a backup is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -67,6 +63,16 @@ impl ScheduleStatus {
     }
 }
 
+/// The manager that this daemon runs.
+pub struct LocalManager {
+    /// Takes its state.
+    pub source: BackupSource,
+    /// The ID of its swarm.
+    pub cluster_id: String,
+    /// Whether it is the leader.
+    pub leads: bool,
+}
+
 /// When and where backups are written.
 #[derive(Clone)]
 pub struct Schedule {
@@ -96,15 +102,19 @@ impl Schedule {
     }
 
     /// Writes backups when they are due, until `shutdown`.
-    pub async fn run(self, daemon: Daemon, shutdown: CancellationToken) {
-        let status = daemon.schedule_status().clone();
+    pub async fn run(
+        self,
+        manager: impl Fn() -> Option<LocalManager>,
+        status: ScheduleStatus,
+        shutdown: CancellationToken,
+    ) {
         status.update(|state| state.every = self.every);
         let mut written = None;
         let mut attempts = Attempts::new(Activity::Backup, String::new());
         loop {
             let is_retry = attempts.has_failed();
             let result = tokio::select! {
-                result = self.write_if_due(&daemon, &status, &mut written, is_retry) => result,
+                result = self.write_if_due(&manager, &status, &mut written, is_retry) => result,
                 never = self.fail_while_slow(&mut attempts) => match never {},
                 () = shutdown.cancelled() => return,
             };
@@ -141,14 +151,13 @@ impl Schedule {
     /// write more often.
     async fn write_if_due(
         &self,
-        daemon: &Daemon,
+        manager: impl Fn() -> Option<LocalManager>,
         status: &ScheduleStatus,
         written: &mut Option<Instant>,
         is_retry: bool,
     ) -> anyhow::Result<()> {
-        let State::Active(node) = daemon.state() else { return Ok(()) };
-        let Some(manager) = node.manager() else { return Ok(()) };
-        let cluster = node.identity().cluster_id.to_string();
+        let Some(LocalManager { source, cluster_id, .. }) = manager() else { return Ok(()) };
+        let cluster = cluster_id.clone();
         let now = SystemTime::now();
         let newest =
             self.blocking(move |schedule| Ok(schedule.files(&cluster, now)?.pop())).await?;
@@ -157,7 +166,8 @@ impl Schedule {
             state.newest_bytes = newest.as_ref().map_or(0, |file| file.bytes);
         });
         let is_early = written.is_some_and(|at| at.elapsed() < self.every);
-        if !manager.leads() {
+        // The folder may have been slow, so this asks again.
+        if !manager().is_some_and(|manager| manager.leads) {
             return Ok(());
         }
         // After a long gap the date may be wrong, and the new backup must replace no other.
@@ -167,14 +177,12 @@ impl Schedule {
         if is_early || newest.is_some_and(|file| !is_due(file.time, now, self.every)) {
             // The last attempt may have written its backup, and failed to delete the old ones.
             if is_retry {
-                let cluster = node.identity().cluster_id.to_string();
-                self.blocking(move |schedule| schedule.delete_old(&cluster, now)).await?;
+                self.blocking(move |schedule| schedule.delete_old(&cluster_id, now)).await?;
             }
             return Ok(());
         }
         let began = Instant::now();
-        let file =
-            self.write(&manager, node.identity().cluster_id.as_str(), now, follows_gap).await?;
+        let file = self.write(source.capture().await?, cluster_id, now, follows_gap).await?;
         *written = Some(began);
         status.update(|state| {
             state.newest = Some(file.time);
@@ -187,13 +195,11 @@ impl Schedule {
     /// Writes a backup, and deletes old ones once it was verified, unless it `keeps_all`.
     async fn write(
         &self,
-        manager: &Manager,
-        cluster: &str,
+        capture: Capture,
+        cluster: String,
         now: SystemTime,
         keeps_all: bool,
     ) -> anyhow::Result<BackupFile> {
-        let capture = manager.backups().capture().await?;
-        let cluster = cluster.to_owned();
         self.blocking(move |schedule| {
             let path = schedule.folder.join(name(&cluster, now));
             let bytes = schedule.save(capture, &path)?;

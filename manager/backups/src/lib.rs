@@ -5,6 +5,11 @@
 //! its end: `save`, `restore` or `maintenance`. A run never stops a task itself. It uses a snapshot
 //! or an import for that, which every leader ends safely. `rights` limits the requests of users,
 //! and `keys` knows which nodes have had the keys of the repository.
+//!
+//! [`state`] takes the swarm's state, for the repository and for backup files.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod client;
 mod dump;
@@ -19,6 +24,9 @@ mod runs;
 mod save;
 mod schedule;
 mod sources;
+pub mod state;
+#[cfg(test)]
+mod tests;
 mod worker;
 
 use std::{sync::Arc, time::UNIX_EPOCH};
@@ -29,16 +37,9 @@ use skep_objects::pinned_data::is_just_restored;
 use skep_proto::skep::BackupRepository;
 use skep_resources::backups;
 use skep_store::{Selector, Tables};
+use skep_volumes::{Result, VolumeError, Volumes};
 
-pub(crate) use self::runs::after_restore;
-pub use self::{
-    client::{Repositories, StockRestic, SwarmState},
-    rights::Rights,
-};
-use crate::{
-    Volumes,
-    error::{Result, VolumeError},
-};
+pub use self::client::{Repositories, StockRestic, SwarmState};
 
 /// The backups of a swarm. Cheap to clone.
 #[derive(Clone)]
@@ -72,13 +73,17 @@ impl Backups {
 
     /// In Unix seconds.
     fn now(&self) -> i64 {
-        let since = self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        since.as_secs().try_into().unwrap_or(i64::MAX)
+        seconds(&self.clock)
     }
 
     fn repository(&self) -> Result<BackupRepository> {
         stored_repository(&self.volumes.store.view())
     }
+}
+
+fn seconds(clock: &Clock) -> i64 {
+    let since = clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    since.as_secs().try_into().unwrap_or(i64::MAX)
 }
 
 fn stored_repository(tables: &Tables) -> Result<BackupRepository> {

@@ -18,8 +18,7 @@ use skep_resources::{
     volumes::{hostname, pin, pins},
 };
 use skep_store::Tables;
-
-use crate::users::{self, User};
+use skep_volumes::users::{self, User};
 
 /// The volumes of one task, which are saved together.
 pub struct Source {

@@ -3,9 +3,10 @@
 use anyhow::Context as _;
 use bytes::Bytes;
 use skep_backup::{Passphrase, Reader, Writer};
-use skep_volumes::{VolumeError, backups::SwarmState};
+use skep_volumes::VolumeError;
 
 use super::capture::BackupSource;
+use crate::SwarmState;
 
 #[tonic::async_trait]
 impl SwarmState for BackupSource {

@@ -14,18 +14,18 @@ use skep_restic::{
     catalog::{Catalog, SWARM_FILE, Series, host, series},
 };
 use skep_store::{Tables, Tx};
+use skep_volumes::{Result, refuse};
 
-use super::{
+use crate::{
     retention, sources, stored_repository, swarm_name,
     worker::{Runner, enter},
 };
-use crate::error::{Result, refuse};
 
 /// Each check reads another part, so a weekly one reads all data each month.
 const PARTS: u32 = 4;
 
 impl Runner {
-    pub(super) async fn check(&mut self) -> Result<()> {
+    pub(crate) async fn check(&mut self) -> Result<()> {
         self.set(|run| enter(run, Phase::Running)).await?;
         let status = check_status(&self.store().view());
         // A part without the damage must not end the finding.
@@ -67,7 +67,7 @@ impl Runner {
         })
     }
 
-    pub(super) async fn clean_up(&mut self) -> Result<()> {
+    pub(crate) async fn clean_up(&mut self) -> Result<()> {
         if check_status(&self.store().view()).is_damaged {
             return refuse("removed nothing, because the last check has found damage");
         }

@@ -4,22 +4,21 @@ use std::collections::BTreeSet;
 
 use skep_cron::Schedule;
 use skep_proto::skep::{
-    BackupLineage, BackupRun, BackupRuns, BackupStatus, RunVolume,
+    BackupRun, BackupRuns, BackupStatus, RunVolume,
     backup_run::{Kind, Phase},
 };
 use skep_resources::{
     Typed as _,
-    backups::{lineage, runs, status_key, statuses},
+    backups::{lineage, open_runs, runs, status_key},
     delete, get, numbers, save,
 };
-use skep_restic::catalog::restored_name;
-use skep_store::{Tables, Tx};
+use skep_store::Tx;
+use skep_volumes::{Result, VolumeError, refuse};
 
-use super::{
+use crate::{
     maintenance::check_status,
     schedule::{overdue_after, status_keys},
 };
-use crate::error::{Result, VolumeError, refuse};
 
 /// Ended runs that are kept beside those that a command may still be following.
 const KEPT_MAX: usize = 50;
@@ -40,13 +39,6 @@ const MAY_BE_DAMAGED: &str = "it may share the damage that the last check has fo
 pub fn of_kind(kind: Kind) -> BackupRun {
     let timeout_seconds = if kind == Kind::Swarm { SWARM_TIMEOUT_SECONDS } else { TIMEOUT_SECONDS };
     BackupRun { kind: kind.into(), timeout_seconds, ..Default::default() }
-}
-
-/// The runs that have not ended, the oldest first.
-pub fn open(tables: &Tables) -> Vec<BackupRun> {
-    let mut all = runs(tables);
-    all.retain(|run| !run.has_ended());
-    all
 }
 
 /// Whether both would use the same volume, or do the same work.
@@ -116,7 +108,7 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
 
 /// Starts the runs whose turn has come.
 pub fn start(tx: &mut Tx) -> Result<()> {
-    let (open, now) = (open(tx), tx.now().seconds);
+    let (open, now) = (open_runs(tx), tx.now().seconds);
     let chosen = BTreeSet::from_iter(startable(&open, now));
     for run in open.into_iter().filter(|run| chosen.contains(&run.number)) {
         save(tx, &BackupRun { started_at: now.max(1), ..run })?;
@@ -190,7 +182,7 @@ fn record_restore(tx: &mut Tx, volume: &RunVolume) -> Result<()> {
 /// Asks the leader to end the runs of a volume, or all runs, and returns them. A restore that
 /// replaces the data continues, unless its import is cancelled.
 pub fn cancel(tx: &mut Tx, volume: &str) -> Result<BackupRuns> {
-    let mut runs = open(tx);
+    let mut runs = open_runs(tx);
     runs.retain(|run| run.phase() != Phase::Replacing);
     runs.retain(|run| volume.is_empty() || run.concerns(volume));
     for run in &mut runs {
@@ -198,28 +190,6 @@ pub fn cancel(tx: &mut Tx, volume: &str) -> Result<BackupRuns> {
         save(tx, run)?;
     }
     Ok(BackupRuns { runs, ..Default::default() })
-}
-
-/// Prepares a swarm that was restored: it gets a new name, and its schedules begin anew.
-pub fn after_restore(tx: &mut Tx) -> Result<()> {
-    let now = tx.now().seconds;
-    // With a record that cannot be read, no backup runs.
-    if let Ok(mut swarms) = lineage(tx) {
-        swarms.insert(0, restored_name(&swarms[0], now));
-        save(tx, &BackupLineage { swarms })?;
-    }
-    for mut run in open(tx) {
-        run.set_phase(Phase::Cancelled);
-        save(tx, &BackupRun { ended_at: now, message: "the swarm was restored".into(), ..run })?;
-    }
-    for status in statuses(tx) {
-        if status.kind() == Kind::Swarm {
-            delete::<BackupStatus>(tx, &status.key())?;
-        } else {
-            save(tx, &super::schedule::unscheduled(status))?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

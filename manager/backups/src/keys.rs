@@ -10,19 +10,19 @@ use skep_proto::{
 };
 use skep_resources::save;
 use skep_store::{By, Tables, Tx};
+use skep_volumes::{Result, VolumeError};
 
-use super::{Backups, stored_repository};
-use crate::error::{Result, VolumeError};
+use crate::{Backups, stored_repository};
 
 impl Backups {
     /// The keys for a command to a node. That node is recorded first.
-    pub(super) async fn access_for_node(&self, node_id: &str) -> Result<ResticAccess> {
+    pub(crate) async fn access_for_node(&self, node_id: &str) -> Result<ResticAccess> {
         let repository = self.record_holders(&[node_id.to_owned()]).await?;
         Ok(repository.node_access.unwrap_or_default())
     }
 
     /// Managers have the keys in their state. A node stays recorded after its demotion.
-    pub(super) async fn record_managers(&self) -> Result<()> {
+    pub(crate) async fn record_managers(&self) -> Result<()> {
         let node_ids = manager_ids(&self.volumes.store.view());
         self.record_holders(&node_ids).await.map(drop)
     }
@@ -42,7 +42,7 @@ impl Backups {
     }
 
     /// Removes the keys that nodes had under earlier passwords. Returns a warning if it cannot.
-    pub(super) async fn remove_old_keys(
+    pub(crate) async fn remove_old_keys(
         &self,
         old: Option<BackupRepository>,
         new: &BackupRepository,

@@ -17,27 +17,25 @@ use skep_proto::{
     swarmkit::Node,
 };
 use skep_resources::{
-    backups::{lineage, slot_of},
+    backups::{lineage, open_runs, slot_of},
     list,
     volumes::{hostname, is_pinned_on, pins},
 };
 use skep_restic::catalog::Catalog;
 use skep_scheduler::placement::is_ready;
 use skep_store::{Tables, Tx};
+use skep_volumes::{
+    Result, Rights, fit, kept, refuse,
+    users::{self, locate},
+    with_companions,
+};
 
-use super::{
-    Backups, Rights,
+use crate::{
+    Backups,
     repository::find,
     restore::{check_stop, import_of, is_from_lost_node, is_lost},
     rights::check_run,
     runs,
-};
-use crate::{
-    Volumes,
-    error::{Result, refuse},
-    kept,
-    plan::checks::{fit, with_companions},
-    users::{self, locate},
 };
 
 const MIB: u64 = 1 << 20;
@@ -216,7 +214,7 @@ impl Backups {
             fit(&view, &import, &users::of_volumes(&view, &names, &run.from_node_id))?;
         }
         drop(view);
-        self.volumes.check_import(&mut import, is_from_lost_node).await?;
+        self.check_import(&mut import, is_from_lost_node).await?;
         run.stopped_service_names = import.service_names;
         run.total_bytes = total_bytes(&run.volumes);
         let free = self.volumes.inspect(&run.node_id, &run.volumes[0].name).await?.free_bytes;
@@ -230,19 +228,17 @@ impl Backups {
         }
         Ok(())
     }
-}
 
-impl Volumes {
     /// The pins of a lost node are moved only with the import, so the store cannot be checked yet.
-    pub(super) async fn check_import(
+    pub(crate) async fn check_import(
         &self,
         import: &mut VolumeOperation,
         is_from_lost_node: bool,
     ) -> Result<()> {
         if is_from_lost_node {
-            self.check_nodes(import).await.map(drop)
+            self.volumes.check_nodes(import).await.map(drop)
         } else {
-            self.check(import).await
+            self.volumes.check(import).await
         }
     }
 }
@@ -317,7 +313,7 @@ fn place_of(tables: &Tables, name: &str, slot: u64, requested: &str) -> Result<(
         return Ok((pin.node_id, pin.hostname));
     }
     let found = match locate(tables, name, requested) {
-        Err(crate::VolumeError::NotFound(_)) => String::new(),
+        Err(skep_volumes::VolumeError::NotFound(_)) => String::new(),
         found => found?,
     };
     Ok((found.clone(), hostname(tables, &found).to_owned()))
@@ -369,7 +365,7 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
 }
 
 fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
-    let other = runs::open(tables).into_iter().find(|other| runs::overlap(run, other));
+    let other = open_runs(tables).into_iter().find(|other| runs::overlap(run, other));
     other.map_or(Ok(()), |other| runs::busy_with(run, &other))
 }
 

@@ -1,25 +1,6 @@
 //! The leader applies the rights of a user to what a request would really read, save and move.
 
-use skep_proto::skep::backup_run::{Kind, Phase as RunPhase};
-use skep_resources::backups::runs;
-use skep_restic::catalog;
-use skep_store::Tables;
-
 use super::*;
-use crate::{VolumeError, backups::Rights};
-
-/// A deployer of this stack, which has only the volume `data`.
-struct Deployer(&'static str);
-
-impl Rights for Deployer {
-    fn may_use_backup(&self, _: &Tables, stack: &str, _: &str) -> bool {
-        stack == self.0
-    }
-
-    fn check_volume_change(&self, _: &Tables, name: &str) -> Result<()> {
-        if name == "data" { Ok(()) } else { Err(VolumeError::Denied("it is foreign".into())) }
-    }
-}
 
 fn of_stack(stack: &str) -> Spec {
     service("db")
@@ -116,21 +97,4 @@ async fn the_retention_of_a_stack_deletes_no_backup_of_another() {
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.ids_for("shop").await.unwrap(), [last.id]);
     assert_eq!(swarm.ids_for("blog").await.unwrap(), [foreign]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_deployer_removes_no_volume_that_its_stack_may_only_mount() {
-    let swarm = Swarm::new().await;
-    for name in ["data", "uploads"] {
-        let labels = [(skep_objects::labels::STACK.to_owned(), "shop".to_owned())].into();
-        swarm.nodes.disk("node1").others.insert(name.into(), labels);
-    }
-    pass(15).await;
-    let own_names = vec!["data".into(), "uploads".into()];
-    let request =
-        RemoveStackVolumesRequest { stack: "shop".into(), own_names, ..Default::default() };
-    let removal = swarm.volumes.remove_of_stack(&request, |_, _| false, Some(&Deployer("shop")));
-    let warnings = removal.await.unwrap().warnings;
-    assert!(matches!(&warnings[..], [only] if only.contains("uploads stays")), "{warnings:?}");
-    assert!(swarm.nodes.disk("node1").others.contains_key("uploads"));
 }

@@ -1,51 +1,48 @@
 //! Takes the state of the swarm at one moment.
 
-use std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, sync::Arc};
 
 use skep_ca::Clock;
 use skep_objects::{cluster, names};
 use skep_proto::{
     skep::{BackupFacts, BackupManager},
     swarmkit::{
-        Cluster, Config, Extension, Network, Node, Resource, Secret, Service, Task, Volume,
+        Cluster, ClusterSnapshot, Config, Extension, Network, Node, Resource, Secret, Service,
+        Task, Volume,
     },
 };
-use skep_raft::{NodeHandle, Status};
+use skep_raft::{Membership, NodeHandle, ReadError, Status};
 use skep_store::{Kind, MeasuredSnapshot, Store, StoreSnapshotCapture, Tables};
-
-use crate::node::{NodeError, machine::membership_to_wire};
 
 /// The swarm as one manager has it.
 #[derive(Clone)]
 pub struct BackupSource {
-    raft: NodeHandle,
-    store: Store,
-    clock: Clock,
+    /// The manager's raft node.
+    pub raft: NodeHandle,
+    /// The swarm's objects.
+    pub store: Store,
+    /// The time of day.
+    pub clock: Clock,
+    /// Converts the membership as the manager does for its snapshots.
+    pub membership_to_wire: fn(&Membership) -> ClusterSnapshot,
 }
 
 /// The swarm at one moment. It keeps its objects in memory.
 pub struct Capture {
     objects: StoreSnapshotCapture,
+    members: ClusterSnapshot,
     raft: Arc<Status>,
     created_at: i64,
 }
 
 impl BackupSource {
-    /// Over this raft node and this store.
-    pub fn new(raft: NodeHandle, store: Store, clock: Clock) -> BackupSource {
-        BackupSource { raft, store, clock }
-    }
-
     /// The swarm with every write that was acknowledged before the call.
-    pub async fn capture(&self) -> Result<Capture, NodeError> {
-        let barrier = self.raft.read_barrier().await;
-        barrier.map_err(|error| NodeError::NoQuorum(error.to_string()))?;
-        let now = self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        Ok(Capture {
-            objects: self.store.snapshot(),
-            raft: self.raft.status(),
-            created_at: i64::try_from(now).unwrap_or(i64::MAX),
-        })
+    pub async fn capture(&self) -> Result<Capture, ReadError> {
+        self.raft.read_barrier().await?;
+        let created_at = crate::seconds(&self.clock);
+        let objects = self.store.snapshot();
+        let raft = self.raft.status();
+        Ok(Capture { objects, members: (self.membership_to_wire)(&raft.members), raft, created_at })
     }
 }
 
@@ -53,8 +50,8 @@ impl Capture {
     /// Describes the backup, and measures its content. Takes time proportional to the number of
     /// objects: do not call it on an async thread.
     pub fn measure(self) -> (BackupFacts, MeasuredSnapshot) {
-        let Capture { objects, raft, created_at } = self;
-        let content = objects.measure(&membership_to_wire(&raft.members));
+        let Capture { objects, members, raft, created_at } = self;
+        let content = objects.measure(&members);
         let tables: &Tables = objects.view();
         let cluster = cluster::get(tables);
         let own = raft.members.get(raft.own);

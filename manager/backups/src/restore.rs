@@ -18,18 +18,15 @@ use skep_proto::{
 };
 use skep_resources::volumes::{pin, record_copy};
 use skep_store::{Tables, Tx};
-
-use super::worker::{Runner, enter};
-use crate::{
-    error::{Result, VolumeError, refuse},
-    identity::set_data,
-    operation::{tasks_on, transitions::replace_tasks},
-    pins::check_idle,
-    plan::{self, checks::with_companions},
+use skep_volumes::{
+    Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
+    set_data, tasks_on, with_companions,
 };
 
+use crate::worker::{Runner, enter};
+
 impl Runner {
-    pub(super) async fn restore(&mut self) -> Result<()> {
+    pub(crate) async fn restore(&mut self) -> Result<()> {
         if self.run.phase() != Phase::Replacing {
             self.download().await?;
             self.begin_import().await?;
@@ -75,7 +72,7 @@ impl Runner {
         let mut operation = import_of(&self.store().view(), &self.run);
         check_stop(&operation, &self.run)?;
         let is_from_lost_node = is_from_lost_node(&self.store().view(), &self.run);
-        self.backups.volumes.check_import(&mut operation, is_from_lost_node).await?;
+        self.backups.check_import(&mut operation, is_from_lost_node).await?;
         self.write(|tx, run| {
             if run.is_cancelled {
                 return Err(VolumeError::Cancelled);
@@ -86,7 +83,7 @@ impl Runner {
             if self::is_from_lost_node(tx, run) {
                 take_from_lost_node(tx, run)?;
             }
-            plan::create(tx, &mut operation)?;
+            create_operation(tx, &mut operation)?;
             run.operation_number = operation.number;
             run.stopped_service_names = operation.service_names;
             enter(run, Phase::Replacing);
@@ -126,7 +123,7 @@ pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
         may_replace: true,
         may_leave_data: true,
         is_for_backup: true,
-        ..plan::new(tables, Kind::Import, run.names(), node_id)
+        ..new_operation(tables, Kind::Import, run.names(), node_id)
     }
 }
 

@@ -21,7 +21,7 @@ use skep_store::{
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{nodes::FakeNodes, *};
-use crate::{Volumes, backups::Backups, pins};
+use crate::{Volumes, pins};
 
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 
@@ -31,12 +31,11 @@ type Starts = Arc<Mutex<Vec<(String, u64)>>>;
 pub struct Swarm {
     pub store: Store,
     pub volumes: Volumes,
-    pub backups: Backups,
     pub nodes: Arc<FakeNodes>,
     starts: Starts,
-    clock: Clock,
-    loops: JoinSet<()>,
-    leaders: u64,
+    pub clock: Clock,
+    pub loops: JoinSet<()>,
+    pub leaders: u64,
     _solo: Solo,
 }
 
@@ -63,16 +62,7 @@ impl Swarm {
         let volumes =
             Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
         let (starts, loops) = (Starts::default(), JoinSet::new());
-        let (repositories, state) = (nodes.repository.clone(), nodes.repository.clone());
-        let backups = Backups {
-            volumes: volumes.clone(),
-            clock: clock.clone(),
-            repositories,
-            state,
-            images: None,
-        };
-        let mut swarm =
-            Swarm { store, volumes, backups, nodes, starts, clock, loops, leaders: 0, _solo };
+        let mut swarm = Swarm { store, volumes, nodes, starts, clock, loops, leaders: 0, _solo };
         swarm.change_leader();
         pass(1).await;
         swarm
@@ -90,7 +80,6 @@ impl Swarm {
         loops.spawn(skep_allocator::run(store(), allocator));
         loops.spawn(skep_scheduler::run(store(), clock()));
         loops.spawn(skep_cron::run(store(), clock()));
-        loops.spawn(self.backups.clone().run(rng.clone()));
         loops.spawn(self.volumes.clone().run(rng));
         loops.spawn(work(self.volumes.clone(), self.nodes.clone(), clock(), self.starts.clone()));
         (self.loops, self.leaders) = (loops, self.leaders + 1);

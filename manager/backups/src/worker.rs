@@ -12,17 +12,14 @@ use skep_proto::skep::{
     backup_run::{Kind, Phase},
     volume_command::Action,
 };
-use skep_resources::{Typed as _, get, save, select};
+use skep_resources::{Typed as _, backups::open_runs, get, save, select};
 use skep_store::{Selector, Store, Tx};
+use skep_volumes::{Result, VolumeError, no_input, refuse};
 use skep_work::{Activity, Attempts, Failure, Next, Policy, Worker, Workers};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::{Backups, runs};
-use crate::{
-    error::{Result, VolumeError, refuse},
-    nodes::no_input,
-};
+use crate::{Backups, runs};
 
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
 /// How long a node may be away before the run fails. That is enough for a reboot.
@@ -44,7 +41,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
     let mut attempts = Attempts::new(Activity::BackupRuns, "the queue".to_owned());
     loop {
         let (view, mut changes) = store.watch(Selector::any([select::<BackupRun>(&[""; 0])]));
-        let open = runs::open(&view);
+        let open = open_runs(&view);
         drop(view);
         let is_idle = open.is_empty();
         let has_turn = !runs::startable(&open, backups.now()).is_empty();

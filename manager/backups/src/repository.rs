@@ -19,7 +19,7 @@ use skep_proto::{
 };
 use skep_resources::{
     Typed as _,
-    backups::{lineage, repository, statuses},
+    backups::{lineage, open_runs, repository, statuses},
     delete, delete_damaged, save,
 };
 use skep_restic::{
@@ -27,12 +27,9 @@ use skep_restic::{
     shown_url, validate,
 };
 use skep_store::{Tables, Tx};
+use skep_volumes::{Result, Rights, refuse, why_silent};
 
-use super::{Backups, Rights, keys, runs, sources, stored_repository, swarm_name};
-use crate::{
-    error::{Result, refuse},
-    nodes::why_silent,
-};
+use crate::{Backups, keys, runs, sources, stored_repository, swarm_name};
 
 const SCHEDULE_DEFAULT: &str = "@hourly";
 const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
@@ -120,19 +117,23 @@ impl Backups {
             stream::iter(Vec::from_iter(parts.map(part)))
         });
         let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
-        Ok(parts.err_into::<crate::VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
+        Ok(parts
+            .err_into::<skep_volumes::VolumeError>()
+            .try_flatten()
+            .chain(stream::iter([end]))
+            .boxed())
     }
 
-    pub(super) fn access(&self) -> Result<ResticAccess> {
+    pub(crate) fn access(&self) -> Result<ResticAccess> {
         Ok(self.repository()?.access.unwrap_or_default())
     }
 
-    pub(super) async fn catalog(&self) -> Result<Catalog> {
+    pub(crate) async fn catalog(&self) -> Result<Catalog> {
         Ok(Catalog::new(&self.repositories.snapshots(self.access()?).await?))
     }
 
     /// Checks that restic on a node can write to the repository.
-    pub(super) async fn probe(&self, node_id: &str) -> Result<()> {
+    pub(crate) async fn probe(&self, node_id: &str) -> Result<()> {
         let access = Some(self.access_for_node(node_id).await?);
         let restic = Some(ResticCommand { access, ..Default::default() });
         let command = VolumeCommand { restic, ..VolumeCommand::new(Action::Probe, "probe", 0) };
@@ -149,7 +150,7 @@ impl Backups {
                 .filter(|node| why_silent(&samples, node).is_none());
             let mut seen = BTreeSet::new();
             let all = labelled.chain(reporting.map(|node| node.id.clone()));
-            let present = all.filter(|id| !super::restore::is_lost(&view, id));
+            let present = all.filter(|id| !crate::restore::is_lost(&view, id));
             present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
         };
         let results = join_all(node_ids.iter().map(|id| self.probe(id))).await;
@@ -175,7 +176,7 @@ fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepositor
 
 /// The results of one repository say nothing about another.
 fn forget_results(tx: &mut Tx) -> Result<()> {
-    if let Some(run) = runs::open(tx).first() {
+    if let Some(run) = open_runs(tx).first() {
         return runs::busy(run);
     }
     statuses(tx).iter().try_for_each(|status| Ok(delete::<BackupStatus>(tx, &status.key())?))

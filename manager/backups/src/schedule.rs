@@ -11,16 +11,16 @@ use skep_proto::skep::{
 };
 use skep_resources::{
     ReadError, Typed as _,
-    backups::{repository, status_key, statuses},
+    backups::{open_runs, repository, status_key, statuses, unscheduled},
     delete, get, repair, save, select,
     volumes::is_pinned,
 };
 use skep_store::{Selector, Tables, Tx};
+use skep_volumes::{Result, Rights, refuse};
 use skep_work::{Activity, Attempts, Failure};
 use tokio::time::timeout;
 
-use super::{Backups, Rights, rights::check_run, runs, sources, stored_repository};
-use crate::error::{Result, refuse};
+use crate::{Backups, rights::check_run, runs, sources, stored_repository};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// After the default time of backups, and before that of the check.
@@ -64,7 +64,7 @@ impl Backups {
         let (store, now) = (&self.volumes.store, self.now());
         let view = store.view();
         let found = skep_host::spawn_blocking(move || {
-            let (mut plans, open) = (plans(&view), runs::open(&view));
+            let (mut plans, open) = (plans(&view), open_runs(&view));
             let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
             let mut others = statuses(&view);
             others.retain(|status| {
@@ -217,7 +217,7 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     if !is_due {
         return Ok(None);
     }
-    let (mut run, mut others) = (plan.run.clone(), runs::open(tx));
+    let (mut run, mut others) = (plan.run.clone(), open_runs(tx));
     others.retain(|other| runs::overlap(&run, other));
     if !is_requested && !others.is_empty() {
         return Ok(None);
@@ -252,15 +252,6 @@ fn end_schedule(tx: &mut Tx, status: &BackupStatus) -> Result<()> {
         Some(status) if is_needed(tx, &status) => Ok(save(tx, &unscheduled(status))?),
         _ => Ok(delete::<BackupStatus>(tx, &status.key())?),
     }
-}
-
-/// The status without its schedule and its failures. Damage stays until a check has passed.
-pub fn unscheduled(status: BackupStatus) -> BackupStatus {
-    let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
-    if status.is_damaged {
-        return status;
-    }
-    BackupStatus { error: String::new(), failures: 0, ..status }
 }
 
 #[cfg(test)]

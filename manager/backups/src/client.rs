@@ -6,8 +6,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use skep_proto::skep::ResticAccess;
 use skep_restic::{Prepared, Restic, ResticError, Snapshot};
-
-use crate::VolumeError;
+use skep_volumes::VolumeError;
 
 type Done<T> = Result<T, ResticError>;
 

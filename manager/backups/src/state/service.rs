@@ -58,7 +58,8 @@ impl Backups for BackupService {
                 "{BACKUPS_MAX} backups are being taken already: try again when one is done"
             ))
         })?;
-        let capture = self.source.capture().await?;
+        let capture = self.source.capture().await;
+        let capture = capture.map_err(|error| Status::unavailable(error.to_string()))?;
         let (parts, waiting) = mpsc::channel(PARTS_WAITING_MAX);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {

@@ -7,12 +7,9 @@ use skep_proto::{
     swarmkit::{Task, task_status::RuntimeStatus},
 };
 use skep_store::Tables;
+use skep_volumes::{Result, VolumeError, tasks_on};
 
-use super::worker::Runner;
-use crate::{
-    error::{Result, VolumeError},
-    operation::tasks_on,
-};
+use crate::worker::Runner;
 
 /// A container in which the command may run.
 pub struct Target {
@@ -23,7 +20,7 @@ pub struct Target {
 
 impl Runner {
     /// Puts the output of the command into a temporary volume.
-    pub(super) async fn dump(&mut self) -> Result<()> {
+    pub(crate) async fn dump(&mut self) -> Result<()> {
         let Target { command, stays_in_stack } = self.dump_target()?;
         let dump = self.command(Action::Dump, &self.run.names().concat(), command).await?;
         match self.transfer(dump).await {
@@ -32,7 +29,7 @@ impl Runner {
         }
     }
 
-    pub(super) fn dump_target(&mut self) -> Result<Target> {
+    pub(crate) fn dump_target(&mut self) -> Result<Target> {
         target(&self.store().view(), &self.run).map_err(|error| self.for_deployers(error))
     }
 }

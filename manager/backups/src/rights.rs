@@ -7,24 +7,13 @@ use skep_proto::skep::{BackupRun, BackupRuns, backup};
 use skep_resources::backups::lineage;
 use skep_restic::catalog::Catalog;
 use skep_store::{Tables, Tx};
+use skep_volumes::{Result, Rights, VolumeError, refuse, with_companions};
 use tokio::sync::Semaphore;
 
-use super::{Backups, runs};
-use crate::{
-    error::{Result, VolumeError, refuse},
-    plan::checks::with_companions,
-};
+use crate::{Backups, runs};
 
 /// Each listing is a process of restic, and users must not fill the leader's memory with those.
 static LISTINGS_OF_USERS: Semaphore = Semaphore::const_new(2);
-
-/// What a user may do. Calls without these rights are those of an administrator.
-pub trait Rights: Send + Sync {
-    /// Whether the user may list and restore the backups, or the kept data, of a stack's volume.
-    fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool;
-    /// Checks that the user may stop the tasks of a volume, and save, replace or move its data.
-    fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<()>;
-}
 
 impl Backups {
     /// Asks the leader to end the runs of a volume, or all runs, and returns them.
@@ -39,7 +28,7 @@ impl Backups {
 
     /// The catalog with only the backups that the caller may use. To a user, the others do not
     /// exist.
-    pub(super) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
+    pub(crate) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
         let Some(rights) = rights else { return self.catalog().await };
         self.repository()?;
         let _permit = LISTINGS_OF_USERS.acquire().await;

@@ -1,0 +1,141 @@
+//! Backups and restores with the real store, orchestrator and scheduler, in virtual time.
+
+mod backups;
+mod repository;
+mod rights;
+
+use std::{ops::Deref, time::Duration};
+
+use rand::{SeedableRng as _, rngs::StdRng};
+use skep_objects::pinned_data::RESTORED_LABEL;
+use skep_proto::{
+    skep::{
+        backup_run::{Kind, Phase as RunPhase},
+        volume_command::Action,
+        volume_operation::Phase,
+        *,
+    },
+    swarmkit::{Cluster, node_spec::Availability},
+};
+use skep_resources::backups::{runs, statuses};
+use skep_restic::catalog;
+use skep_volumes::{
+    Result,
+    testing::{self, *},
+};
+
+use crate::Backups;
+
+/// A swarm whose leader also runs backups.
+struct Swarm {
+    base: testing::Swarm,
+    backups: Backups,
+}
+
+impl Deref for Swarm {
+    type Target = testing::Swarm;
+
+    fn deref(&self) -> &testing::Swarm {
+        &self.base
+    }
+}
+
+fn labelled(mode: &str) -> Spec {
+    service("db").label(&format!("skep.volume-backup={mode}"))
+}
+
+impl Swarm {
+    /// The service runs on node1, and the swarm has a repository.
+    async fn with_repository(first: Spec) -> Swarm {
+        let base = testing::Swarm::with(first).await;
+        let backups = Backups {
+            volumes: base.volumes.clone(),
+            clock: base.clock.clone(),
+            repositories: base.nodes.repository.clone(),
+            state: base.nodes.repository.clone(),
+            images: None,
+        };
+        let mut swarm = Swarm { base, backups };
+        swarm.run_backups();
+        let access = ResticAccess {
+            url: "/backups".into(),
+            password: "secret".into(),
+            ..Default::default()
+        };
+        let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
+        assert_eq!(swarm.backups.add(request).await.unwrap().warnings, [""; 0]);
+        pass(10).await;
+        swarm
+    }
+
+    fn run_backups(&mut self) {
+        let rng = StdRng::seed_from_u64(self.leaders);
+        self.base.loops.spawn(self.backups.clone().run(rng));
+    }
+
+    fn change_leader(&mut self) {
+        self.base.change_leader();
+        self.run_backups();
+    }
+
+    /// The database has one write in a backup, and then 7 in its volume.
+    async fn with_backup() -> Swarm {
+        let swarm = Swarm::with_repository(labelled("files")).await;
+        assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+        swarm.nodes.disk("node1").writes = Some(7);
+        swarm
+    }
+
+    async fn start_run(&self, kind: Kind) -> u64 {
+        let volumes = Vec::from_iter((kind == Kind::Volumes).then(|| "data".to_owned()));
+        let request = StartBackupRunsRequest { kind: kind.into(), volumes, read_all: false };
+        self.backups.start(&request, None).await.unwrap().runs[0].number
+    }
+
+    async fn finish(&self, kind: Kind) -> BackupRun {
+        self.until_run(self.start_run(kind).await, RunPhase::Done).await
+    }
+
+    async fn start_restore(&self, node: &str, stop: bool) -> Result<u64> {
+        let (volumes, node_id) = (vec!["data".into()], node.into());
+        let request = RestoreBackupsRequest { volumes, node_id, stop, ..Default::default() };
+        Ok(self.backups.restore(&request, None).await?.runs[0].number)
+    }
+
+    async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
+        let find =
+            || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
+        for _ in 0..10_000 {
+            if find().phase() >= phase {
+                return find();
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        panic!("{phase:?} was not reached: {:?}", find());
+    }
+
+    /// The writes in each backup of the volume, the newest first.
+    async fn saved(&self) -> Vec<u64> {
+        let request = ListBackupsRequest { volume: "data".into(), all_swarms: false };
+        let backups = self.backups.list(&request, None).await.unwrap();
+        let content = self.nodes.repository.content();
+        backups.iter().map(|backup| content.writes(&backup.id).unwrap()).collect()
+    }
+
+    fn status(&self, kind: Kind) -> BackupStatus {
+        statuses(&self.store.view()).into_iter().find(|status| status.kind() == kind).unwrap()
+    }
+
+    /// Has a fault happen, and end after some seconds.
+    async fn suffer(&mut self, fault: &str, node: &str) {
+        if fault.contains("leader") {
+            self.change_leader();
+        }
+        self.nodes.disk(node).is_silent = fault.contains("node");
+        self.nodes.disk(node).is_transfer_lost |= fault.contains("node");
+        self.nodes.repository.content().is_down = fault == "repository";
+        pass(20).await;
+        self.nodes.disk(node).is_silent = false;
+        self.nodes.repository.content().is_down = false;
+    }
+}

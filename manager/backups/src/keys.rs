@@ -21,7 +21,7 @@ impl Backups {
         Ok(repository.node_access.unwrap_or_default())
     }
 
-    /// Managers have the keys in their state. A node stays recorded after its demotion.
+    /// Records the managers, whose state has the keys. They stay recorded after a demotion.
     pub(crate) async fn record_managers(&self) -> Result<()> {
         let node_ids = manager_ids(&self.volumes.store.view());
         self.record_holders(&node_ids).await.map(drop)
@@ -49,7 +49,8 @@ impl Backups {
     ) -> Option<String> {
         let key_id = |access: &Option<ResticAccess>| Some(access.as_ref()?.key_id.clone());
         let old_id = old.filter(|old| old.id == new.id).and_then(|old| key_id(&old.node_access))?;
-        let (access, current_id) = (new.access.clone()?, key_id(&new.node_access)?);
+        let access = new.access.clone()?;
+        let current_id = key_id(&new.node_access)?;
         let error = self.repositories.remove_node_keys(access, &current_id, &old_id).await.err()?;
         let command =
             if old_id == current_id { "list".to_owned() } else { format!("remove {old_id}") };
@@ -60,7 +61,7 @@ impl Backups {
     }
 }
 
-/// Returns whether one of them is new. Without a list, every node counts already.
+/// Adds nodes to the holders, and returns whether one is new. Without a list, all nodes count.
 fn add_holders(repository: &mut BackupRepository, node_ids: &[String]) -> bool {
     let Some(KeyHolders { node_ids: holders }) = &mut repository.key_holders else { return false };
     let all = BTreeSet::from_iter(holders.iter().chain(node_ids).cloned());
@@ -75,7 +76,7 @@ fn manager_ids(tables: &Tables) -> Vec<String> {
     pairs.flatten().map(str::to_owned).collect()
 }
 
-/// These have the keys anyway.
+/// The machines that run a manager, and so have the keys anyway.
 pub fn machines_of_managers(tables: &Tables) -> impl Iterator<Item = &Node> {
     machines(tables).filter(|node| node.role() == NodeRole::Manager || is_managers_engine(node))
 }

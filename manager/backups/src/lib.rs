@@ -71,7 +71,7 @@ impl Backups {
         tokio::join!(schedule::run(&self), worker::run_all(&self, rng));
     }
 
-    /// In Unix seconds.
+    /// The time in Unix seconds.
     fn now(&self) -> i64 {
         seconds(&self.clock)
     }

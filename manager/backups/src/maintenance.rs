@@ -1,4 +1,14 @@
-//! The check and the cleanup of the repository.
+//! The check and the cleanup of the repository. After a change of leader, each begins again.
+//!
+//! A check:
+//! 1. reads a part of the data, or all of it after damage, and stores whether it is damaged;
+//! 2. looks for the last backup of each schedule;
+//! 3. opens the newest backup of the swarm's state.
+//!
+//! A cleanup:
+//! 1. fails if the last check has found damage, or if its result cannot be read;
+//! 2. chooses the expired backups of this swarm, and the snapshots of failed runs;
+//! 3. removes them, the receipts first.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +18,10 @@ use skep_proto::skep::{
     Backup, BackupStatus, backup,
     backup_run::{Kind, Phase},
 };
-use skep_resources::{backups::status_key, get, save};
+use skep_resources::{
+    backups::{status_key, statuses},
+    check_versions, get, get_readable, save,
+};
 use skep_restic::{
     ResticError,
     catalog::{Catalog, SWARM_FILE, Series, host, series},
@@ -27,18 +40,19 @@ const PARTS: u32 = 4;
 impl Runner {
     pub(crate) async fn check(&mut self) -> Result<()> {
         self.set(|run| enter(run, Phase::Running)).await?;
-        let status = check_status(&self.store().view());
+        let status = check_status(&self.store().view())?;
         // A part without the damage must not end the finding.
         let reads_all = self.run.read_all || status.is_damaged;
         let part = (!reads_all).then_some((status.checks % PARTS + 1, PARTS));
         let checked = self.backups.repositories.check(self.backups.access()?, part).await;
         if matches!(checked, Ok(()) | Err(ResticError::Damaged(_))) {
             self.write(|tx, _| {
-                let mut status = check_status(tx);
-                if status.is_damaged && checked.is_ok() {
+                let mut status = check_status(tx)?;
+                let is_damaged = checked.is_err() || (status.is_damaged && !reads_all);
+                if status.is_damaged && !is_damaged {
                     forget_failed_cleanups(tx)?;
                 }
-                status.is_damaged = checked.is_err();
+                status.is_damaged = is_damaged;
                 status.checks = status.checks.wrapping_add(checked.is_ok().into());
                 Ok(save(tx, &status)?)
             })
@@ -54,8 +68,9 @@ impl Runner {
     }
 
     async fn open_newest_state(&self, catalog: &Catalog) -> Result<()> {
-        let (swarm, access) = ([swarm_name(&self.store().view())?], self.backups.access()?);
-        let newest = catalog.of_lineage(&swarm).find(|one| one.kind() == backup::Kind::Swarm);
+        let swarm = [swarm_name(&self.store().view())?];
+        let access = self.backups.access()?;
+        let newest = catalog.of_lineage(&swarm).find(|backup| backup.kind() == backup::Kind::Swarm);
         let Some(newest) = newest else { return Ok(()) };
         let pieces = self.backups.repositories.read(access.clone(), &newest.id, SWARM_FILE);
         let file = pieces.try_collect::<Vec<_>>().await?.concat();
@@ -68,7 +83,7 @@ impl Runner {
     }
 
     pub(crate) async fn clean_up(&mut self) -> Result<()> {
-        if check_status(&self.store().view()).is_damaged {
+        if check_status(&self.store().view())?.is_damaged {
             return refuse("removed nothing, because the last check has found damage");
         }
         self.set(|run| enter(run, Phase::Running)).await?;
@@ -82,28 +97,31 @@ impl Runner {
         let host = host(&swarm_name(&self.store().view())?);
         ids.extend(skep_images::backup::obsolete(&self.store().view(), &all, &host, &ids));
         self.backups.repositories.forget(self.backups.access()?, &ids).await?;
-        let (expired, incomplete) = (expired.len(), incomplete.len());
-        let message = format!("removed backups: {expired} expired, {incomplete} incomplete");
+        let message =
+            format!("removed backups: {} expired, {} incomplete", expired.len(), incomplete.len());
         self.set(|run| run.message = message).await
     }
 }
 
-pub fn check_status(tables: &Tables) -> BackupStatus {
-    let stored = get(tables, &status_key(Kind::Check, "", 0)).ok().flatten();
-    stored.unwrap_or_else(|| BackupStatus { kind: Kind::Check.into(), ..Default::default() })
+/// The result of the last check.
+pub fn check_status(tables: &Tables) -> Result<BackupStatus> {
+    let never_checked = || BackupStatus { kind: Kind::Check.into(), ..Default::default() };
+    Ok(get(tables, &status_key(Kind::Check, "", 0))?.unwrap_or_else(never_checked))
 }
 
-/// The cleanups that damage has prevented say nothing about the next one.
+/// Clears the failures of the cleanups that damage has prevented.
 fn forget_failed_cleanups(tx: &mut Tx) -> Result<()> {
-    let Ok(Some(status)) = get(tx, &status_key(Kind::Cleanup, "", 0)) else { return Ok(()) };
+    let Some(status) = get_readable(tx, &status_key(Kind::Cleanup, "", 0)) else { return Ok(()) };
     Ok(save(tx, &BackupStatus { failures: 0, error: String::new(), ..status })?)
 }
 
-/// A backup that `doctor` counts on may have been deleted in the repository.
+/// Checks that the repository still has the last backup of each schedule.
 fn check_recorded(tables: &Tables, catalog: &Catalog) -> Result<()> {
     let swarm = swarm_name(tables)?;
-    let statuses = skep_resources::backups::statuses(tables).into_iter();
-    let mut recorded = statuses.filter(|one| !one.schedule.is_empty()).filter_map(|one| one.last);
+    // The schedule reports a damaged status as a failure, and repeats its backup.
+    check_versions::<BackupStatus>(tables, &[])?;
+    let scheduled = statuses(tables).into_iter().filter(|status| !status.schedule.is_empty());
+    let mut recorded = scheduled.filter_map(|status| status.last);
     match recorded.find(|last| last.swarm == swarm && catalog.find(&last.id).is_none()) {
         Some(last) => refuse(format!(
             "backup {} is gone from the repository, but is the last one of {}; run 'skep backup run'",
@@ -127,7 +145,9 @@ fn obsolete<'c>(
     keeps.extend(Retention::parse(&settings.keep).map(|keep| ((String::new(), 0), (keep, ""))));
     for source in sources::all(tables) {
         let rule = (source.keep, sources::stack(tables, &source.run.service_name));
-        keeps.extend(source.run.volumes.into_iter().map(|one| ((one.name, one.slot), rule)));
+        keeps.extend(
+            source.run.volumes.into_iter().map(|volume| ((volume.name, volume.slot), rule)),
+        );
     }
     let mut all: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
     for backup in catalog.backups.iter().filter(|backup| backup.swarm == swarm) {

@@ -27,7 +27,7 @@ use skep_restic::{
     shown_url, validate,
 };
 use skep_store::{Tables, Tx};
-use skep_volumes::{Result, Rights, refuse, why_silent};
+use skep_volumes::{Result, Rights, VolumeError, refuse, why_silent};
 
 use crate::{Backups, keys, runs, sources, stored_repository, swarm_name};
 
@@ -43,7 +43,8 @@ const PART_BYTES: usize = 256 << 10;
 impl Backups {
     /// Opens or initializes a repository, and stores it.
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
-        let (store, access) = (&self.volumes.store, request.access.unwrap_or_default());
+        let store = &self.volumes.store;
+        let access = request.access.unwrap_or_default();
         validate(&access).or_else(|error| refuse(error.to_string()))?;
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
@@ -77,8 +78,8 @@ impl Backups {
     /// Removes the record of the repository, also a damaged one.
     pub async fn remove(&self) -> Result<RepositorySummary> {
         let remove = |tx: &mut Tx| -> Result<RepositorySummary> {
-            let (key, mut removed) =
-                (BackupRepository::default().key(), RepositorySummary::default());
+            let key = BackupRepository::default().key();
+            let mut removed = RepositorySummary::default();
             if !delete_damaged::<BackupRepository>(tx, &key)? {
                 removed = summary(tx)?;
                 delete::<BackupRepository>(tx, &key)?;
@@ -98,7 +99,8 @@ impl Backups {
         let swarms = lineage(&self.volumes.store.view())?;
         let is_foreign = |backup: &&Backup| request.all_swarms && !swarms.contains(&backup.swarm);
         let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_foreign));
-        let listed = all.filter(|one| request.volume.is_empty() || one.volume == request.volume);
+        let listed =
+            all.filter(|backup| request.volume.is_empty() || backup.volume == request.volume);
         Ok(listed.take(LISTED_MAX).cloned().collect())
     }
 
@@ -117,11 +119,7 @@ impl Backups {
             stream::iter(Vec::from_iter(parts.map(part)))
         });
         let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
-        Ok(parts
-            .err_into::<skep_volumes::VolumeError>()
-            .try_flatten()
-            .chain(stream::iter([end]))
-            .boxed())
+        Ok(parts.err_into::<VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
     }
 
     pub(crate) fn access(&self) -> Result<ResticAccess> {
@@ -144,7 +142,8 @@ impl Backups {
     /// labelled volumes are asked, and the machines of managers.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
-            let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
+            let view = self.volumes.store.view();
+            let samples = self.volumes.reports.samples();
             let labelled = sources::all(&view).into_iter().map(|source| source.run.node_id);
             let reporting = keys::machines_of_managers(&view)
                 .filter(|node| why_silent(&samples, node).is_none());
@@ -174,7 +173,7 @@ fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepositor
     Ok(old)
 }
 
-/// The results of one repository say nothing about another.
+/// Deletes the statuses, which say nothing about another repository. Fails while a run is open.
 fn forget_results(tx: &mut Tx) -> Result<()> {
     if let Some(run) = open_runs(tx).first() {
         return runs::busy(run);

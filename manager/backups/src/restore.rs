@@ -1,4 +1,11 @@
-//! The steps of a restore. Nothing changes until the node has all the data.
+//! Restores volumes on one node. Each phase is stored, so a new leader continues it.
+//!
+//! 1. `Waiting`: check that the node takes commands, and that no operation uses the volumes.
+//! 2. `Downloading`: the node fetches each backup into a temporary volume.
+//! 3. `Replacing`: an import stops the tasks, replaces the data, and starts them again. The pins of
+//!    a lost node move in the transaction that creates this import.
+//!
+//! Nothing changes before step 3. If the node loses the download, the run returns to step 1.
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
@@ -16,7 +23,7 @@ use skep_proto::{
     },
     swarmkit::{Node, node_status},
 };
-use skep_resources::volumes::{pin, record_copy};
+use skep_resources::volumes::{is_pinned_on, pin, record_copy};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
@@ -100,11 +107,14 @@ pub fn is_lost(tables: &Tables, node_id: &str) -> bool {
     })
 }
 
-/// Whether a pin of the run is still on the node that it leaves.
+/// The node that the volumes of a restore leave, if they move.
+pub fn former_node(run: &BackupRun) -> Option<&str> {
+    (!run.from_node_id.is_empty()).then_some(&run.from_node_id)
+}
+
+/// Whether a pin of the run, readable or not, is still on the node that it leaves.
 fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
-    let is_there =
-        |name: &String| pin(tables, name, &run.from_node_id).is_ok_and(|pin| pin.is_some());
-    !run.from_node_id.is_empty() && run.names().iter().any(is_there)
+    former_node(run).is_some_and(|id| run.names().iter().any(|name| is_pinned_on(tables, name, id)))
 }
 
 pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
@@ -127,6 +137,7 @@ pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
     }
 }
 
+/// Refuses an import that would stop tasks, unless the request allows that.
 pub fn check_stop(import: &VolumeOperation, run: &BackupRun) -> Result<()> {
     if run.may_stop || import.service_names.is_empty() {
         return Ok(());

@@ -1,4 +1,9 @@
-//! Chooses the backups and the nodes of restores.
+//! Turns a request to restore into runs.
+//!
+//! 1. Choose a backup for each volume: the named ones, or all that lack their data or their node.
+//! 2. Group the volumes that must be on one node.
+//! 3. Give each group the first node that passes the checks.
+//! 4. Store the runs. That transaction checks the rights and the other runs again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +30,7 @@ use skep_restic::catalog::Catalog;
 use skep_scheduler::placement::is_ready;
 use skep_store::{Tables, Tx};
 use skep_volumes::{
-    Result, Rights, fit, kept, refuse,
+    Result, Rights, VolumeError, fit, kept, refuse,
     users::{self, locate},
     with_companions,
 };
@@ -33,18 +38,23 @@ use skep_volumes::{
 use crate::{
     Backups,
     repository::find,
-    restore::{check_stop, import_of, is_from_lost_node, is_lost},
+    restore::{check_stop, former_node, import_of, is_from_lost_node, is_lost},
     rights::check_run,
     runs,
 };
 
 const MIB: u64 = 1 << 20;
 
+/// A node that has or had a volume. It may have been removed.
+struct Host {
+    id: String,
+    hostname: String,
+}
+
 /// Volumes that are restored together.
 struct Group {
-    /// The node of their pins; empty if they have none.
-    node_id: String,
-    hostname: String,
+    /// `None` if no node has them.
+    host: Option<Host>,
     volumes: Vec<RunVolume>,
 }
 
@@ -66,7 +76,8 @@ impl Backups {
         if volumes.len() != 1 && (!backup_id.is_empty() || *slot > 0 || !new_name.is_empty()) {
             return refuse("--id, --slot and --as need a single volume");
         }
-        let (store, mut plan) = (&self.volumes.store, BackupRuns::default());
+        let store = &self.volumes.store;
+        let mut plan = BackupRuns::default();
         let catalog = self.catalog_for(rights).await?;
         let choice = Choice { catalog, swarms: lineage(&store.view())? };
         let groups = if volumes.is_empty() {
@@ -82,9 +93,8 @@ impl Backups {
                     plan.runs.push(run);
                 }
                 Err(error) if volumes.is_empty() => {
-                    let names = Vec::from_iter(group.volumes.iter().map(|one| one.name.as_str()));
-                    plan.warnings.push(format!("{} cannot be restored: {error}", names.join(", ")));
-                    plan.skipped_volumes.extend(names.into_iter().map(str::to_owned));
+                    let names = group.volumes.into_iter().map(|volume| volume.name);
+                    skip(&mut plan, names.collect(), &error);
                 }
                 Err(error) => return Err(error),
             }
@@ -103,7 +113,8 @@ impl Backups {
 
     /// A warning for each volume that was removed after its backup, and whose data is still kept.
     fn newer_kept_data(&self, run: &BackupRun) -> Vec<String> {
-        let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
+        let view = self.volumes.store.view();
+        let samples = self.volumes.reports.samples();
         let is_newer = |kept: &KeptData| {
             let mut backups = run.volumes.iter().flat_map(|volume| &volume.backup);
             let kept_at = kept.kept_at.unwrap_or_default().seconds;
@@ -130,15 +141,13 @@ impl Backups {
     ) -> Result<BackupRun> {
         let mut reasons = BTreeSet::new();
         for node_id in self.candidates(group, request, planned) {
-            let moves = !group.node_id.is_empty() && group.node_id != node_id;
-            let [from_node_id, from_hostname] = [&group.node_id, &group.hostname]
-                .map(|text| if moves { text.clone() } else { String::new() });
+            let moves_from = group.host.as_ref().filter(|host| host.id != node_id);
             let mut run = BackupRun {
                 volumes: group.volumes.clone(),
                 hostname: hostname(&self.volumes.store.view(), &node_id).to_owned(),
                 node_id,
-                from_node_id,
-                from_hostname,
+                from_node_id: moves_from.map(|host| host.id.clone()).unwrap_or_default(),
+                from_hostname: moves_from.map(|host| host.hostname.clone()).unwrap_or_default(),
                 may_stop: request.stop,
                 ..runs::of_kind(Kind::Restore)
             };
@@ -168,13 +177,14 @@ impl Backups {
         planned: &[BackupRun],
     ) -> Vec<String> {
         let view = self.volumes.store.view();
-        let has_node = !group.node_id.is_empty() && !is_lost(&view, &group.node_id);
-        if has_node && (request.node_id.is_empty() || request.volumes.is_empty()) {
-            return vec![group.node_id.clone()];
+        let host = group.host.as_ref();
+        let may_move = requested_node(request).is_some() && !request.volumes.is_empty();
+        if let Some(host) = host.filter(|host| !may_move && !is_lost(&view, &host.id)) {
+            return vec![host.id.clone()];
         }
         let as_move = |node_id: &str, volumes: &[RunVolume]| VolumeOperation {
             volumes: volumes.iter().map(|volume| volume.name.clone()).collect(),
-            node_id: group.node_id.clone(),
+            node_id: host.map(|host| host.id.clone()).unwrap_or_default(),
             to_node_id: node_id.to_owned(),
             size_bytes: total_bytes(volumes),
             ..Default::default()
@@ -183,28 +193,28 @@ impl Backups {
         let to = MoveVolumesRequest { to_node_id: request.node_id.clone(), ..Default::default() };
         let mut nodes = self.volumes.targets(&to, &as_move("", &group.volumes), &planned);
         let saved = group.volumes.iter().flat_map(|volume| &volume.backup);
-        let mut former = [&group.hostname].into_iter().chain(saved.map(|backup| &backup.hostname));
-        let former = former.find(|name| !name.is_empty()).map_or("", |name| name);
-        nodes.sort_by_key(|node_id| hostname(&view, node_id) != former);
+        let mut former =
+            host.iter().map(|host| &host.hostname).chain(saved.map(|backup| &backup.hostname));
+        if let Some(former) = former.find(|name| !name.is_empty()) {
+            nodes.sort_by_key(|node_id| hostname(&view, node_id) != former);
+        }
         nodes
     }
 
     async fn check_restore(&self, run: &mut BackupRun) -> Result<()> {
         let view = self.volumes.store.view();
         check_free(&view, run)?;
-        for node_id in [&run.node_id, &run.from_node_id] {
-            let is_needed = *node_id == run.node_id || !is_lost(&view, node_id);
-            if let Some(node) =
-                view.get_text::<Node>(node_id).filter(|node| is_needed && !is_ready(node))
-            {
+        let source = former_node(run).filter(|node_id| !is_lost(&view, node_id));
+        for node_id in [run.node_id.as_str()].into_iter().chain(source) {
+            if let Some(node) = view.get_text::<Node>(node_id).filter(|node| !is_ready(node)) {
                 return refuse(format!(
                     "node {} is not ready; wait for it, or remove it with 'skep node rm --force' if it is gone",
                     names::hostname(node)
                 ));
             }
         }
-        let (mut import, is_from_lost_node) =
-            (import_of(&view, run), is_from_lost_node(&view, run));
+        let mut import = import_of(&view, run);
+        let is_from_lost_node = is_from_lost_node(&view, run);
         check_stop(&import, run)?;
         if is_from_lost_node {
             let names = with_companions(&view, &run.names(), &run.from_node_id);
@@ -229,7 +239,7 @@ impl Backups {
         Ok(())
     }
 
-    /// The pins of a lost node are moved only with the import, so the store cannot be checked yet.
+    /// Checks an import. The pins of a lost node have not moved yet, so then only nodes are asked.
     pub(crate) async fn check_import(
         &self,
         import: &mut VolumeOperation,
@@ -278,7 +288,7 @@ impl Choice {
 
 /// The groups of the volumes that the request names, by their nodes.
 fn named(tables: &Tables, choice: &Choice, request: &RestoreBackupsRequest) -> Result<Vec<Group>> {
-    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+    let mut groups: BTreeMap<Option<String>, Group> = BTreeMap::new();
     for saved_name in BTreeSet::from_iter(&request.volumes) {
         let name = if request.new_name.is_empty() { saved_name } else { &request.new_name };
         if let Some(invalid) = [saved_name, name].into_iter().find(|name| !is_valid_name(name)) {
@@ -291,37 +301,67 @@ fn named(tables: &Tables, choice: &Choice, request: &RestoreBackupsRequest) -> R
                 backup.short_id()
             ));
         }
-        let (node_id, hostname) = place_of(tables, name, backup.slot, &request.node_id)?;
-        let new = || Group { node_id: node_id.clone(), hostname, volumes: Vec::new() };
+        let host = place_of(tables, name, backup.slot, requested_node(request))?;
+        let node_id = host.as_ref().map(|host| host.id.clone());
         let volume = RunVolume { name: name.clone(), slot: backup.slot, backup: Some(backup) };
-        groups.entry(node_id.clone()).or_insert_with(new).volumes.push(volume);
+        groups.entry(node_id).or_insert(Group { host, volumes: Vec::new() }).volumes.push(volume);
     }
     Ok(groups.into_values().collect())
 }
 
-/// The ID and the name of the node that has the volume of a slot; empty if there is none.
-fn place_of(tables: &Tables, name: &str, slot: u64, requested: &str) -> Result<(String, String)> {
+fn requested_node(request: &RestoreBackupsRequest) -> Option<&str> {
+    (!request.node_id.is_empty()).then_some(&request.node_id)
+}
+
+/// The node that has the volume of a slot.
+fn place_of(
+    tables: &Tables,
+    name: &str,
+    slot: u64,
+    requested: Option<&str>,
+) -> Result<Option<Host>> {
     let mut pins = pins(tables, name)?;
     if pins.len() > 1 {
-        let is_there = is_pinned_on(tables, name, requested);
-        pins.retain(|pin| if is_there { pin.node_id == requested } else { slot_of(pin) == slot });
+        let chosen = requested.filter(|node_id| is_pinned_on(tables, name, node_id));
+        pins.retain(|pin| chosen.map_or(slot_of(pin) == slot, |node_id| pin.node_id == node_id));
         if pins.len() != 1 {
             return refuse(format!("volume {name} is on several nodes; choose one with --node"));
         }
     }
     if let Some(pin) = pins.pop() {
-        return Ok((pin.node_id, pin.hostname));
+        return Ok(Some(Host { id: pin.node_id, hostname: pin.hostname }));
     }
-    let found = match locate(tables, name, requested) {
-        Err(skep_volumes::VolumeError::NotFound(_)) => String::new(),
-        found => found?,
-    };
-    Ok((found.clone(), hostname(tables, &found).to_owned()))
+    match locate(tables, name, requested.unwrap_or_default()) {
+        Err(VolumeError::NotFound(_)) => Ok(None),
+        found => found.map(|id| Some(Host { hostname: hostname(tables, &id).to_owned(), id })),
+    }
+}
+
+/// Reports volumes that are left out.
+fn skip(plan: &mut BackupRuns, names: Vec<String>, error: &VolumeError) {
+    plan.warnings.push(format!("{} cannot be restored: {error}", names.join(", ")));
+    plan.skipped_volumes.extend(names);
+}
+
+/// The pins of the volumes that have a backup or a user. One that cannot be read is reported.
+fn relevant_pins(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<VolumePin> {
+    let saved = choice.catalog.of_lineage(&choice.swarms).map(|backup| backup.volume.clone());
+    let mounted = users::all(tables).into_iter().flat_map(|user| user.volumes);
+    let mut pins = Vec::new();
+    for name in BTreeSet::from_iter(saved.chain(mounted.map(|volume| volume.name))) {
+        for pin in list(tables, &[&name]) {
+            match pin {
+                Ok(pin) => pins.push(pin),
+                Err(error) => skip(plan, vec![name.clone()], &error.into()),
+            }
+        }
+    }
+    pins
 }
 
 /// The groups of the pinned volumes that lack their data or their node.
 fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group> {
-    let mut pins: Vec<VolumePin> = list(tables, &[]).flatten().collect();
+    let mut pins = relevant_pins(tables, choice, plan);
     pins.retain(|pin| {
         let node = tables.get_text::<Node>(&pin.node_id);
         is_wrong(pin) || node.is_none_or(|node| !is_ready(node))
@@ -341,9 +381,8 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
             Some(backup) if backup.kind() == backup::Kind::Files => {
                 let key =
                     (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
-                let (node_id, hostname) = (node_id.clone(), hostname.clone());
-                let group =
-                    groups.entry(key).or_insert(Group { node_id, hostname, volumes: Vec::new() });
+                let host = Some(Host { id: node_id.clone(), hostname: hostname.clone() });
+                let group = groups.entry(key).or_insert(Group { host, volumes: Vec::new() });
                 let backup = Some(backup.clone());
                 group.volumes.push(RunVolume { name: name.clone(), slot: slot_of(&pin), backup });
                 continue;
@@ -381,8 +420,8 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
             ));
         }
     }
-    let BackupRun { from_node_id, from_hostname, hostname, .. } = run;
-    let node_id = if from_node_id.is_empty() { &run.node_id } else { from_node_id };
+    let BackupRun { from_hostname, hostname, .. } = run;
+    let node_id = former_node(run).unwrap_or(&run.node_id);
     for user in users::of_volumes(tables, &run.names(), node_id) {
         if UpdatePhase::of(&user.service).has_failed() {
             warnings.insert(format!(
@@ -391,9 +430,7 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
             ));
         }
     }
-    if from_node_id.is_empty() {
-        return warnings.into_iter().collect();
-    }
+    let Some(from_node_id) = former_node(run) else { return warnings.into_iter().collect() };
     if is_lost(tables, from_node_id) && tables.get_text::<Node>(from_node_id).is_some() {
         warnings.insert(format!(
             "{from_hostname} is down, and may have newer data of {}; if it returns, that is an old copy",
@@ -408,7 +445,8 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     }
     for user in users::of_volumes(tables, &run.names(), from_node_id) {
         if let Some(mount) = other_data(user.task.spec.as_deref()) {
-            let (service, path) = (user.name(), bare(&mount.source));
+            let service = user.name();
+            let path = bare(&mount.source);
             warnings
                 .insert(format!("{service} also writes to {path}, which stays on {from_hostname}"));
         }

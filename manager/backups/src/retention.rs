@@ -14,11 +14,10 @@ const COMPARED_BYTES_MIN: u64 = 1 << 20;
 
 /// Whether a backup is much smaller than the previous one.
 pub fn has_shrunk(previous: &Backup, new: &Backup) -> bool {
-    previous.kind == new.kind
-        && previous.size_bytes > 0
-        && (new.size_bytes == 0
-            || previous.size_bytes >= COMPARED_BYTES_MIN
-                && new.size_bytes < previous.size_bytes / 2)
+    let is_emptied = previous.size_bytes > 0 && new.size_bytes == 0;
+    let is_halved =
+        previous.size_bytes >= COMPARED_BYTES_MIN && new.size_bytes < previous.size_bytes / 2;
+    previous.kind == new.kind && (is_emptied || is_halved)
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
@@ -75,7 +74,8 @@ mod tests {
     fn left(days: i64, keep: &str, shrunk_on: i64) -> Vec<i64> {
         let mut all: Vec<Backup> = Vec::new();
         for day in 0..days {
-            let (created_at, shrunk_from_bytes) = (START + day * DAY, (day == shrunk_on).into());
+            let created_at = START + day * DAY;
+            let shrunk_from_bytes = (day == shrunk_on).into();
             all.insert(0, Backup { created_at, shrunk_from_bytes, ..Default::default() });
             let gone = expired(&Vec::from_iter(&all), Retention::parse(keep).unwrap(), created_at);
             let gone = Vec::from_iter(gone.into_iter().cloned());

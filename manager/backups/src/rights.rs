@@ -10,9 +10,9 @@ use skep_store::{Tables, Tx};
 use skep_volumes::{Result, Rights, VolumeError, refuse, with_companions};
 use tokio::sync::Semaphore;
 
-use crate::{Backups, runs};
+use crate::{Backups, restore::former_node, runs};
 
-/// Each listing is a process of restic, and users must not fill the leader's memory with those.
+/// Limits the listings of users at a time. Each is a process of restic on the leader.
 static LISTINGS_OF_USERS: Semaphore = Semaphore::const_new(2);
 
 impl Backups {
@@ -48,12 +48,12 @@ fn retain_usable(tables: &Tables, rights: &dyn Rights, catalog: &mut Catalog) ->
     let mut backups = std::mem::take(&mut catalog.backups);
     // A decision may read all services, and a volume has many backups.
     let mut decided = BTreeMap::<(String, String), bool>::new();
-    backups.retain(|one| {
-        let stack = catalog.stack(one);
-        let decide = || rights.may_use_backup(tables, stack, &one.volume);
-        swarms.contains(&one.swarm)
-            && one.kind() != backup::Kind::Swarm
-            && *decided.entry((stack.to_owned(), one.volume.clone())).or_insert_with(decide)
+    backups.retain(|backup| {
+        let stack = catalog.stack(backup);
+        let decide = || rights.may_use_backup(tables, stack, &backup.volume);
+        swarms.contains(&backup.swarm)
+            && backup.kind() != backup::Kind::Swarm
+            && *decided.entry((stack.to_owned(), backup.volume.clone())).or_insert_with(decide)
     });
     catalog.backups = backups;
     Ok(())
@@ -64,10 +64,8 @@ pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) 
     let Some(rights) = rights else { return Ok(()) };
     let names = run.names();
     names.iter().try_for_each(|name| rights.check_volume_change(tables, name))?;
-    if run.from_node_id.is_empty() {
-        return Ok(());
-    }
-    let moved = with_companions(tables, &names, &run.from_node_id);
+    let Some(from_node_id) = former_node(run) else { return Ok(()) };
+    let moved = with_companions(tables, &names, from_node_id);
     if moved.iter().all(|name| rights.check_volume_change(tables, name).is_ok()) {
         return Ok(());
     }

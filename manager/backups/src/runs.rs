@@ -10,13 +10,14 @@ use skep_proto::skep::{
 use skep_resources::{
     Typed as _,
     backups::{lineage, open_runs, runs, status_key},
-    delete, get, numbers, save,
+    delete, get_readable, numbers, save,
 };
 use skep_store::Tx;
 use skep_volumes::{Result, VolumeError, refuse};
 
 use crate::{
     maintenance::check_status,
+    restore::former_node,
     schedule::{overdue_after, status_keys},
 };
 
@@ -27,11 +28,11 @@ const FOLLOWED_SECONDS: i64 = 600;
 const STARTED_MAX: usize = 16;
 /// After this time, new backups wait for a check or a cleanup that has not had its turn.
 const MAINTENANCE_WAIT_SECONDS: i64 = 6 * 3600;
-/// Enough for a terabyte at 50 Mbit/s.
+/// How long a run may take. That is enough for a terabyte at 50 Mbit/s.
 const TIMEOUT_SECONDS: i64 = 48 * 3600;
 const SWARM_TIMEOUT_SECONDS: i64 = 3600;
 
-/// restic does not upload again what the repository seems to have.
+/// The note on a backup after damage. restic does not upload what the repository seems to have.
 const MAY_BE_DAMAGED: &str = "it may share the damage that the last check has found; repair the \
     repository, and run 'skep backup check'";
 
@@ -42,14 +43,13 @@ pub fn of_kind(kind: Kind) -> BackupRun {
 }
 
 /// Whether both would use the same volume, or do the same work.
-pub fn overlap(one: &BackupRun, other: &BackupRun) -> bool {
-    if one.volumes.is_empty() {
-        return one.kind == other.kind;
+pub fn overlap(run: &BackupRun, other: &BackupRun) -> bool {
+    if run.volumes.is_empty() {
+        return run.kind == other.kind;
     }
-    let nodes = [&other.node_id, &other.from_node_id];
-    let is_there = |id: &String| !id.is_empty() && nodes.contains(&id);
-    one.volumes.iter().any(|volume| other.concerns(&volume.name))
-        && (is_there(&one.node_id) || is_there(&one.from_node_id))
+    let is_shared = |node_id: &str| node_id == other.node_id || Some(node_id) == former_node(other);
+    let shares_node = is_shared(&run.node_id) || former_node(run).is_some_and(is_shared);
+    shares_node && run.volumes.iter().any(|volume| other.concerns(&volume.name))
 }
 
 /// The refusal of a request that this run is in the way of.
@@ -79,7 +79,8 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
     let is_maintenance = |run: &BackupRun| matches!(run.kind(), Kind::Check | Kind::Cleanup);
     let (mut started, waiting): (Vec<_>, Vec<_>) = open.iter().partition(|run| run.started_at > 0);
     let others_wait = waiting.iter().any(|run| !is_maintenance(run));
-    let (mut chosen, mut is_held) = (Vec::new(), false);
+    let mut chosen = Vec::new();
+    let mut is_held = false;
     for run in waiting {
         // These lock the repository.
         let is_locked = is_held || started.iter().any(|other| is_maintenance(other));
@@ -108,7 +109,8 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
 
 /// Starts the runs whose turn has come.
 pub fn start(tx: &mut Tx) -> Result<()> {
-    let (open, now) = (open_runs(tx), tx.now().seconds);
+    let open = open_runs(tx);
+    let now = tx.now().seconds;
     let chosen = BTreeSet::from_iter(startable(&open, now));
     for run in open.into_iter().filter(|run| chosen.contains(&run.number)) {
         save(tx, &BackupRun { started_at: now.max(1), ..run })?;
@@ -128,11 +130,14 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     if let Err(error) = result {
         run.message = error.to_string();
     } else if matches!(run.kind(), Kind::Volumes | Kind::Swarm) {
-        run.message =
-            if check_status(tx).is_damaged { MAY_BE_DAMAGED.into() } else { String::new() };
+        run.message = match check_status(tx) {
+            Ok(status) if status.is_damaged => MAY_BE_DAMAGED.into(),
+            Ok(_) => String::new(),
+            Err(error) => format!("the result of the last check is unknown: {error}"),
+        };
     }
     for key in status_keys(run) {
-        let Ok(Some(mut status)) = get::<BackupStatus>(tx, &key) else { continue };
+        let Some(mut status) = get_readable::<BackupStatus>(tx, &key) else { continue };
         record(&mut status, run, now);
         save(tx, &status)?;
     }
@@ -149,12 +154,15 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     match run.phase() {
         Phase::Done => {
-            (status.succeeded_at, status.failures, status.error) = (now, 0, String::new());
+            status.succeeded_at = now;
+            status.failures = 0;
+            status.error.clear();
             let schedule = Schedule::from_text(&status.schedule);
             status.overdue_at = schedule.map_or(0, |schedule| overdue_after(&schedule, now));
         }
         Phase::Failed => {
-            (status.failed_at, status.error) = (now, run.message.clone());
+            status.failed_at = now;
+            status.error.clone_from(&run.message);
             status.is_error_for_deployers = run.is_message_for_deployers;
             status.failures = status.failures.saturating_add(1);
         }
@@ -164,17 +172,19 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     }
 }
 
-/// A restore ends the failures for lack of data. After a rebuild, its backup can be newer than the
-/// status.
+/// Clears the failures of a restored volume. Its backup becomes the last one if it is newer than
+/// the status, as after a rebuild.
 fn record_restore(tx: &mut Tx, volume: &RunVolume) -> Result<()> {
     let key = status_key(Kind::Volumes, &volume.name, volume.slot);
-    let Ok(Some(mut status)) = get::<BackupStatus>(tx, &key) else { return Ok(()) };
-    (status.failures, status.error) = (0, String::new());
+    let Some(mut status) = get_readable::<BackupStatus>(tx, &key) else { return Ok(()) };
+    status.failures = 0;
+    status.error.clear();
     if let Some(backup) = volume.backup.clone().filter(|backup| backup.volume == volume.name)
         && lineage(tx)?.contains(&backup.swarm)
         && backup.created_at > status.succeeded_at
     {
-        (status.succeeded_at, status.last) = (backup.created_at, Some(backup));
+        status.succeeded_at = backup.created_at;
+        status.last = Some(backup);
     }
     Ok(save(tx, &status)?)
 }
@@ -201,7 +211,8 @@ mod tests {
         let runs = queue.split(' ').zip(1..).map(|(text, number)| {
             let kinds = [Kind::Volumes, Kind::Swarm, Kind::Restore, Kind::Check];
             let kind = kinds.into_iter().find(|kind| kind.word()[..1] == text[..1]).unwrap();
-            let (node_id, started_at) = (text[1..].replace('!', ""), text.ends_with('!').into());
+            let node_id = text[1..].replace('!', "");
+            let started_at = text.ends_with('!').into();
             BackupRun { number, node_id, started_at, ..of_kind(kind) }
         });
         startable(&Vec::from_iter(runs), now)

@@ -1,4 +1,11 @@
-//! The steps of a backup. Its snapshot counts only when the receipt is saved.
+//! Backs up the volumes of one task. Each phase is stored, so a new leader continues it.
+//!
+//! 1. `Waiting`: check the identity of the data, and that the repository accepts writes.
+//! 2. `Copying`: copy the volume with a short stop, or run the dump. The mode `files` skips this.
+//! 3. `Uploading`: the node runs restic. The leader then saves a receipt.
+//!
+//! A snapshot without a receipt is never restored, and a later cleanup deletes it. Tasks are
+//! stopped only in step 2. For the swarm's state, the leader itself runs step 3, the images first.
 
 use bytes::Bytes;
 use skep_objects::pinned_data::{is_unconfirmed, mark};
@@ -12,8 +19,12 @@ use skep_proto::{
         volume_operation,
     },
 };
-use skep_resources::{backups::status_key, get, save, volumes::pin};
-use skep_restic::catalog::{self, SWARM_FILE};
+use skep_resources::{
+    backups::status_key,
+    get_readable, save,
+    volumes::{pin, pins},
+};
+use skep_restic::catalog::{self, SWARM_FILE, series};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Checked, Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse,
@@ -30,7 +41,8 @@ use crate::{
 impl Runner {
     pub(crate) async fn save_volumes(&mut self) -> Result<()> {
         let is_copying = self.run.phase() == Phase::Copying;
-        if self.run.phase() == Phase::Waiting || is_copying && self.run.mode() == Mode::Command {
+        let is_dump_cut = is_copying && self.run.mode() == Mode::Command;
+        if self.run.phase() == Phase::Waiting || is_dump_cut {
             self.begin_backup().await?;
         } else if !is_copying {
             // If the node is only away, it still has the copy.
@@ -46,7 +58,7 @@ impl Runner {
         uploaded
     }
 
-    /// Nothing is stopped unless the data is right, and the repository takes writes.
+    /// Enters the first phase of the mode, if the data is right and the repository accepts writes.
     async fn begin_backup(&mut self) -> Result<()> {
         for name in self.run.names() {
             self.confirmed_mark(&name).await?;
@@ -71,7 +83,8 @@ impl Runner {
     }
 
     async fn begin_snapshot(&mut self) -> Result<()> {
-        let (kind, run) = (volume_operation::Kind::Snapshot, &self.run);
+        let kind = volume_operation::Kind::Snapshot;
+        let run = &self.run;
         let mut operation = new_operation(&self.store().view(), kind, run.names(), &run.node_id);
         operation.is_for_backup = true;
         operation.max_downtime =
@@ -113,7 +126,8 @@ impl Runner {
             if !backup.id.is_empty() {
                 continue;
             }
-            let (attempt, previous) = (self.new_id(), previous(&self.store().view(), &backup));
+            let attempt = self.new_id();
+            let previous = self.previous(&backup).await?;
             let save = ResticCommand {
                 host: catalog::host(&backup.swarm),
                 tags: catalog::tags(&backup, attempt),
@@ -131,9 +145,13 @@ impl Runner {
             if saved.snapshot_id.is_empty() {
                 return refuse(format!("node {} has saved no snapshot", self.run.hostname));
             }
-            (backup.id, backup.size_bytes, backup.files) =
-                (saved.snapshot_id, saved.total_bytes, saved.files);
-            let backup = self.confirm(backup, attempt).await?;
+            backup.id = saved.snapshot_id;
+            backup.size_bytes = saved.total_bytes;
+            backup.files = saved.files;
+            if has_shrunk(&previous, &backup) {
+                backup.shrunk_from_bytes = previous.size_bytes;
+            }
+            self.save_receipt(&backup, attempt).await?;
             self.write(|tx, run| {
                 run.upload_millis = run.upload_millis.saturating_add(millis);
                 run.volumes[index].backup = Some(backup.clone());
@@ -149,7 +167,8 @@ impl Runner {
             return Ok(());
         }
         self.set(|run| enter(run, Phase::Uploading)).await?;
-        let (attempt, access) = (self.new_id(), self.backups.access()?);
+        let attempt = self.new_id();
+        let access = self.backups.access()?;
         let mut backup = draft(&self.store().view(), &self.run, self.backups.now())?;
         // First, so that the state names their snapshot. It is saved even if they cannot be.
         let host = catalog::host(&backup.swarm);
@@ -158,11 +177,12 @@ impl Runner {
             None => Ok(None),
         };
         let file = self.backups.state.seal(&access.password).await?;
-        (backup.size_bytes, backup.files) = (file.len() as u64, 1);
+        backup.size_bytes = file.len() as u64;
+        backup.files = 1;
         let mut tags = catalog::tags(&backup, attempt);
         tags.extend(images.as_ref().ok().cloned().flatten());
         backup.id = self.backups.repositories.save(access, &host, &tags, SWARM_FILE, file).await?;
-        let backup = self.confirm(backup, attempt).await?;
+        self.save_receipt(&backup, attempt).await?;
         if let Err(error) = images {
             return refuse(format!("the state was saved, but not the images: {error}"));
         }
@@ -173,30 +193,46 @@ impl Runner {
         .await
     }
 
-    /// Saves the receipt.
-    async fn confirm(&self, mut backup: Backup, attempt: u64) -> Result<Backup> {
-        let previous = previous(&self.store().view(), &backup);
-        // The size of the state follows the number of tasks.
-        if backup.kind() != backup::Kind::Swarm && has_shrunk(&previous, &backup) {
-            backup.shrunk_from_bytes = previous.size_bytes;
+    /// The last backup of the same volume and kind, or an empty one.
+    async fn previous(&self, backup: &Backup) -> Result<Backup> {
+        // A damaged status is replaced by one with a failure and without a backup.
+        let status = readable_status(&self.store().view(), backup);
+        if let Some(status) = status.filter(|status| status.last.is_some() || status.failures == 0)
+        {
+            return Ok(status.last.filter(|last| last.kind == backup.kind).unwrap_or_default());
         }
-        let (host, mut tags) =
-            (catalog::host(&backup.swarm), catalog::receipt_tags(&backup, attempt));
+        let catalog = self.backups.catalog().await?;
+        let view = self.store().view();
+        let stack = sources::stack(&view, &backup.service_name);
+        let mut earlier = catalog.of_lineage(std::slice::from_ref(&backup.swarm));
+        let last =
+            earlier.find(|old| series(old) == series(backup) && catalog.is_of_stack(old, stack));
+        // Only its size counts. It may be of other data, so restic must not skip files by it.
+        let size_bytes = last.map_or(0, |last| last.size_bytes);
+        Ok(Backup { kind: backup.kind, size_bytes, ..Default::default() })
+    }
+
+    async fn save_receipt(&self, backup: &Backup, attempt: u64) -> Result<()> {
+        let host = catalog::host(&backup.swarm);
+        let mut tags = catalog::receipt_tags(backup, attempt);
         tags.extend(catalog::stack_tag(sources::stack(&self.store().view(), &backup.service_name)));
         let text = Bytes::from(format!("The snapshot {} is a complete backup.\n", backup.id));
         // restic's own retention groups by the name.
         let name = format!("receipt-{}", backup.volume);
         self.backups.repositories.save(self.backups.access()?, &host, &tags, &name, text).await?;
-        Ok(backup)
+        Ok(())
     }
 
     /// Asks the node whether the volume has its pinned data. A dump also works with a volume that
     /// can have no mark.
     async fn confirmed_mark(&self, name: &str) -> Result<Option<DataMark>> {
-        let (volumes, BackupRun { node_id, hostname, .. }) = (&self.backups.volumes, &self.run);
+        let volumes = &self.backups.volumes;
+        let BackupRun { node_id, hostname, .. } = &self.run;
         let checked = volumes.check_data(name, node_id).await?;
         refuse_if_wrong(&self.store().view(), name, node_id)?;
         let Some(pin) = pin(&self.store().view(), name, node_id)? else {
+            // An unreadable pin may be the reason.
+            pins(&self.store().view(), name)?;
             return refuse(format!(
                 "volume {name} is not pinned on {hostname}; make its service sticky, or run 'skep volume pin {name}'"
             ));
@@ -246,18 +282,12 @@ fn draft(tables: &Tables, run: &BackupRun, created_at: i64) -> Result<Backup> {
     })
 }
 
-fn status_of(tables: &Tables, backup: &Backup) -> Option<BackupStatus> {
+fn readable_status(tables: &Tables, backup: &Backup) -> Option<BackupStatus> {
     let kind = if backup.kind() == backup::Kind::Swarm { Kind::Swarm } else { Kind::Volumes };
-    get(tables, &status_key(kind, &backup.volume, backup.slot)).ok()?
-}
-
-/// The last backup of the same kind, or an empty one.
-fn previous(tables: &Tables, backup: &Backup) -> Backup {
-    let last = status_of(tables, backup).and_then(|status| status.last);
-    last.filter(|last| last.kind == backup.kind).unwrap_or_default()
+    get_readable(tables, &status_key(kind, &backup.volume, backup.slot))
 }
 
 fn record(tx: &mut Tx, backup: Backup) -> Result<()> {
-    let Some(status) = status_of(tx, &backup) else { return Ok(()) };
+    let Some(status) = readable_status(tx, &backup) else { return Ok(()) };
     Ok(save(tx, &BackupStatus { last: Some(backup), ..status })?)
 }

@@ -1,4 +1,8 @@
-//! Creates the runs that are due, and keeps a status for each schedule.
+//! Creates the runs that are due, and keeps a status for each schedule. Every 10 s:
+//!
+//! 1. List the plans: one for each source, and those of the state, the cleanup and the check.
+//! 2. Advance the statuses of each plan, and create its run in the same transaction if it is due.
+//! 3. End the schedules that no longer have a plan.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,7 +16,7 @@ use skep_proto::skep::{
 use skep_resources::{
     ReadError, Typed as _,
     backups::{open_runs, repository, status_key, statuses, unscheduled},
-    delete, get, repair, save, select,
+    delete, get, get_readable, repair, save, select,
     volumes::is_pinned,
 };
 use skep_store::{Selector, Tables, Tx};
@@ -23,7 +27,7 @@ use tokio::time::timeout;
 use crate::{Backups, rights::check_run, runs, sources, stored_repository};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// After the default time of backups, and before that of the check.
+/// Cleanups run after the default time of backups, and before that of the check.
 const CLEANUP_SCHEDULE: &str = "30 5 * * *";
 /// How long after a due time a backup may still stop tasks. The schedule names a quiet time.
 const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
@@ -42,7 +46,11 @@ pub async fn run(backups: &Backups) {
     loop {
         let repositories = Selector::any([select::<BackupRepository>(&[""; 0])]);
         let (view, mut changes) = backups.volumes.store.watch(repositories);
-        let has_repository = matches!(repository(&view), Ok(Some(_)));
+        let has_repository = match repository(&view) {
+            Ok(repository) => repository.is_some(),
+            // `doctor` reports it.
+            Err(_) => false,
+        };
         drop(view);
         if !has_repository {
             attempts.succeeded();
@@ -58,13 +66,15 @@ pub async fn run(backups: &Backups) {
 }
 
 impl Backups {
-    /// A cleanup that is due waits until the date has settled.
+    /// Creates the runs that are due. A cleanup waits until the date has settled.
     async fn start_due_runs(&self, is_date_settled: bool) -> Result<()> {
         self.record_managers().await?;
-        let (store, now) = (&self.volumes.store, self.now());
+        let store = &self.volumes.store;
+        let now = self.now();
         let view = store.view();
         let found = skep_host::spawn_blocking(move || {
-            let (mut plans, open) = (plans(&view), open_runs(&view));
+            let mut plans = plans(&view)?;
+            let open = open_runs(&view);
             let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
             let mut others = statuses(&view);
             others.retain(|status| {
@@ -77,9 +87,9 @@ impl Backups {
                 let waits = is_due && plan.run.kind() == Kind::Cleanup && !is_date_settled;
                 !is_being_restored(&open, plan) && !changes.is_empty() && !waits
             });
-            (plans, others)
+            Result::Ok((plans, others))
         });
-        let (plans, others) = found.await.or_else(|error| refuse(error.to_string()))?;
+        let (plans, others) = found.await.or_else(|error| refuse(error.to_string()))??;
         let mut written = store.batch(&plans, |tx, plan| apply(tx, plan, false).map(drop)).await;
         written.extend(store.batch(&others, end_schedule).await);
         written.into_iter().try_for_each(|result| Ok(result?))
@@ -91,8 +101,7 @@ impl Backups {
         request: &StartBackupRunsRequest,
         rights: Option<&dyn Rights>,
     ) -> Result<BackupRuns> {
-        self.repository()?;
-        let mut plans = plans(&self.volumes.store.view());
+        let mut plans = plans(&self.volumes.store.view())?;
         let StartBackupRunsRequest { volumes, read_all, .. } = request;
         plans.retain(|Plan { run, .. }| match (request.kind(), run.kind()) {
             (Kind::Volumes, Kind::Swarm) => volumes.is_empty(),
@@ -124,16 +133,15 @@ impl Backups {
     }
 }
 
-fn plans(tables: &Tables) -> Vec<Plan> {
-    let Ok(Some(repository)) = repository(tables) else { return Vec::new() };
-    let settings = repository.settings.unwrap_or_default();
+fn plans(tables: &Tables) -> Result<Vec<Plan>> {
+    let settings = stored_repository(tables)?.settings.unwrap_or_default();
     let of_volumes = sources::all(tables).into_iter().map(|source| (source.run, source.schedule));
     let others = [
         (runs::of_kind(Kind::Swarm), settings.schedule),
         (runs::of_kind(Kind::Cleanup), CLEANUP_SCHEDULE.to_owned()),
         (runs::of_kind(Kind::Check), settings.check_schedule),
     ];
-    of_volumes.chain(others).map(|(run, schedule)| Plan { run, schedule }).collect()
+    Ok(of_volumes.chain(others).map(|(run, schedule)| Plan { run, schedule }).collect())
 }
 
 /// The keys of the statuses that get the result of a run.
@@ -141,7 +149,8 @@ pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
     match run.kind() {
         Kind::Restore => Vec::new(),
         Kind::Volumes => {
-            run.volumes.iter().map(|one| status_key(Kind::Volumes, &one.name, one.slot)).collect()
+            let volumes = run.volumes.iter();
+            volumes.map(|volume| status_key(Kind::Volumes, &volume.name, volume.slot)).collect()
         }
         kind => vec![status_key(kind, "", 0)],
     }
@@ -153,13 +162,14 @@ fn is_being_restored(open: &[BackupRun], plan: &Plan) -> bool {
 
 /// The statuses of a plan that change or are due, and whether each is due.
 fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> {
-    let (run, mut changes) = (&plan.run, Vec::new());
+    let run = &plan.run;
+    let mut changes = Vec::new();
     let Ok(schedule) = Schedule::from_text(&plan.schedule) else { return changes };
     for (index, key) in status_keys(run).iter().enumerate() {
         let old = match get::<BackupStatus>(tables, key) {
             Err(ReadError::Newer(_)) => continue,
-            // A damaged status must not end the backups.
-            old => old.ok().flatten(),
+            Err(error) => Some(replacement(run.kind(), &error)),
+            Ok(old) => old,
         };
         let volume = run.volumes.get(index).cloned().unwrap_or_default();
         let mut new = BackupStatus {
@@ -178,11 +188,18 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
     changes
 }
 
+/// The status that replaces a damaged one. Its run is retried, and until then the worst is assumed.
+fn replacement(kind: Kind, error: &ReadError) -> BackupStatus {
+    let error = format!("the last result is unknown, because {error}");
+    BackupStatus { error, failures: 1, is_damaged: kind == Kind::Check, ..Default::default() }
+}
+
 /// Brings a status up to the present time, and returns whether a run is due.
 fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64) -> bool {
     if status.schedule != plan.schedule || is_from_future(status.handled_at, now) {
         status.schedule.clone_from(&plan.schedule);
-        (status.handled_at, status.overdue_at) = (now, overdue_after(schedule, now));
+        status.handled_at = now;
+        status.overdue_at = overdue_after(schedule, now);
     }
     if is_from_future(status.failed_at, now) {
         status.failed_at = now;
@@ -193,11 +210,15 @@ fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64
     }
     status.next_at = schedule.next(status.handled_at).unwrap_or(0);
 
-    let delay = FIRST_RETRY_SECONDS << (2 * status.failures.clamp(1, 8) - 2);
-    let is_retry = status.failures > 0 && now - status.failed_at >= delay.min(RETRY_SECONDS_MAX);
+    let is_retry = status.failures > 0 && now - status.failed_at >= retry_delay(status.failures);
     let is_after_due_time = schedule.next(status.handled_at - 1) == Some(status.handled_at)
         && now - status.handled_at <= STOP_WINDOW_SECONDS;
     (first_due.is_some() || is_retry) && (plan.run.mode() != Mode::Stop || is_after_due_time)
+}
+
+/// The seconds until a failed run is retried: 5, 20, 80 and 320 minutes, then 6 hours.
+fn retry_delay(failures: u32) -> i64 {
+    (FIRST_RETRY_SECONDS * 4_i64.pow(failures.clamp(1, 8) - 1)).min(RETRY_SECONDS_MAX)
 }
 
 /// The second due time after this one.
@@ -217,7 +238,8 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     if !is_due {
         return Ok(None);
     }
-    let (mut run, mut others) = (plan.run.clone(), open_runs(tx));
+    let mut run = plan.run.clone();
+    let mut others = open_runs(tx);
     others.retain(|other| runs::overlap(&run, other));
     if !is_requested && !others.is_empty() {
         return Ok(None);
@@ -227,9 +249,9 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     }
     // A run that has started may lack writes from before the request. But the first state belongs
     // to the command that has added the repository.
-    let state = get::<BackupStatus>(tx, &status_key(Kind::Swarm, "", 0)).ok().flatten();
+    let state = get_readable::<BackupStatus>(tx, &status_key(Kind::Swarm, "", 0));
     let is_first_state =
-        run.kind() == Kind::Swarm && state.is_none_or(|state| state.last.is_none());
+        run.kind() == Kind::Swarm && state.is_some_and(|state| state.last.is_none());
     let is_enough = |other: &BackupRun| {
         (other.started_at == 0 || is_first_state)
             && !other.is_cancelled
@@ -241,7 +263,7 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     }
 }
 
-/// The last backup of a volume without a schedule still says that the volume had data.
+/// Whether a status is kept without a schedule. Its last backup says that the volume had data.
 fn is_needed(tables: &Tables, status: &BackupStatus) -> bool {
     is_pinned(tables, &status.volume)
         || status.last.is_some() && service(tables, &status.service_name).is_some()
@@ -264,13 +286,14 @@ mod tests {
     fn due(mode: Mode, fails: bool, minutes: impl Iterator<Item = i64>) -> Vec<i64> {
         let run = BackupRun { mode: mode.into(), ..Default::default() };
         let plan = Plan { run, schedule: "0 3 * * *".into() };
-        let (schedule, mut status) =
-            (Schedule::from_text(&plan.schedule).unwrap(), BackupStatus::default());
+        let schedule = Schedule::from_text(&plan.schedule).unwrap();
+        let mut status = BackupStatus::default();
         let is_due = |minute: &i64| {
             let now = 240 * HOUR + minute * 60;
             let is_due = advance(&mut status, &plan, &schedule, now);
             if is_due && fails {
-                (status.failed_at, status.failures) = (now, status.failures + 1);
+                status.failed_at = now;
+                status.failures += 1;
             }
             is_due
         };

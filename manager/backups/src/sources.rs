@@ -28,7 +28,7 @@ pub struct Source {
     pub keep: Retention,
 }
 
-/// Each volume is in one source. If services share it, the most consistent way counts.
+/// All sources. A volume that services share is only in the one with the most consistent mode.
 pub fn all(tables: &Tables) -> Vec<Source> {
     let mut sources = Vec::new();
     for service in tables.all::<Service>() {
@@ -53,22 +53,32 @@ pub fn stack<'t>(tables: &'t Tables, service_name: &str) -> &'t str {
     containers::service(tables, service_name).and_then(labels::stack).unwrap_or_default()
 }
 
-/// `None` if the task has never had a node.
+/// The source of a task; `None` if it has never had a node. With an unreadable pin it still has
+/// one, so that its run fails with that error.
 fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source> {
     let names = policy.volumes(&user.task);
-    let pinned = || Some(pins(tables, names.first()?).ok()?.into_iter().next()?.node_id);
-    let node_id = user.node.map(|node| node.to_string()).or_else(pinned)?;
+    let node_id = match user.node {
+        Some(node) => Some(node.to_string()),
+        None => match pins(tables, names.first()?) {
+            Ok(pins) => Some(pins.into_iter().next()?.node_id),
+            Err(_) => None,
+        },
+    };
     let volumes = names.iter().map(|name| {
-        let pin = pin(tables, name, &node_id).ok().flatten();
-        RunVolume { name: name.clone(), slot: pin.as_ref().map_or(1, slot_of), backup: None }
+        let slot = match node_id.as_ref().map(|node_id| pin(tables, name, node_id)) {
+            Some(Ok(pin)) => pin.as_ref().map_or(1, slot_of),
+            // With slot 1, it would take the place of the first replica.
+            Some(Err(_)) | None => user.task.slot.max(1),
+        };
+        RunVolume { name: name.clone(), slot, backup: None }
     });
     let seconds = |time: std::time::Duration| time.as_secs().try_into().unwrap_or(i64::MAX);
     let run = BackupRun {
         kind: Kind::Volumes.into(),
         mode: policy.mode.into(),
         volumes: volumes.collect(),
-        hostname: hostname(tables, &node_id).to_owned(),
-        node_id: node_id.clone(),
+        hostname: node_id.as_ref().map_or("", |node_id| hostname(tables, node_id)).to_owned(),
+        node_id: node_id.unwrap_or_default(),
         service_name: user.name().to_owned(),
         command: policy.command.clone(),
         timeout_seconds: seconds(policy.timeout),

@@ -1,4 +1,9 @@
 //! Takes each run from its stored phase to its end.
+//!
+//! 1. The queue starts the runs whose turn has come, and gives each a worker.
+//! 2. The worker runs the steps of its kind, until they end, time out or are cancelled.
+//! 3. After an interruption it tries again, for up to two minutes.
+//! 4. It stores the result, and has the node remove the temporary volumes.
 
 use std::{pin::pin, time::Duration};
 
@@ -12,7 +17,7 @@ use skep_proto::skep::{
     backup_run::{Kind, Phase},
     volume_command::Action,
 };
-use skep_resources::{Typed as _, backups::open_runs, get, save, select};
+use skep_resources::{Typed as _, backups::open_runs, get, get_readable, save, select};
 use skep_store::{Selector, Store, Tx};
 use skep_volumes::{Result, VolumeError, no_input, refuse};
 use skep_work::{Activity, Attempts, Failure, Next, Policy, Worker, Workers};
@@ -53,7 +58,8 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
         for run in open.into_iter().filter(|run| run.started_at > 0 || run.is_cancelled) {
             if !workers.contains(&run.number) {
                 workers.wake(run.number, |_| {
-                    let (backups, rng) = (backups.clone(), StdRng::from_rng(&mut rng));
+                    let backups = backups.clone();
+                    let rng = StdRng::from_rng(&mut rng);
                     Runner { backups, run, rng, interrupted_at: None, error_for_deployers: None }
                 });
             }
@@ -68,7 +74,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
 
 pub struct Runner {
     pub backups: Backups,
-    /// As it was written last.
+    /// The run as it was written last.
     pub run: BackupRun,
     pub rng: StdRng,
     /// The first of the interruptions in a row.
@@ -84,8 +90,8 @@ impl Worker for Runner {
 
     async fn pass(&mut self) -> std::result::Result<Next, Failure> {
         // A write that has failed may have been committed.
-        match get::<BackupRun>(&self.store().view(), &self.run.key()) {
-            Ok(Some(run)) if !run.has_ended() => self.run = run,
+        match get_readable::<BackupRun>(&self.store().view(), &self.run.key()) {
+            Some(run) if !run.has_ended() => self.run = run,
             _ => return Ok(Next::Gone),
         }
         let began = Instant::now();
@@ -141,8 +147,8 @@ impl Runner {
         let is_for_deployers =
             result.as_ref().is_err_and(|error| Some(error) == self.error_for_deployers.as_ref());
         self.write(|tx, run| {
-            let operation = get::<VolumeOperation>(tx, &[run.operation_number.to_string()]);
-            if let Ok(Some(operation)) = operation
+            let key = [run.operation_number.to_string()];
+            if let Some(operation) = get_readable::<VolumeOperation>(tx, &key)
                 && operation.is_for_backup
                 && !operation.has_ended()
                 && run.kind() == Kind::Volumes
@@ -153,7 +159,8 @@ impl Runner {
             runs::end(tx, run, &result)
         })
         .await?;
-        let (run, reason) = (self.run.title(), &self.run.message);
+        let run = self.run.title();
+        let reason = &self.run.message;
         match self.run.phase() {
             Phase::Failed => warn!(run, reason, "a run of the repository has failed"),
             phase => info!(run, result = phase.word(), "a run of the repository has ended"),
@@ -215,11 +222,12 @@ impl Runner {
 
     /// Runs a long command on the node, stores its progress, and returns its last message.
     pub async fn transfer(&mut self, command: VolumeCommand) -> Result<ResticProgress> {
-        let (volumes, hostname) = (self.backups.volumes.clone(), self.run.hostname.clone());
+        let hostname = self.run.hostname.clone();
         let silent = |_| VolumeError::Interrupted(format!("node {hostname} does not answer"));
-        let call = volumes.call(&self.run.node_id, command, no_input());
+        let call = self.backups.volumes.call(&self.run.node_id, command, no_input());
         let mut answer = pin!(timeout(SILENCE_TIMEOUT, call).await.map_err(silent)??);
-        let (mut buffer, mut last) = (BytesMut::new(), ResticProgress::default());
+        let mut buffer = BytesMut::new();
+        let mut last = ResticProgress::default();
         let mut shown_at = Instant::now();
         while let Some(data) =
             timeout(SILENCE_TIMEOUT, answer.try_next()).await.map_err(silent)??
@@ -233,7 +241,8 @@ impl Runner {
             }
             if shown_at.elapsed() >= PROGRESS_INTERVAL {
                 let show = |run: &mut BackupRun| {
-                    (run.done_bytes, run.message) = (last.done_bytes, String::new());
+                    run.message.clear();
+                    run.done_bytes = last.done_bytes;
                     run.total_bytes = run.total_bytes.max(last.total_bytes);
                 };
                 // A write of the progress that fails is no reason to end the transfer.
@@ -257,8 +266,8 @@ impl Runner {
             self.set(|run| {
                 run.message.clone_from(&operation.message);
                 if run.kind() == Kind::Volumes {
-                    (run.done_bytes, run.total_bytes) =
-                        (operation.copied_bytes, operation.size_bytes);
+                    run.done_bytes = operation.copied_bytes;
+                    run.total_bytes = operation.size_bytes;
                 }
                 if !run.stopped_service_names.is_empty() {
                     run.downtime_millis = downtime_millis(&operation).unwrap_or(0);
@@ -304,18 +313,25 @@ impl Runner {
 
 pub fn enter(run: &mut BackupRun, phase: Phase) {
     run.set_phase(phase);
-    (run.done_bytes, run.total_bytes, run.message) = (0, 0, String::new());
+    run.done_bytes = 0;
+    run.total_bytes = 0;
+    run.message.clear();
 }
 
 /// Returns when the run is cancelled, or has used up its time. An import has a limit of its own.
 async fn aborted(backups: Backups, run: BackupRun) -> VolumeError {
     let allowed = Duration::from_secs(run.timeout_seconds.try_into().unwrap_or(0));
     let passed = backups.now().saturating_sub(run.started_at).try_into().unwrap_or(0);
-    let (left, since) = (allowed.saturating_sub(Duration::from_secs(passed)), Instant::now());
+    let left = allowed.saturating_sub(Duration::from_secs(passed));
+    let since = Instant::now();
     loop {
         let selector = Selector::any([select::<BackupRun>(&run.key())]);
         let (view, mut changes) = backups.volumes.store.watch(selector);
-        let stored = get::<BackupRun>(&view, &run.key()).ok().flatten().unwrap_or_default();
+        let stored = match get::<BackupRun>(&view, &run.key()) {
+            Ok(stored) => stored.unwrap_or_default(),
+            // The queue no longer sees this run, and could start a cleanup beside it.
+            Err(error) => return error.into(),
+        };
         drop(view);
         let may_abort = stored.phase() != Phase::Replacing;
         if may_abort && stored.is_cancelled {

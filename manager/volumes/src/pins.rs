@@ -9,7 +9,7 @@ use skep_objects::{
 use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
     skep::{
-        BackupStatus, PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
+        PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
         local_volume::State, pinned_data::State as DataState,
     },
     swarmkit::Node,
@@ -123,9 +123,8 @@ fn has_had_data(
         let schedule = job_schedule::get(tables, &user.service.id);
         user.backs_up(name) && schedule.is_ok_and(|schedule| schedule.last_success_at.is_some())
     };
-    let is_saved = |status: &BackupStatus| status.volume == name && status.last.is_some();
     former.is_some_and(had_data)
-        || backups::statuses(tables).iter().any(is_saved)
+        || backups::may_have_backup(tables, name)
         || users::all(tables).iter().any(has_saved)
 }
 

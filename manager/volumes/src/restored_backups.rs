@@ -5,7 +5,7 @@ use skep_proto::skep::{
     backup_run::{Kind, Phase},
 };
 use skep_resources::{
-    Typed as _,
+    ReadError, Typed as _,
     backups::{lineage, open_runs, statuses, unscheduled},
     delete, save,
 };
@@ -17,10 +17,15 @@ use crate::error::Result;
 /// Prepares a swarm that was restored: it gets a new name, and its schedules begin anew.
 pub fn after_restore(tx: &mut Tx) -> Result<()> {
     let now = tx.now().seconds;
-    // With a record that cannot be read, no backup runs.
-    if let Ok(mut swarms) = lineage(tx) {
-        swarms.insert(0, restored_name(&swarms[0], now));
-        save(tx, &BackupLineage { swarms })?;
+    match lineage(tx) {
+        // No backup and no cleanup runs with this record.
+        Err(ReadError::Damaged(_)) => {}
+        // A newer record fails: after an upgrade, the swarm would prune its original's backups.
+        swarms => {
+            let mut swarms = swarms?;
+            swarms.insert(0, restored_name(&swarms[0], now));
+            save(tx, &BackupLineage { swarms })?;
+        }
     }
     for mut run in open_runs(tx) {
         run.set_phase(Phase::Cancelled);

@@ -6,7 +6,7 @@ use skep_proto::skep::{
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, get, list};
+use crate::{ReadError, Typed, get, get_readable, list, list_readable};
 
 /// The key of the kinds that have one object.
 const SINGLE: &str = "swarm";
@@ -63,9 +63,9 @@ pub fn lineage(tables: &Tables) -> Result<Vec<String>, ReadError> {
     Ok(stored.map_or_else(first, |lineage| lineage.swarms))
 }
 
-/// The readable runs, the oldest first.
+/// The readable runs, the oldest first. No leader works on a run that it cannot read.
 pub fn runs(tables: &Tables) -> Vec<BackupRun> {
-    let mut all: Vec<BackupRun> = list(tables, &[]).flatten().collect();
+    let mut all: Vec<BackupRun> = list_readable(tables, &[]).collect();
     all.sort_by_key(|run| run.number);
     all
 }
@@ -79,7 +79,7 @@ pub fn open_runs(tables: &Tables) -> Vec<BackupRun> {
 
 /// The readable statuses.
 pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
-    list(tables, &[]).flatten().collect()
+    list_readable(tables, &[]).collect()
 }
 
 /// Only volumes have a name and a slot.
@@ -95,9 +95,15 @@ pub fn slot_of(pin: &VolumePin) -> u64 {
     pin.slot.max(1)
 }
 
-/// The status of a pinned volume, if it has or had the label.
+/// The status of a pinned volume, if it has or had the label and is readable. For hints.
 pub fn status_of(tables: &Tables, pin: &VolumePin) -> Option<BackupStatus> {
-    get(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin))).ok()?
+    get_readable(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin)))
+}
+
+/// Whether a status of the volume names a backup, or cannot be read.
+pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
+    list(tables, &[Kind::Volumes.word(), volume])
+        .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
 }
 
 /// The status without its schedule and its failures. Damage stays until a check has passed.

@@ -114,7 +114,7 @@ async fn the_volume_of_a_lost_node_is_restored_elsewhere_and_its_old_copy_stays_
     let swarm = Swarm::with_backup().await;
     swarm.lose("node1").await;
     pass(20).await;
-    let all = swarm.backups.restore(&RestoreBackupsRequest::default(), None).await.unwrap();
+    let all = swarm.restore_all().await;
     assert!(all.warnings[0].contains("may have newer data"), "{all:?}");
     let run = swarm.until_run(all.runs[0].number, RunPhase::Done).await;
     assert_eq!(run.phase(), RunPhase::Done, "{run:?}");
@@ -179,12 +179,7 @@ async fn a_restore_is_refused_for_a_dump_another_volume_or_a_small_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn each_replica_gets_its_own_backup_back() {
-    let swarm = Swarm::with_repository(labelled("files")).await;
-    swarm.create(labelled("files").replicas(2)).await;
-    let second = swarm.tasks("db")[1].node_id.clone();
-    swarm.nodes.disk(&second).writes = Some(5);
-    swarm.start_run(Kind::Volumes).await;
-    pass(30).await;
+    let (swarm, second) = Swarm::with_replicas().await;
     assert_refused(swarm.start_restore("", true).await, "choose one with --slot");
     swarm.nodes.disk(&second).writes = Some(9);
     let volumes = vec!["data".into()];
@@ -242,40 +237,12 @@ async fn a_cleanup_keeps_the_last_good_backup_and_those_of_the_original_swarm() 
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.saved().await, [2, 9]);
 
-    let restore = |cluster: &mut Cluster| {
-        let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
-        annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
-    };
-    swarm
-        .store
-        .update(|tx| tx.modify::<Cluster>(&"cluster".parse().unwrap(), restore))
-        .await
-        .unwrap();
-    swarm.change_leader();
-    pass(30).await;
+    swarm.restore_state().await;
     for writes in [3, 4] {
         back_up(&swarm, writes).await;
     }
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.saved().await, [4, 2, 9]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn damage_is_reported_until_all_data_is_good_and_so_is_a_deleted_backup() {
-    let swarm = Swarm::with_backup().await;
-    swarm.nodes.repository.content().damaged_part = Some(2);
-    let mut phases = Vec::new();
-    for _ in 0..3 {
-        phases.push(swarm.finish(Kind::Check).await.phase());
-    }
-    assert_eq!(phases, [RunPhase::Done, RunPhase::Failed, RunPhase::Failed]);
-    assert!(swarm.finish(Kind::Cleanup).await.message.contains("removed nothing"));
-    assert!(swarm.finish(Kind::Volumes).await.message.contains("may share the damage"));
-    swarm.nodes.repository.content().damaged_part = None;
-    assert!(swarm.finish(Kind::Check).await.message.contains("read all data"));
-    assert_eq!(swarm.status(Kind::Cleanup).error, "");
-    swarm.nodes.repository.content().snapshots.pop();
-    assert!(swarm.finish(Kind::Check).await.message.contains("is the last one of data"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,10 @@
 //! Backups and restores with the real store, orchestrator and scheduler, in virtual time.
 
 mod backups;
+mod maintenance;
 mod repository;
 mod rights;
+mod unreadable;
 
 use std::{ops::Deref, time::Duration};
 
@@ -38,6 +40,11 @@ impl Deref for Swarm {
     fn deref(&self) -> &testing::Swarm {
         &self.base
     }
+}
+
+#[track_caller]
+fn assert_failed(run: BackupRun, reason: &str) {
+    assert!(run.phase() == RunPhase::Failed && run.message.contains(reason), "{run:?}");
 }
 
 fn labelled(mode: &str) -> Spec {
@@ -124,6 +131,37 @@ impl Swarm {
 
     fn status(&self, kind: Kind) -> BackupStatus {
         statuses(&self.store.view()).into_iter().find(|status| status.kind() == kind).unwrap()
+    }
+
+    /// Two replicas, of which the first has 1 write in a backup and the second 5. Returns the node
+    /// of the second.
+    async fn with_replicas() -> (Swarm, String) {
+        let swarm = Swarm::with_repository(labelled("files")).await;
+        swarm.create(labelled("files").replicas(2)).await;
+        let second = swarm.tasks("db")[1].node_id.clone();
+        swarm.nodes.disk(&second).writes = Some(5);
+        swarm.start_run(Kind::Volumes).await;
+        pass(30).await;
+        (swarm, second)
+    }
+
+    async fn restore_all(&self) -> BackupRuns {
+        self.backups.restore(&RestoreBackupsRequest::default(), None).await.unwrap()
+    }
+
+    /// Continues as a swarm that was restored from a backup of its present state.
+    async fn restore_state(&mut self) {
+        let restore = |cluster: &mut Cluster| {
+            let spec = cluster.spec.get_or_insert_default();
+            spec.annotations
+                .get_or_insert_default()
+                .labels
+                .insert(RESTORED_LABEL.into(), "true".into());
+        };
+        let id = "cluster".parse().unwrap();
+        self.store.update(|tx| tx.modify::<Cluster>(&id, restore)).await.unwrap();
+        self.change_leader();
+        pass(30).await;
     }
 
     /// Has a fault happen, and end after some seconds.

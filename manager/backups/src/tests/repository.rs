@@ -52,6 +52,7 @@ impl Repositories for FakeRepository {
     }
 
     async fn check(&self, _: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
+        pass(30).await;
         match self.open()?.damaged_part {
             Some(damaged) if part.is_none_or(|(read, _)| read == damaged) => {
                 Err(ResticError::Damaged("a pack".into()))

@@ -6,7 +6,7 @@ use skep_proto::skep::{
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, get, list};
+use crate::{ReadError, Typed, get, get_readable, list, list_readable};
 
 /// The key of the kinds that have one object.
 const SINGLE: &str = "swarm";
@@ -63,16 +63,23 @@ pub fn lineage(tables: &Tables) -> Result<Vec<String>, ReadError> {
     Ok(stored.map_or_else(first, |lineage| lineage.swarms))
 }
 
-/// The readable runs, the oldest first.
+/// The readable runs, the oldest first. No leader works on a run that it cannot read.
 pub fn runs(tables: &Tables) -> Vec<BackupRun> {
-    let mut all: Vec<BackupRun> = list(tables, &[]).flatten().collect();
+    let mut all: Vec<BackupRun> = list_readable(tables, &[]).collect();
     all.sort_by_key(|run| run.number);
+    all
+}
+
+/// The readable runs that have not ended, the oldest first.
+pub fn open_runs(tables: &Tables) -> Vec<BackupRun> {
+    let mut all = runs(tables);
+    all.retain(|run| !run.has_ended());
     all
 }
 
 /// The readable statuses.
 pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
-    list(tables, &[]).flatten().collect()
+    list_readable(tables, &[]).collect()
 }
 
 /// Only volumes have a name and a slot.
@@ -88,7 +95,22 @@ pub fn slot_of(pin: &VolumePin) -> u64 {
     pin.slot.max(1)
 }
 
-/// The status of a pinned volume, if it has or had the label.
+/// The status of a pinned volume, if it has or had the label and is readable. For hints.
 pub fn status_of(tables: &Tables, pin: &VolumePin) -> Option<BackupStatus> {
-    get(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin))).ok()?
+    get_readable(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin)))
+}
+
+/// Whether a status of the volume names a backup, or cannot be read.
+pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
+    list(tables, &[Kind::Volumes.word(), volume])
+        .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
+}
+
+/// The status without its schedule and its failures. Damage stays until a check has passed.
+pub fn unscheduled(status: BackupStatus) -> BackupStatus {
+    let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
+    if status.is_damaged {
+        return status;
+    }
+    BackupStatus { error: String::new(), failures: 0, ..status }
 }

@@ -7,24 +7,13 @@ use skep_proto::skep::{BackupRun, BackupRuns, backup};
 use skep_resources::backups::lineage;
 use skep_restic::catalog::Catalog;
 use skep_store::{Tables, Tx};
+use skep_volumes::{Result, Rights, VolumeError, refuse, with_companions};
 use tokio::sync::Semaphore;
 
-use super::{Backups, runs};
-use crate::{
-    error::{Result, VolumeError, refuse},
-    plan::checks::with_companions,
-};
+use crate::{Backups, restore::former_node, runs};
 
-/// Each listing is a process of restic, and users must not fill the leader's memory with those.
+/// Limits the listings of users at a time. Each is a process of restic on the leader.
 static LISTINGS_OF_USERS: Semaphore = Semaphore::const_new(2);
-
-/// What a user may do. Calls without these rights are those of an administrator.
-pub trait Rights: Send + Sync {
-    /// Whether the user may list and restore the backups, or the kept data, of a stack's volume.
-    fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool;
-    /// Checks that the user may stop the tasks of a volume, and save, replace or move its data.
-    fn check_volume_change(&self, tables: &Tables, name: &str) -> Result<()>;
-}
 
 impl Backups {
     /// Asks the leader to end the runs of a volume, or all runs, and returns them.
@@ -39,7 +28,7 @@ impl Backups {
 
     /// The catalog with only the backups that the caller may use. To a user, the others do not
     /// exist.
-    pub(super) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
+    pub(crate) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
         let Some(rights) = rights else { return self.catalog().await };
         self.repository()?;
         let _permit = LISTINGS_OF_USERS.acquire().await;
@@ -59,12 +48,12 @@ fn retain_usable(tables: &Tables, rights: &dyn Rights, catalog: &mut Catalog) ->
     let mut backups = std::mem::take(&mut catalog.backups);
     // A decision may read all services, and a volume has many backups.
     let mut decided = BTreeMap::<(String, String), bool>::new();
-    backups.retain(|one| {
-        let stack = catalog.stack(one);
-        let decide = || rights.may_use_backup(tables, stack, &one.volume);
-        swarms.contains(&one.swarm)
-            && one.kind() != backup::Kind::Swarm
-            && *decided.entry((stack.to_owned(), one.volume.clone())).or_insert_with(decide)
+    backups.retain(|backup| {
+        let stack = catalog.stack(backup);
+        let decide = || rights.may_use_backup(tables, stack, &backup.volume);
+        swarms.contains(&backup.swarm)
+            && backup.kind() != backup::Kind::Swarm
+            && *decided.entry((stack.to_owned(), backup.volume.clone())).or_insert_with(decide)
     });
     catalog.backups = backups;
     Ok(())
@@ -75,10 +64,8 @@ pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) 
     let Some(rights) = rights else { return Ok(()) };
     let names = run.names();
     names.iter().try_for_each(|name| rights.check_volume_change(tables, name))?;
-    if run.from_node_id.is_empty() {
-        return Ok(());
-    }
-    let moved = with_companions(tables, &names, &run.from_node_id);
+    let Some(from_node_id) = former_node(run) else { return Ok(()) };
+    let moved = with_companions(tables, &names, from_node_id);
     if moved.iter().all(|name| rights.check_volume_change(tables, name).is_ok()) {
         return Ok(());
     }

@@ -19,7 +19,7 @@ use skep_proto::{
 };
 use skep_resources::{
     Typed as _,
-    backups::{lineage, repository, statuses},
+    backups::{lineage, open_runs, repository, statuses},
     delete, delete_damaged, save,
 };
 use skep_restic::{
@@ -27,12 +27,9 @@ use skep_restic::{
     shown_url, validate,
 };
 use skep_store::{Tables, Tx};
+use skep_volumes::{Result, Rights, VolumeError, refuse, why_silent};
 
-use super::{Backups, Rights, keys, runs, sources, stored_repository, swarm_name};
-use crate::{
-    error::{Result, refuse},
-    nodes::why_silent,
-};
+use crate::{Backups, keys, runs, sources, stored_repository, swarm_name};
 
 const SCHEDULE_DEFAULT: &str = "@hourly";
 const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
@@ -46,7 +43,8 @@ const PART_BYTES: usize = 256 << 10;
 impl Backups {
     /// Opens or initializes a repository, and stores it.
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
-        let (store, access) = (&self.volumes.store, request.access.unwrap_or_default());
+        let store = &self.volumes.store;
+        let access = request.access.unwrap_or_default();
         validate(&access).or_else(|error| refuse(error.to_string()))?;
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
@@ -80,8 +78,8 @@ impl Backups {
     /// Removes the record of the repository, also a damaged one.
     pub async fn remove(&self) -> Result<RepositorySummary> {
         let remove = |tx: &mut Tx| -> Result<RepositorySummary> {
-            let (key, mut removed) =
-                (BackupRepository::default().key(), RepositorySummary::default());
+            let key = BackupRepository::default().key();
+            let mut removed = RepositorySummary::default();
             if !delete_damaged::<BackupRepository>(tx, &key)? {
                 removed = summary(tx)?;
                 delete::<BackupRepository>(tx, &key)?;
@@ -101,7 +99,8 @@ impl Backups {
         let swarms = lineage(&self.volumes.store.view())?;
         let is_foreign = |backup: &&Backup| request.all_swarms && !swarms.contains(&backup.swarm);
         let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_foreign));
-        let listed = all.filter(|one| request.volume.is_empty() || one.volume == request.volume);
+        let listed =
+            all.filter(|backup| request.volume.is_empty() || backup.volume == request.volume);
         Ok(listed.take(LISTED_MAX).cloned().collect())
     }
 
@@ -120,19 +119,19 @@ impl Backups {
             stream::iter(Vec::from_iter(parts.map(part)))
         });
         let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
-        Ok(parts.err_into::<crate::VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
+        Ok(parts.err_into::<VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
     }
 
-    pub(super) fn access(&self) -> Result<ResticAccess> {
+    pub(crate) fn access(&self) -> Result<ResticAccess> {
         Ok(self.repository()?.access.unwrap_or_default())
     }
 
-    pub(super) async fn catalog(&self) -> Result<Catalog> {
+    pub(crate) async fn catalog(&self) -> Result<Catalog> {
         Ok(Catalog::new(&self.repositories.snapshots(self.access()?).await?))
     }
 
     /// Checks that restic on a node can write to the repository.
-    pub(super) async fn probe(&self, node_id: &str) -> Result<()> {
+    pub(crate) async fn probe(&self, node_id: &str) -> Result<()> {
         let access = Some(self.access_for_node(node_id).await?);
         let restic = Some(ResticCommand { access, ..Default::default() });
         let command = VolumeCommand { restic, ..VolumeCommand::new(Action::Probe, "probe", 0) };
@@ -143,13 +142,14 @@ impl Backups {
     /// labelled volumes are asked, and the machines of managers.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
-            let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
+            let view = self.volumes.store.view();
+            let samples = self.volumes.reports.samples();
             let labelled = sources::all(&view).into_iter().map(|source| source.run.node_id);
             let reporting = keys::machines_of_managers(&view)
                 .filter(|node| why_silent(&samples, node).is_none());
             let mut seen = BTreeSet::new();
             let all = labelled.chain(reporting.map(|node| node.id.clone()));
-            let present = all.filter(|id| !super::restore::is_lost(&view, id));
+            let present = all.filter(|id| !crate::restore::is_lost(&view, id));
             present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
         };
         let results = join_all(node_ids.iter().map(|id| self.probe(id))).await;
@@ -173,9 +173,9 @@ fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepositor
     Ok(old)
 }
 
-/// The results of one repository say nothing about another.
+/// Deletes the statuses, which say nothing about another repository. Fails while a run is open.
 fn forget_results(tx: &mut Tx) -> Result<()> {
-    if let Some(run) = runs::open(tx).first() {
+    if let Some(run) = open_runs(tx).first() {
         return runs::busy(run);
     }
     statuses(tx).iter().try_for_each(|status| Ok(delete::<BackupStatus>(tx, &status.key())?))

@@ -1,92 +1,6 @@
 //! Backups save only the right data, and restores change nothing until they have all of it.
 
-use skep_objects::pinned_data::RESTORED_LABEL;
-use skep_proto::skep::backup_run::{Kind, Phase as RunPhase};
-use skep_resources::backups::{runs, statuses};
-use skep_restic::catalog;
-
 use super::*;
-
-fn labelled(mode: &str) -> Spec {
-    service("db").label(&format!("skep.volume-backup={mode}"))
-}
-
-impl Swarm {
-    /// The service runs on node1, and the swarm has a repository.
-    pub(super) async fn with_repository(first: Spec) -> Swarm {
-        let swarm = Swarm::with(first).await;
-        let access = ResticAccess {
-            url: "/backups".into(),
-            password: "secret".into(),
-            ..Default::default()
-        };
-        let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
-        assert_eq!(swarm.backups.add(request).await.unwrap().warnings, [""; 0]);
-        pass(10).await;
-        swarm
-    }
-
-    /// The database has one write in a backup, and then 7 in its volume.
-    async fn with_backup() -> Swarm {
-        let swarm = Swarm::with_repository(labelled("files")).await;
-        assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
-        swarm.nodes.disk("node1").writes = Some(7);
-        swarm
-    }
-
-    async fn start_run(&self, kind: Kind) -> u64 {
-        let volumes = Vec::from_iter((kind == Kind::Volumes).then(|| "data".to_owned()));
-        let request = StartBackupRunsRequest { kind: kind.into(), volumes, read_all: false };
-        self.backups.start(&request, None).await.unwrap().runs[0].number
-    }
-
-    pub(super) async fn finish(&self, kind: Kind) -> BackupRun {
-        self.until_run(self.start_run(kind).await, RunPhase::Done).await
-    }
-
-    async fn start_restore(&self, node: &str, stop: bool) -> Result<u64> {
-        let (volumes, node_id) = (vec!["data".into()], node.into());
-        let request = RestoreBackupsRequest { volumes, node_id, stop, ..Default::default() };
-        Ok(self.backups.restore(&request, None).await?.runs[0].number)
-    }
-
-    pub(super) async fn until_run(&self, number: u64, phase: RunPhase) -> BackupRun {
-        let find =
-            || runs(&self.store.view()).into_iter().find(|run| run.number == number).unwrap();
-        for _ in 0..10_000 {
-            if find().phase() >= phase {
-                return find();
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        panic!("{phase:?} was not reached: {:?}", find());
-    }
-
-    /// The writes in each backup of the volume, the newest first.
-    async fn saved(&self) -> Vec<u64> {
-        let request = ListBackupsRequest { volume: "data".into(), all_swarms: false };
-        let backups = self.backups.list(&request, None).await.unwrap();
-        let content = self.nodes.repository.content();
-        backups.iter().map(|backup| content.writes(&backup.id).unwrap()).collect()
-    }
-
-    fn status(&self, kind: Kind) -> BackupStatus {
-        statuses(&self.store.view()).into_iter().find(|status| status.kind() == kind).unwrap()
-    }
-
-    /// Has a fault happen, and end after some seconds.
-    async fn suffer(&mut self, fault: &str, node: &str) {
-        if fault.contains("leader") {
-            self.change_leader();
-        }
-        self.nodes.disk(node).is_silent = fault.contains("node");
-        self.nodes.disk(node).is_transfer_lost |= fault.contains("node");
-        self.nodes.repository.content().is_down = fault == "repository";
-        pass(20).await;
-        self.nodes.disk(node).is_silent = false;
-        self.nodes.repository.content().is_down = false;
-    }
-}
 
 const FAULTS: [&str; 4] = ["leader", "node", "leader and node", "repository"];
 
@@ -200,7 +114,7 @@ async fn the_volume_of_a_lost_node_is_restored_elsewhere_and_its_old_copy_stays_
     let swarm = Swarm::with_backup().await;
     swarm.lose("node1").await;
     pass(20).await;
-    let all = swarm.backups.restore(&RestoreBackupsRequest::default(), None).await.unwrap();
+    let all = swarm.restore_all().await;
     assert!(all.warnings[0].contains("may have newer data"), "{all:?}");
     let run = swarm.until_run(all.runs[0].number, RunPhase::Done).await;
     assert_eq!(run.phase(), RunPhase::Done, "{run:?}");
@@ -265,12 +179,7 @@ async fn a_restore_is_refused_for_a_dump_another_volume_or_a_small_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn each_replica_gets_its_own_backup_back() {
-    let swarm = Swarm::with_repository(labelled("files")).await;
-    swarm.create(labelled("files").replicas(2)).await;
-    let second = swarm.tasks("db")[1].node_id.clone();
-    swarm.nodes.disk(&second).writes = Some(5);
-    swarm.start_run(Kind::Volumes).await;
-    pass(30).await;
+    let (swarm, second) = Swarm::with_replicas().await;
     assert_refused(swarm.start_restore("", true).await, "choose one with --slot");
     swarm.nodes.disk(&second).writes = Some(9);
     let volumes = vec!["data".into()];
@@ -328,40 +237,12 @@ async fn a_cleanup_keeps_the_last_good_backup_and_those_of_the_original_swarm() 
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.saved().await, [2, 9]);
 
-    let restore = |cluster: &mut Cluster| {
-        let annotations = cluster.spec.get_or_insert_default().annotations.get_or_insert_default();
-        annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
-    };
-    swarm
-        .store
-        .update(|tx| tx.modify::<Cluster>(&"cluster".parse().unwrap(), restore))
-        .await
-        .unwrap();
-    swarm.change_leader();
-    pass(30).await;
+    swarm.restore_state().await;
     for writes in [3, 4] {
         back_up(&swarm, writes).await;
     }
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.saved().await, [4, 2, 9]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn damage_is_reported_until_all_data_is_good_and_so_is_a_deleted_backup() {
-    let swarm = Swarm::with_backup().await;
-    swarm.nodes.repository.content().damaged_part = Some(2);
-    let mut phases = Vec::new();
-    for _ in 0..3 {
-        phases.push(swarm.finish(Kind::Check).await.phase());
-    }
-    assert_eq!(phases, [RunPhase::Done, RunPhase::Failed, RunPhase::Failed]);
-    assert!(swarm.finish(Kind::Cleanup).await.message.contains("removed nothing"));
-    assert!(swarm.finish(Kind::Volumes).await.message.contains("may share the damage"));
-    swarm.nodes.repository.content().damaged_part = None;
-    assert!(swarm.finish(Kind::Check).await.message.contains("read all data"));
-    assert_eq!(swarm.status(Kind::Cleanup).error, "");
-    swarm.nodes.repository.content().snapshots.pop();
-    assert!(swarm.finish(Kind::Check).await.message.contains("is the last one of data"));
 }
 
 #[tokio::test(start_paused = true)]

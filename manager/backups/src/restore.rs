@@ -1,4 +1,11 @@
-//! The steps of a restore. Nothing changes until the node has all the data.
+//! Restores volumes on one node. Each phase is stored, so a new leader continues it.
+//!
+//! 1. `Waiting`: check that the node takes commands, and that no operation uses the volumes.
+//! 2. `Downloading`: the node fetches each backup into a temporary volume.
+//! 3. `Replacing`: an import stops the tasks, replaces the data, and starts them again. The pins of
+//!    a lost node move in the transaction that creates this import.
+//!
+//! Nothing changes before step 3. If the node loses the download, the run returns to step 1.
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
@@ -16,20 +23,17 @@ use skep_proto::{
     },
     swarmkit::{Node, node_status},
 };
-use skep_resources::volumes::{pin, record_copy};
+use skep_resources::volumes::{is_pinned_on, pin, record_copy};
 use skep_store::{Tables, Tx};
-
-use super::worker::{Runner, enter};
-use crate::{
-    error::{Result, VolumeError, refuse},
-    identity::set_data,
-    operation::{tasks_on, transitions::replace_tasks},
-    pins::check_idle,
-    plan::{self, checks::with_companions},
+use skep_volumes::{
+    Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
+    set_data, tasks_on, with_companions,
 };
 
+use crate::worker::{Runner, enter};
+
 impl Runner {
-    pub(super) async fn restore(&mut self) -> Result<()> {
+    pub(crate) async fn restore(&mut self) -> Result<()> {
         if self.run.phase() != Phase::Replacing {
             self.download().await?;
             self.begin_import().await?;
@@ -75,7 +79,7 @@ impl Runner {
         let mut operation = import_of(&self.store().view(), &self.run);
         check_stop(&operation, &self.run)?;
         let is_from_lost_node = is_from_lost_node(&self.store().view(), &self.run);
-        self.backups.volumes.check_import(&mut operation, is_from_lost_node).await?;
+        self.backups.check_import(&mut operation, is_from_lost_node).await?;
         self.write(|tx, run| {
             if run.is_cancelled {
                 return Err(VolumeError::Cancelled);
@@ -86,7 +90,7 @@ impl Runner {
             if self::is_from_lost_node(tx, run) {
                 take_from_lost_node(tx, run)?;
             }
-            plan::create(tx, &mut operation)?;
+            create_operation(tx, &mut operation)?;
             run.operation_number = operation.number;
             run.stopped_service_names = operation.service_names;
             enter(run, Phase::Replacing);
@@ -103,11 +107,14 @@ pub fn is_lost(tables: &Tables, node_id: &str) -> bool {
     })
 }
 
-/// Whether a pin of the run is still on the node that it leaves.
+/// The node that the volumes of a restore leave, if they move.
+pub fn former_node(run: &BackupRun) -> Option<&str> {
+    (!run.from_node_id.is_empty()).then_some(&run.from_node_id)
+}
+
+/// Whether a pin of the run, readable or not, is still on the node that it leaves.
 fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
-    let is_there =
-        |name: &String| pin(tables, name, &run.from_node_id).is_ok_and(|pin| pin.is_some());
-    !run.from_node_id.is_empty() && run.names().iter().any(is_there)
+    former_node(run).is_some_and(|id| run.names().iter().any(|name| is_pinned_on(tables, name, id)))
 }
 
 pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
@@ -126,10 +133,11 @@ pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
         may_replace: true,
         may_leave_data: true,
         is_for_backup: true,
-        ..plan::new(tables, Kind::Import, run.names(), node_id)
+        ..new_operation(tables, Kind::Import, run.names(), node_id)
     }
 }
 
+/// Refuses an import that would stop tasks, unless the request allows that.
 pub fn check_stop(import: &VolumeOperation, run: &BackupRun) -> Result<()> {
     if run.may_stop || import.service_names.is_empty() {
         return Ok(());

@@ -10,13 +10,13 @@ use skep_diagnosis::finding::command;
 use skep_objects::{
     constraint::Constraints,
     cron::{is_scheduled, is_suspended},
-    data_wait,
     node::{is_paired_daemon, runs_tasks},
     settings::ServiceSettings,
     task::{is_alive, state},
     volumes::{is_per_task, mounts},
     writers::mounted_volumes,
 };
+use skep_placement::waits_for_data;
 use skep_proto::{
     local_data::is_local_data,
     skep::LocalVolume,
@@ -132,7 +132,7 @@ fn of_waiting(service: &Service, tasks: &[&Task]) -> Option<Obstacle> {
         let error = &task.status.as_ref()?.err;
         let waits_for_node =
             task.node_id.is_empty() && pinned_node(task).is_some() && !error.is_empty();
-        (waits_for_node || data_wait::is_waiting(task)).then_some(error)
+        (waits_for_node || waits_for_data(task)).then_some(error)
     })?;
     let name = service.name();
     Some(Obstacle {

@@ -84,6 +84,14 @@ impl Attempts {
         }
     }
 
+    /// Ends an attempt that had several parts. It has failed if any of them has.
+    pub fn ended<E: Display>(&mut self, message: &'static str, parts: Vec<Result<(), E>>) {
+        match parts.into_iter().find_map(Result::err) {
+            Some(error) => self.failed(Failure::new(message, error)),
+            None => self.succeeded(),
+        }
+    }
+
     /// Whether the last attempt has failed.
     pub fn has_failed(&self) -> bool {
         self.failing_since.is_some()

@@ -8,7 +8,7 @@ use skep_proto::{
     skep::{CreateOneOffRequest, StartOneOffRequest, WaitOneOffRequest, WaitOneOffResponse},
     swarmkit::{LogContext, Service, SubscribeLogsMessage, Task},
 };
-use skep_resources::revision;
+use skep_resources::{ReadResult as _, revision};
 
 use crate::{Refusal, Request, Scope, replies::Reply, scope::stack_of, spec::Checker};
 
@@ -60,7 +60,7 @@ pub(crate) fn require_output(scope: &Scope<'_>, task: &Task) -> Result<(), Refus
 
 fn may_read(scope: &Scope<'_>, service_id: &str, purpose: Option<Purpose>) -> bool {
     // The revision 0 has the user who has created the job.
-    let creation = || revision::get(scope.tables, service_id, 0).ok().flatten();
+    let creation = || revision::get(scope.tables, service_id, 0).unreadable_as_absent();
     purpose != Some(Purpose::Run)
         || creation().is_some_and(|creation| creation.replaced_by == scope.principal.name)
 }

@@ -6,7 +6,7 @@ use skep_proto::{
     roles::Permission,
     skep::{Grant, Role, StackPolicy},
 };
-use skep_resources::users;
+use skep_resources::{ReadResult as _, users};
 use skep_store::Tables;
 use subtle::ConstantTimeEq as _;
 
@@ -47,7 +47,7 @@ impl Principal {
             Identity::User { name, digest } => (name, digest),
         };
         // Nobody is authenticated yet, so the refusal must not reveal that the user exists.
-        let mut user = users::user(tables, name).ok().flatten().unwrap_or_default();
+        let mut user = users::user(tables, name).unreadable_as_absent().unwrap_or_default();
         let credential =
             user.credentials.into_iter().find(|credential| credential.digest.ct_eq(digest).into());
         let credential = credential.ok_or_else(|| {
@@ -133,7 +133,7 @@ impl Principal {
 
     /// The registries on loopback and link-local addresses that managers ask for this user.
     pub fn local_registries(&self, tables: &Tables) -> Vec<String> {
-        let policies = skep_resources::list::<StackPolicy>(tables, &[]).flatten();
+        let policies = skep_resources::list_readable::<StackPolicy>(tables, &[]);
         let allowed = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
         allowed.flat_map(|policy| Policy::new(&policy).registries()).collect()
     }
@@ -141,6 +141,7 @@ impl Principal {
 
 /// The grants of these users and groups. One that cannot be read has none.
 pub fn grants_of<'n>(tables: &Tables, names: impl IntoIterator<Item = &'n String>) -> Vec<Grant> {
-    let users = names.into_iter().filter_map(|name| users::user(tables, name).ok()?);
+    let users =
+        names.into_iter().filter_map(|name| users::user(tables, name).unreadable_as_absent());
     users.flat_map(|user| user.grants).collect()
 }

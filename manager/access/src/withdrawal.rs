@@ -9,7 +9,7 @@ use skep_proto::{
     skep::{BlockedSpec, BlockedSpecs, StackPolicy},
     swarmkit::{Network, NetworkAttachment, Service, ServiceSpec, Task},
 };
-use skep_resources::{blocked, revision, users};
+use skep_resources::{ReadResult as _, blocked, revision, users};
 use skep_store::{By, Tables};
 
 use crate::{policy::Policy, scope::stack_of, spec::Checker};
@@ -44,9 +44,9 @@ pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
 
 /// The stored entries, without the exceptions that the stack has again.
 fn still_blocked(tables: &Tables, stack: &str) -> Vec<BlockedSpec> {
-    let policy = Policy::of(tables, stack).unwrap_or_default();
+    let policy = Policy::of(tables, stack).unreadable_as_absent();
     let mut stored: BlockedSpecs =
-        skep_resources::get(tables, &[stack]).ok().flatten().unwrap_or_default();
+        skep_resources::get_readable(tables, &[stack]).unwrap_or_default();
     for spec in &mut stored.specs {
         spec.exceptions
             .retain(|text| !text.parse().is_ok_and(|exception| policy.allows(&exception)));
@@ -56,19 +56,18 @@ fn still_blocked(tables: &Tables, stack: &str) -> Vec<BlockedSpec> {
 
 /// The withdrawn exceptions that the service's current spec needs.
 pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
-    let find = |spec| blocked::find(tables, &task_of(spec)).ok()?;
+    let find = |spec| blocked::find(tables, &task_of(spec)).unreadable_as_absent();
     service.spec.as_ref().and_then(find).unwrap_or_default().exceptions
 }
 
 /// Whether anybody but an administrator may have written one of its revisions.
 pub(crate) fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
     let is_admin = |name: &String| {
-        let user = users::user(tables, name).ok().flatten().unwrap_or_default();
+        let user = users::user(tables, name).unreadable_as_absent().unwrap_or_default();
         name.is_empty() || user.grants.iter().any(|grant| grant.has(Permission::Administer))
     };
-    !revision::list(tables, &service.id).is_ok_and(|all| {
-        all.iter().flat_map(|revision| [&revision.author, &revision.replaced_by]).all(is_admin)
-    })
+    let Ok(all) = revision::list(tables, &service.id) else { return true };
+    !all.iter().flat_map(|revision| [&revision.author, &revision.replaced_by]).all(is_admin)
 }
 
 /// A task for each spec that can get a node without another write of the service.

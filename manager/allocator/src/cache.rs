@@ -25,7 +25,7 @@ use skep_proto::{
     skep::RoutedAddresses,
     swarmkit::{Network, NetworkAttachment, Node, Resource, Service, Task},
 };
-use skep_resources::routed_addresses;
+use skep_resources::{ReadResult as _, routed_addresses};
 use skep_store::{Tables, Tx};
 
 use super::{
@@ -238,7 +238,7 @@ impl Allocations {
         }
         self.routed = stored.cloned();
         // A record that cannot be read must not stop all new tasks. The leader writes it again.
-        let record = routed_addresses::get(tables).unwrap_or_default();
+        let record = routed_addresses::get(tables).unreadable_as_absent();
         self.ipam.withhold(routed_addresses::decode(&record.addresses));
     }
 

@@ -33,7 +33,7 @@ use std::{sync::Arc, time::UNIX_EPOCH};
 
 use rand::rngs::StdRng;
 use skep_ca::Clock;
-use skep_objects::pinned_data::is_just_restored;
+use skep_placement::pinned_data::is_just_restored;
 use skep_proto::skep::BackupRepository;
 use skep_resources::backups;
 use skep_store::{Selector, Tables};

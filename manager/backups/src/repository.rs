@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use skep_cron::Schedule;
-use skep_objects::{backups::Retention, quote::bare};
+use skep_objects::{backups::Retention, node::is_down_or_removed, quote::bare};
 use skep_proto::{
     backups::SHORT_ID_DIGITS,
     skep::{
@@ -149,7 +149,7 @@ impl Backups {
                 .filter(|node| why_silent(&samples, node).is_none());
             let mut seen = BTreeSet::new();
             let all = labelled.chain(reporting.map(|node| node.id.clone()));
-            let present = all.filter(|id| !crate::restore::is_lost(&view, id));
+            let present = all.filter(|id| !is_down_or_removed(&view, id));
             present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
         };
         let results = join_all(node_ids.iter().map(|id| self.probe(id))).await;

@@ -9,21 +9,17 @@
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    pinned_data::in_state,
+    node::is_down_or_removed,
     task::{id, is_alive, is_on_worker},
 };
-use skep_orchestrator::pins::{relocate, update_waiting_tasks};
-use skep_proto::{
-    skep::{
-        BackupRun, ResticCommand, VolumeCopy, VolumeOperation,
-        backup_run::Phase,
-        pinned_data::State,
-        volume_command::Action,
-        volume_operation::{self, Kind},
-    },
-    swarmkit::{Node, node_status},
+use skep_placement::{copies, pinned_data::in_state, pins, update_waiting_tasks};
+use skep_proto::skep::{
+    BackupRun, ResticCommand, VolumeOperation,
+    backup_run::Phase,
+    pinned_data::State,
+    volume_command::Action,
+    volume_operation::{self, Kind},
 };
-use skep_resources::volumes::{is_pinned_on, pin, record_copy};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
@@ -100,13 +96,6 @@ impl Runner {
     }
 }
 
-/// Whether a node was removed, or is down.
-pub fn is_lost(tables: &Tables, node_id: &str) -> bool {
-    tables.get_text::<Node>(node_id).is_none_or(|node| {
-        node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down)
-    })
-}
-
 /// The node that the volumes of a restore leave, if they move.
 pub fn former_node(run: &BackupRun) -> Option<&str> {
     (!run.from_node_id.is_empty()).then_some(&run.from_node_id)
@@ -114,17 +103,18 @@ pub fn former_node(run: &BackupRun) -> Option<&str> {
 
 /// Whether a pin of the run, readable or not, is still on the node that it leaves.
 fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
-    former_node(run).is_some_and(|id| run.names().iter().any(|name| is_pinned_on(tables, name, id)))
+    former_node(run)
+        .is_some_and(|id| run.names().iter().any(|name| pins::is_pinned_on(tables, name, id)))
 }
 
 pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
-    has_pin_to_move(tables, run) && is_lost(tables, &run.from_node_id)
+    has_pin_to_move(tables, run) && is_down_or_removed(tables, &run.from_node_id)
 }
 
 /// The import that gives the volumes the downloaded data. It also moves their pins, unless the node
 /// of the pins cannot take part.
 pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
-    let moves = has_pin_to_move(tables, run) && !is_lost(tables, &run.from_node_id);
+    let moves = has_pin_to_move(tables, run) && !is_down_or_removed(tables, &run.from_node_id);
     let node_id = if moves { &run.from_node_id } else { &run.node_id };
     VolumeOperation {
         to_node_id: run.node_id.clone(),
@@ -158,19 +148,16 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     let ids =
         Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
     for name in &names {
-        let Some(old) = pin(tx, name, from_node_id)? else { continue };
-        if pin(tx, name, node_id)?.is_some() {
+        let Some(old) = pins::get(tx, name, from_node_id)? else { continue };
+        if pins::get(tx, name, node_id)?.is_some() {
             return refuse(format!("volume {name} is already pinned on {}", run.hostname));
         }
-        relocate(tx, &old, node_id.parse().ok())?;
-        record_copy(tx, &VolumeCopy { name: name.clone(), node_id: old.node_id, is_old: true })?;
-        if let Some(new) = pin(tx, name, node_id)? {
+        pins::relocate(tx, &old, node_id.parse().ok())?;
+        copies::record_old(tx, &name, &old.node_id)?;
+        if let Some(new) = pins::get(tx, name, node_id)? {
             set_data(tx, &new, in_state(&new.data.clone().unwrap_or_default(), State::Awaited))?;
         }
-        record_copy(
-            tx,
-            &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false },
-        )?;
+        copies::record(tx, name, node_id)?;
     }
     replace_tasks(tx, &ids, "a restore")?;
     Ok(update_waiting_tasks(tx, &names)?)

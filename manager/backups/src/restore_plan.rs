@@ -9,10 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
     names,
-    pinned_data::is_wrong,
+    node::is_down_or_removed,
     quote::bare,
     update_phase::UpdatePhase,
     volumes::{is_valid_name, other_data},
+};
+use skep_placement::{
+    existing::{self, Host},
+    pinned_data::is_wrong,
+    pins,
 };
 use skep_proto::{
     skep::{
@@ -23,33 +28,22 @@ use skep_proto::{
 };
 use skep_resources::{
     backups::{lineage, open_runs, slot_of},
-    list,
-    volumes::{hostname, is_pinned_on, pins},
+    volumes::hostname,
 };
 use skep_restic::catalog::Catalog;
 use skep_scheduler::placement::is_ready;
 use skep_store::{Tables, Tx};
-use skep_volumes::{
-    Result, Rights, VolumeError, fit, kept, refuse,
-    users::{self, locate},
-    with_companions,
-};
+use skep_volumes::{Result, Rights, VolumeError, fit, kept, refuse, users, with_companions};
 
 use crate::{
     Backups,
     repository::find,
-    restore::{check_stop, former_node, import_of, is_from_lost_node, is_lost},
+    restore::{check_stop, former_node, import_of, is_from_lost_node},
     rights::check_run,
     runs,
 };
 
 const MIB: u64 = 1 << 20;
-
-/// A node that has or had a volume. It may have been removed.
-struct Host {
-    id: String,
-    hostname: String,
-}
 
 /// Volumes that are restored together.
 struct Group {
@@ -179,7 +173,7 @@ impl Backups {
         let view = self.volumes.store.view();
         let host = group.host.as_ref();
         let may_move = requested_node(request).is_some() && !request.volumes.is_empty();
-        if let Some(host) = host.filter(|host| !may_move && !is_lost(&view, &host.id)) {
+        if let Some(host) = host.filter(|host| !may_move && !is_down_or_removed(&view, &host.id)) {
             return vec![host.id.clone()];
         }
         let as_move = |node_id: &str, volumes: &[RunVolume]| VolumeOperation {
@@ -204,7 +198,7 @@ impl Backups {
     async fn check_restore(&self, run: &mut BackupRun) -> Result<()> {
         let view = self.volumes.store.view();
         check_free(&view, run)?;
-        let source = former_node(run).filter(|node_id| !is_lost(&view, node_id));
+        let source = former_node(run).filter(|node_id| !is_down_or_removed(&view, node_id));
         for node_id in [run.node_id.as_str()].into_iter().chain(source) {
             if let Some(node) = view.get_text::<Node>(node_id).filter(|node| !is_ready(node)) {
                 return refuse(format!(
@@ -218,7 +212,9 @@ impl Backups {
         check_stop(&import, run)?;
         if is_from_lost_node {
             let names = with_companions(&view, &run.names(), &run.from_node_id);
-            if let Some(name) = names.iter().find(|name| is_pinned_on(&view, name, &run.node_id)) {
+            if let Some(name) =
+                names.iter().find(|name| pins::is_pinned_on(&view, name, &run.node_id))
+            {
                 return refuse(format!("volume {name} is already pinned on {}", run.hostname));
             }
             fit(&view, &import, &users::of_volumes(&view, &names, &run.from_node_id))?;
@@ -301,7 +297,7 @@ fn named(tables: &Tables, choice: &Choice, request: &RestoreBackupsRequest) -> R
                 backup.short_id()
             ));
         }
-        let host = place_of(tables, name, backup.slot, requested_node(request))?;
+        let host = replaced_copy(tables, name, backup.slot, requested_node(request))?;
         let node_id = host.as_ref().map(|host| host.id.clone());
         let volume = RunVolume { name: name.clone(), slot: backup.slot, backup: Some(backup) };
         groups.entry(node_id).or_insert(Group { host, volumes: Vec::new() }).volumes.push(volume);
@@ -313,28 +309,21 @@ fn requested_node(request: &RestoreBackupsRequest) -> Option<&str> {
     (!request.node_id.is_empty()).then_some(&request.node_id)
 }
 
-/// The node that has the volume of a slot.
-fn place_of(
+/// The node whose copy of a volume the backup of a slot replaces.
+fn replaced_copy(
     tables: &Tables,
     name: &str,
     slot: u64,
     requested: Option<&str>,
 ) -> Result<Option<Host>> {
-    let mut pins = pins(tables, name)?;
-    if pins.len() > 1 {
-        let chosen = requested.filter(|node_id| is_pinned_on(tables, name, node_id));
-        pins.retain(|pin| chosen.map_or(slot_of(pin) == slot, |node_id| pin.node_id == node_id));
-        if pins.len() != 1 {
-            return refuse(format!("volume {name} is on several nodes; choose one with --node"));
+    let hosts = match requested {
+        Some(id) if !pins::is_pinned(tables, name) => vec![Host::of_node(tables, id)],
+        Some(id) if pins::is_pinned_on(tables, name, id) => {
+            existing::hosts(tables, name, |pin| pin.node_id == id)?
         }
-    }
-    if let Some(pin) = pins.pop() {
-        return Ok(Some(Host { id: pin.node_id, hostname: pin.hostname }));
-    }
-    match locate(tables, name, requested.unwrap_or_default()) {
-        Err(VolumeError::NotFound(_)) => Ok(None),
-        found => found.map(|id| Some(Host { hostname: hostname(tables, &id).to_owned(), id })),
-    }
+        _ => existing::hosts(tables, name, |pin| slot_of(pin) == slot)?,
+    };
+    users::only_host(name, hosts)
 }
 
 /// Reports volumes that are left out.
@@ -343,25 +332,15 @@ fn skip(plan: &mut BackupRuns, names: Vec<String>, error: &VolumeError) {
     plan.skipped_volumes.extend(names);
 }
 
-/// The pins of the volumes that have a backup or a user. One that cannot be read is reported.
-fn relevant_pins(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<VolumePin> {
-    let saved = choice.catalog.of_lineage(&choice.swarms).map(|backup| backup.volume.clone());
-    let mounted = users::all(tables).into_iter().flat_map(|user| user.volumes);
-    let mut pins = Vec::new();
-    for name in BTreeSet::from_iter(saved.chain(mounted.map(|volume| volume.name))) {
-        for pin in list(tables, &[&name]) {
-            match pin {
-                Ok(pin) => pins.push(pin),
-                Err(error) => skip(plan, vec![name.clone()], &error.into()),
-            }
-        }
-    }
-    pins
-}
-
 /// The groups of the pinned volumes that lack their data or their node.
 fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group> {
-    let mut pins = relevant_pins(tables, choice, plan);
+    let mut pins = Vec::new();
+    for [name, node_id] in existing::keys(tables) {
+        match pins::get(tables, &name, &node_id) {
+            Ok(pin) => pins.extend(pin),
+            Err(error) => skip(plan, vec![name], &error.into()),
+        }
+    }
     pins.retain(|pin| {
         let node = tables.get_text::<Node>(&pin.node_id);
         is_wrong(pin) || node.is_none_or(|node| !is_ready(node))
@@ -370,7 +349,7 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
     for pin in pins {
         let VolumePin { name, node_id, hostname, .. } = &pin;
         let newest = choice.of_volume(name).find(|backup| backup.slot == slot_of(&pin));
-        let start_empty = if is_lost(tables, node_id) {
+        let start_empty = if is_down_or_removed(tables, node_id) {
             format!(
                 "'skep volume pin --force --node NODE {name}' and 'skep volume accept --empty {name}'"
             )
@@ -381,7 +360,7 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
             Some(backup) if backup.kind() == backup::Kind::Files => {
                 let key =
                     (node_id.clone(), with_companions(tables, std::slice::from_ref(name), node_id));
-                let host = Some(Host { id: node_id.clone(), hostname: hostname.clone() });
+                let host = Some(Host::of_pin(&pin));
                 let group = groups.entry(key).or_insert(Group { host, volumes: Vec::new() });
                 let backup = Some(backup.clone());
                 group.volumes.push(RunVolume { name: name.clone(), slot: slot_of(&pin), backup });
@@ -431,7 +410,7 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
         }
     }
     let Some(from_node_id) = former_node(run) else { return warnings.into_iter().collect() };
-    if is_lost(tables, from_node_id) && tables.get_text::<Node>(from_node_id).is_some() {
+    if is_down_or_removed(tables, from_node_id) && tables.get_text::<Node>(from_node_id).is_some() {
         warnings.insert(format!(
             "{from_hostname} is down, and may have newer data of {}; if it returns, that is an old copy",
             run.names().join(", ")

@@ -8,7 +8,10 @@
 //! stopped only in step 2. For the swarm's state, the leader itself runs step 3, the images first.
 
 use bytes::Bytes;
-use skep_objects::pinned_data::{is_unconfirmed, mark};
+use skep_placement::{
+    pinned_data::{is_unconfirmed, mark},
+    pins,
+};
 use skep_proto::{
     prost_types,
     skep::{
@@ -19,11 +22,7 @@ use skep_proto::{
         volume_operation,
     },
 };
-use skep_resources::{
-    backups::status_key,
-    get_readable, save,
-    volumes::{pin, pins},
-};
+use skep_resources::{backups::status_key, get_readable, save};
 use skep_restic::catalog::{self, SWARM_FILE, series};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
@@ -230,9 +229,9 @@ impl Runner {
         let BackupRun { node_id, hostname, .. } = &self.run;
         let checked = volumes.check_data(name, node_id).await?;
         refuse_if_wrong(&self.store().view(), name, node_id)?;
-        let Some(pin) = pin(&self.store().view(), name, node_id)? else {
+        let Some(pin) = pins::get(&self.store().view(), name, node_id)? else {
             // An unreadable pin may be the reason.
-            pins(&self.store().view(), name)?;
+            pins::of_volume(&self.store().view(), name)?;
             return refuse(format!(
                 "volume {name} is not pinned on {hostname}; make its service sticky, or run 'skep volume pin {name}'"
             ));

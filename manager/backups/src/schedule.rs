@@ -9,15 +9,15 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
 use skep_objects::{containers::service, quote::bare};
+use skep_placement::pins;
 use skep_proto::skep::{
     BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
     backup_run::{Kind, Mode},
 };
 use skep_resources::{
-    ReadError, Typed as _,
+    ReadError, ReadResult as _, Typed as _,
     backups::{open_runs, repository, status_key, statuses, unscheduled},
     delete, get, get_readable, repair, save, select,
-    volumes::is_pinned,
 };
 use skep_store::{Selector, Tables, Tx};
 use skep_volumes::{Result, Rights, refuse};
@@ -46,11 +46,8 @@ pub async fn run(backups: &Backups) {
     loop {
         let repositories = Selector::any([select::<BackupRepository>(&[""; 0])]);
         let (view, mut changes) = backups.volumes.store.watch(repositories);
-        let has_repository = match repository(&view) {
-            Ok(repository) => repository.is_some(),
-            // `doctor` reports it.
-            Err(_) => false,
-        };
+        // `doctor` reports an unreadable one.
+        let has_repository = repository(&view).unreadable_as_absent().is_some();
         drop(view);
         if !has_repository {
             attempts.succeeded();
@@ -265,7 +262,7 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
 
 /// Whether a status is kept without a schedule. Its last backup says that the volume had data.
 fn is_needed(tables: &Tables, status: &BackupStatus) -> bool {
-    is_pinned(tables, &status.volume)
+    pins::is_pinned(tables, &status.volume)
         || status.last.is_some() && service(tables, &status.service_name).is_some()
 }
 

@@ -6,6 +6,7 @@ use skep_objects::{
     backups::{BackupPolicy, Retention},
     containers, labels,
 };
+use skep_placement::pins;
 use skep_proto::{
     skep::{
         BackupRun, RunVolume,
@@ -13,10 +14,7 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use skep_resources::{
-    backups::slot_of,
-    volumes::{hostname, pin, pins},
-};
+use skep_resources::{backups::slot_of, volumes::hostname};
 use skep_store::Tables;
 use skep_volumes::users::{self, User};
 
@@ -59,13 +57,13 @@ fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source
     let names = policy.volumes(&user.task);
     let node_id = match user.node {
         Some(node) => Some(node.to_string()),
-        None => match pins(tables, names.first()?) {
+        None => match pins::of_volume(tables, names.first()?) {
             Ok(pins) => Some(pins.into_iter().next()?.node_id),
             Err(_) => None,
         },
     };
     let volumes = names.iter().map(|name| {
-        let slot = match node_id.as_ref().map(|node_id| pin(tables, name, node_id)) {
+        let slot = match node_id.as_ref().map(|node_id| pins::get(tables, name, node_id)) {
             Some(Ok(pin)) => pin.as_ref().map_or(1, slot_of),
             // With slot 1, it would take the place of the first replica.
             Some(Err(_)) | None => user.task.slot.max(1),

@@ -48,7 +48,7 @@ pub async fn run(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) {
 
 /// The volumes, and removed ones that still have a record.
 fn all(tables: &Tables) -> Vec<VolumeId> {
-    let records = skep_resources::list::<ClusterVolumeRecord>(tables, &[]).flatten();
+    let records = skep_resources::list_readable::<ClusterVolumeRecord>(tables, &[]);
     let ids = tables.all::<Volume>().map(|volume| volume.id.parse());
     ids.chain(records.map(|record| record.volume_id.parse())).flatten().collect()
 }

@@ -6,7 +6,7 @@ use skep_proto::swarmkit::{
     Secret, Volume, VolumeInfo, VolumeSecret,
     volume_access_mode::{AccessType, Sharing},
 };
-use skep_resources::cluster_volumes as records;
+use skep_resources::{ReadResult as _, cluster_volumes as records};
 use skep_store::Tables;
 use tonic::Status;
 
@@ -128,10 +128,8 @@ fn secrets(tables: &Tables, volume: &Volume) -> Result<Strings, Status> {
 }
 
 fn csi_node_id(tables: &Tables, volume: &Volume, node_id: &str) -> Result<String, Status> {
-    let record = records::get(tables, &volume.id).ok();
+    let record = records::get(tables, &volume.id).unreadable_as_absent();
     // Never an empty one: that would detach the volume from all nodes.
-    let id = record
-        .and_then(|mut record| record.csi_node_ids.remove(node_id))
-        .filter(|id| !id.is_empty());
+    let id = record.csi_node_ids.get(node_id).cloned().filter(|id| !id.is_empty());
     id.ok_or_else(|| Status::unavailable("it has not reported an ID for the node"))
 }

@@ -2,7 +2,7 @@
 
 use skep_objects::cluster_volumes::{is_single_node, status_on};
 use skep_proto::swarmkit::{Volume, VolumeInfo, volume_publish_status::State};
-use skep_resources::cluster_volumes as records;
+use skep_resources::{ReadResult as _, cluster_volumes as records};
 use skep_store::Tables;
 use tonic::Code;
 
@@ -75,7 +75,7 @@ impl Step {
     pub fn has_failed(&self, tables: &Tables, volume: &Volume) -> bool {
         match self.node_id() {
             Some(node) => status_on(volume, node).is_some_and(|status| !status.message.is_empty()),
-            None => records::get(tables, &volume.id).is_ok_and(|record| !record.error.is_empty()),
+            None => !records::get(tables, &volume.id).unreadable_as_absent().error.is_empty(),
         }
     }
 }

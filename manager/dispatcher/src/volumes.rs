@@ -9,7 +9,7 @@ use skep_proto::{
     ids::{NodeId, VolumeId},
     swarmkit::{Driver, Task, TaskState, Volume, VolumeAssignment, volume_publish_status::State},
 };
-use skep_resources::{RecordError, cluster_volumes as records};
+use skep_resources::{ReadResult as _, RecordError, cluster_volumes as records};
 use skep_store::{Tables, Tx};
 
 /// What a node has to do with a volume.
@@ -25,7 +25,8 @@ pub fn order(tables: &Tables, volume: &Volume, node: &NodeId) -> Option<Order> {
         Some(State::Published) => Some(Order::Mount),
         Some(State::PendingNodeUnpublish) => Some(Order::Unmount),
         _ => {
-            let detached = records::get(tables, &volume.id).ok()?.detached_node_ids;
+            let detached =
+                records::get(tables, &volume.id).unreadable_as_absent().detached_node_ids;
             detached.iter().any(|id| id == node.as_str()).then_some(Order::Unmount)
         }
     }

@@ -12,13 +12,13 @@ use skep_objects::{
     task_end::{creation_time, elapsed, run_time, status_time},
     update_phase::UpdatePhase,
 };
+use skep_placement::{DataWait, check_locks, waits_for_data};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{ServiceHealth, service_health::Level},
     sticky::required_node,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
-use skep_scheduler::data::{self, DataWait};
 use skep_store::{By, Tables};
 
 use crate::{
@@ -170,9 +170,9 @@ impl Subject<'_> {
 
     /// A move or a backup stops the users of a volume on purpose.
     fn waits_for_lock(&self) -> bool {
-        self.alive.iter().filter(|task| data::is_waiting(task)).any(|task| {
-            let checked = required_node(task)
-                .map(|node| data::check_locks(self.tables, self.service, task, node));
+        self.alive.iter().filter(|task| waits_for_data(task)).any(|task| {
+            let checked =
+                required_node(task).map(|node| check_locks(self.tables, self.service, task, node));
             matches!(checked, Some(Err(DataWait::Locked { .. } | DataWait::InUse(_))))
         })
     }

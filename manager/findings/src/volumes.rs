@@ -11,10 +11,13 @@ use skep_objects::{
     backups::BackupPolicy,
     containers::{is_running, service},
     names,
-    pinned_data::{self, Obstacle},
     service::{is_global, is_job},
     task::is_of_job,
     volumes::mounts_any,
+};
+use skep_placement::{
+    pinned_data::{self, Obstacle},
+    pins,
 };
 use skep_proto::{
     local_data::needs_local_data,
@@ -26,7 +29,6 @@ use skep_proto::{
     },
     swarmkit::{Service, Task},
 };
-
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
 use skep_volumes::listing;
@@ -116,7 +118,7 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     let user = service_names
         .iter()
         .find_map(|user| service(tables, user).filter(|user| !is_global(user)))?;
-    skep_resources::volumes::is_pinned(tables, name).then(|| {
+    pins::is_pinned(tables, name).then(|| {
         let what = format!(
             "{} uses volume {name} on {hostname}, which is pinned on another node",
             names::service(user)

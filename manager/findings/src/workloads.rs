@@ -14,15 +14,13 @@ use skep_objects::{
     task::{created_at, has_failed, is_alive},
     warnings::MAY_LOSE_DATA,
 };
+use skep_placement::data_warnings::{DataWarnings, NO_REPOSITORY};
 use skep_proto::{
     canary::step_message,
     skep::JobRunState,
     swarmkit::{Service, Task},
 };
-use skep_resources::{
-    data_warnings::{DataWarnings, NO_REPOSITORY},
-    job_schedule,
-};
+use skep_resources::job_schedule;
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};

@@ -26,7 +26,7 @@ use skep_proto::{
         Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState, task_spec::Runtime,
     },
 };
-use skep_resources::proven_spec;
+use skep_resources::{ReadResult as _, proven_spec};
 use skep_store::{By, Tables};
 
 use super::{
@@ -83,7 +83,7 @@ pub(super) fn last_good_task<'a>(
     tasks: &[&'a Arc<Task>],
     now: SystemTime,
 ) -> Option<&'a Task> {
-    let proven = proven_spec::get(tables, &service.id).ok()?;
+    let Ok(proven) = proven_spec::get(tables, &service.id) else { return None };
     let monitor = UpdatePlan::of(service).monitor;
     let mut best: Option<(Rank, &Task)> = None;
     // The versions of the later tasks that count: the highest, and the lowest that is not current.
@@ -153,7 +153,7 @@ fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'
     if !may_lack_it || proof::is_recorded(tables, service) {
         return None;
     }
-    let proven = proven_spec::get(tables, &service.id).ok()??;
+    let proven = proven_spec::get(tables, &service.id).unreadable_as_absent()?;
     let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).take(SAMPLE_MAX);
     tasks.map(|task| &**task).find(|task| {
         task.spec_version != service.spec_version

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use skep_input::duration::{duration, duration_text};
 use skep_objects::{
+    node::is_down_or_removed,
     service::DRAIN_DELAY_MAX,
     settings::ServiceSettings,
     task::{is_wanted, state},
@@ -20,15 +21,14 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-use super::{nodes::is_lost, restart::node_of};
-
 /// The label for a task that is about to be stopped; `None` if it stops at once.
 pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)> {
     if !is_wanted(task) || state(task) != TaskState::Running as i32 {
         return None;
     }
     let settings = ServiceSettings::of_service(tables.get_text::<Service>(&task.service_id)?);
-    let delay = settings.leaving_time().ok()?.filter(|_| !is_lost(node_of(task, tables)))?;
+    let delay =
+        settings.leaving_time().ok()?.filter(|_| !is_down_or_removed(tables, &task.node_id))?;
     Some((LEAVING_LABEL.to_owned(), duration_text(delay)))
 }
 

@@ -1,6 +1,10 @@
 //! What the state of a node means for its tasks.
 
-use skep_objects::{settings::ServiceSettings, task_source::TaskSource};
+use skep_objects::{
+    node::{is_down, is_drained},
+    settings::ServiceSettings,
+    task_source::TaskSource,
+};
 use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,
 };
@@ -9,29 +13,19 @@ use skep_store::Tables;
 
 use super::unix_micros::UnixMicros;
 
-/// Whether the node is removed or down, so that it reports nothing.
-pub(super) fn is_lost(node: Option<&Node>) -> bool {
-    node.is_none_or(|node| state(node) == State::Down)
-}
-
 /// Whether the node should have no tasks: it is removed, down or drained. A node in an unknown
 /// state keeps them.
 pub(super) fn is_unavailable(node: Option<&Node>) -> bool {
-    node.is_none_or(|node| is_lost(Some(node)) || is_drained(node) || !can_run_tasks(node))
+    node.is_none_or(|node| is_down(node) || is_drained(node) || !can_run_tasks(node))
 }
 
 /// Until when the service waits for a node that is down, before its tasks there are replaced.
 /// `None` if it does not wait. A change of the node, such as a new label, starts the wait again.
 pub(super) fn waits_until(service: &Service, node: Option<&Node>) -> Option<UnixMicros> {
-    let node = node.filter(|node| state(node) == State::Down && !is_drained(node))?;
+    let node = node.filter(|node| is_down(node) && !is_drained(node))?;
     let after = ServiceSettings::of_service(service).lost_after.get()?;
     let changed = node.meta.as_ref().and_then(|meta| meta.updated_at).unwrap_or_default();
     Some(UnixMicros::from(changed).after(after))
-}
-
-/// Whether its operator wants it empty.
-pub(super) fn is_drained(node: &Node) -> bool {
-    availability(node) == Availability::Drain
 }
 
 /// Whether a global service has a task on a node.

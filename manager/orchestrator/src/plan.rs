@@ -13,6 +13,7 @@ use skep_objects::{
     update_phase::UpdatePhase,
     volumes::{must_stop, of_slot},
 };
+use skep_placement::{sticky_slots, waits_for_node};
 use skep_proto::{
     ids::{NodeId, ServiceId},
     prost_types::Timestamp,
@@ -33,7 +34,6 @@ use super::{
     replicated::{Occupied, scale},
     restart::node_of,
     slot::{is_unstarted_job_task, replicas, split_by_run},
-    sticky::is_waiting,
     task::{Slot, SlotId, sort_by_age},
     unix_micros::UnixMicros,
     update::setup::UpdateSetup,
@@ -104,12 +104,12 @@ impl ReconcileState {
         let is_sticky = is_sticky(tables, service);
         let sticky = by_slot
             .iter()
-            .filter(|(_, tasks)| is_sticky || tasks.iter().any(|task| is_waiting(task)));
+            .filter(|(_, tasks)| is_sticky || tasks.iter().any(|task| waits_for_node(task)));
         self.unrecorded.extend(sticky.map(|(slot, _)| SlotId { service: id, slot: *slot }));
         let has_volumes = |spec| !of_slot(spec, 1).is_empty();
         if is_sticky && service.spec.as_ref().is_some_and(has_volumes) {
             // An older version has recorded slots without pinning their volumes.
-            let recorded = skep_resources::sticky::slots(tables, names::service(service));
+            let recorded = sticky_slots::numbers(tables, names::service(service));
             self.unrecorded.extend(
                 recorded.into_iter().map(|slot| SlotId { service: id, slot: Slot::Number(slot) }),
             );

@@ -16,7 +16,7 @@ use skep_proto::{
     skep::ProvenSpec,
     swarmkit::{Service, Task, TaskSpec, TaskState},
 };
-use skep_resources::{ReadError, RecordError, proven_spec};
+use skep_resources::{ReadError, ReadResult as _, RecordError, proven_spec};
 use skep_store::{By, Tables, Tx};
 
 use crate::{
@@ -66,7 +66,9 @@ pub(crate) fn record_replaced(
 
 /// Whether the service's current spec is the one that has proved itself.
 pub(crate) fn is_recorded(tables: &Tables, service: &Service) -> bool {
-    let Ok(Some(proven)) = proven_spec::get(tables, &service.id) else { return false };
+    let Some(proven) = proven_spec::get(tables, &service.id).unreadable_as_absent() else {
+        return false;
+    };
     service.spec_version.unwrap_or_default().index < proven.later_version
         && has_containers(&proven, service.spec.as_ref().and_then(|spec| spec.task.as_deref()))
 }

@@ -9,7 +9,9 @@ use std::{
 };
 
 use skep_objects::{names, sticky::is_sticky, successor::predecessor, task::state};
+use skep_placement::sticky_slots;
 use skep_proto::swarmkit::{Service, Task, TaskState};
+use skep_resources::ReadResult as _;
 use skep_store::Tables;
 
 use super::{
@@ -81,7 +83,7 @@ pub(super) fn scale(
 
 /// Free slots that have data on a node, and then the lowest free ones, in order.
 fn former_first(tables: &Tables, service: &Service, taken: &[u64], count: usize) -> Vec<u64> {
-    let recorded = skep_resources::sticky::slots(tables, names::service(service)).into_iter();
+    let recorded = sticky_slots::numbers(tables, names::service(service)).into_iter();
     // Slot 0 is left from a job of the same name.
     let mut fill: Vec<u64> = recorded
         .filter(|slot| *slot > 0 && taken.binary_search(slot).is_err())
@@ -101,7 +103,7 @@ fn by_canary_share(
     held: Vec<(u64, Vec<&Arc<Task>>)>,
     down: &HashSet<u64>,
 ) -> Vec<u64> {
-    let Ok(Some(canary)) = CanaryUpdate::of(tables, service) else {
+    let Some(canary) = CanaryUpdate::of(tables, service).unreadable_as_absent() else {
         return by_priority(held, down);
     };
     let canaries = held.iter().filter(|(_, tasks)| is_canary(tables, service, tasks));

@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_objects::{
+    node::{is_down, is_drained},
     one_off::is_only_attempt,
     slot_failures::failure_times,
     task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
@@ -26,7 +27,6 @@ use skep_store::Tables;
 use super::{
     cluster_volumes::exclude_each_other,
     moves::updated_at,
-    nodes::{is_drained, is_lost},
     restart_count::Restarts,
     sticky::has_earlier_writer,
     unix_micros::{UnixMicros, span},
@@ -277,7 +277,7 @@ pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let of_same_spec = has_same_version(old, new);
     let drained = node.is_some_and(is_drained);
     let ended_before = has_ended(old) && ended_at(old) <= UnixMicros::created(new);
-    if of_same_spec && !drained && !is_wanted(old) && (ended_before || is_lost(node)) {
+    if of_same_spec && !drained && !is_wanted(old) && (ended_before || node.is_none_or(is_down)) {
         restart_delay(old)
     } else {
         Duration::ZERO
@@ -287,7 +287,7 @@ pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
 /// Whether the task should stop, and its worker has not confirmed it yet.
 pub(super) fn is_stopping(task: &Task, node: Option<&Node>) -> bool {
     let with_worker = state(task) >= TaskState::Assigned as i32 && !has_ended(task);
-    !is_wanted(task) && with_worker && !is_lost(node)
+    !is_wanted(task) && with_worker && node.is_some_and(|node| !is_down(node))
 }
 
 /// The node that the task is on.

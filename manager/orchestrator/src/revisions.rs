@@ -18,7 +18,7 @@ use skep_proto::{
         task_spec::Runtime, update_config::FailureAction, update_status::UpdateState,
     },
 };
-use skep_resources::{ReadError, RecordError, revision};
+use skep_resources::{ReadError, ReadResult as _, RecordError, revision};
 use skep_store::{By, Tables, Tx};
 
 use crate::{
@@ -185,7 +185,7 @@ pub(crate) fn keep(tx: &mut Tx, old: &Service, new: &Service) -> Result<(), Reco
     }
     // An unreadable revision must not prevent an update or a rollback. It keeps its number.
     let last = revision::numbers(tx, &old.id).pop().map(|number| {
-        let stored = revision::get(tx, &old.id, number).ok().flatten();
+        let stored = revision::get(tx, &old.id, number).unreadable_as_absent();
         stored.unwrap_or(ServiceRevision { number, ..Default::default() })
     });
     let mut replaced = current(tx, old, last.as_ref(), tx.now());

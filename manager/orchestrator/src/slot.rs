@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rand::RngCore;
 use skep_objects::{
     cluster,
+    node::is_down_or_removed,
     one_off::{Purpose, purpose_of_task},
     service::is_job,
     slot_failures,
@@ -19,13 +20,14 @@ use skep_objects::{
     task_source::TaskSource,
     volumes::must_stop,
 };
+use skep_placement::stays_on_node;
 use skep_proto::{
     ids::TaskId,
     moves::TaskMove,
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
-use skep_resources::{job_schedule::is_idle, volumes::stays_on_node};
+use skep_resources::job_schedule::is_idle;
 use skep_store::Tables;
 
 use super::{
@@ -236,7 +238,9 @@ impl<'a> SlotState<'a> {
         }
         // The new task waits only for an old one that is on a reachable node.
         let running = |task: &&Arc<Task>| {
-            state(task) >= TaskState::Assigned as i32 && !has_ended(task) && !self.is_lost(task)
+            state(task) >= TaskState::Assigned as i32
+                && !has_ended(task)
+                && !self.has_lost_its_node(task)
         };
         // The old task of a sticky slot may run again when its node is back.
         let may_write = || {
@@ -452,8 +456,8 @@ impl<'a> SlotState<'a> {
         until.filter(|until| *until > self.now.into())
     }
 
-    pub(super) fn is_lost(&self, task: &Task) -> bool {
-        super::nodes::is_lost(node_of(task, self.tables))
+    pub(super) fn has_lost_its_node(&self, task: &Task) -> bool {
+        is_down_or_removed(self.tables, &task.node_id)
     }
 
     /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their

@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::UNIX_EPOCH};
 
-use skep_proto::swarmkit::{Node, Task};
+use skep_proto::{
+    ids::Id,
+    swarmkit::{Node, ServiceSpec, Task},
+};
 use skep_store::Tables;
 
-use crate::{GroupKey, GroupSpec, SchedulerState, filter::Filter, placement::can_run_tasks};
+use crate::{SchedulerState, filter::Filter, placement::can_run_tasks, requirements::Requirements};
 
 /// A node whose constraints and platform suit some tasks. It may be down, drained or full.
 #[derive(Clone, Debug)]
@@ -18,22 +21,28 @@ pub struct Candidate {
     pub tasks: u32,
 }
 
-/// The candidates for tasks that must run on one node. It reads every stored task.
-pub fn for_tasks(tables: &Tables, tasks: &[Task]) -> Vec<Candidate> {
+/// The candidates for a task. It reads every stored task.
+pub fn for_task(tables: &Tables, task: &Task) -> Vec<Candidate> {
+    find(tables, task.service_id.parse().ok(), &[Requirements::of(task)])
+}
+
+/// The candidates for new services that must run on one node. It reads every stored task.
+pub fn for_services(tables: &Tables, specs: &[ServiceSpec]) -> Vec<Candidate> {
+    find(tables, None, &Vec::from_iter(specs.iter().map(Requirements::of_service)))
+}
+
+fn find(tables: &Tables, service: Option<Id>, all: &[Requirements]) -> Vec<Candidate> {
     let state = SchedulerState::load(tables, UNIX_EPOCH);
-    let spec = |task: &Task| Some(GroupSpec::of(task, GroupKey::of(task, task.id.parse().ok()?)));
-    let specs = Vec::from_iter(tasks.iter().filter_map(spec));
     let candidates = state.nodes().iter().filter_map(|(index, info)| {
-        let count = |spec: &GroupSpec| state.of_service(spec.service, index);
+        let tasks = state.of_service(service, index);
         let passes = |filter: Filter| {
-            let volumes = &state.nodes.volumes;
-            specs.iter().all(|spec| filter.passes(&spec.requirements, info, count(spec), volumes))
+            all.iter().all(|required| filter.passes(required, info, tasks, &state.nodes.volumes))
         };
         let is_allowed = passes(Filter::Constraints) && passes(Filter::Platform);
         (is_allowed && can_run_tasks(info.object())).then(|| Candidate {
             node: info.object().clone(),
             fits: Filter::ALL.into_iter().all(passes),
-            tasks: specs.iter().map(count).sum(),
+            tasks,
         })
     });
     candidates.collect()

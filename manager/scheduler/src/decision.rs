@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state};
+use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state, status_error};
+use skep_placement::{Admission, Question, admit, record, waits_for_data};
 use skep_proto::{
     ids::{NodeId, TaskId},
     sticky::{pin, pinned_node},
@@ -11,7 +12,7 @@ use skep_proto::{
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{data, data_check, path_check, placement::node_accepts_tasks, volumes::claim};
+use crate::{placement::node_accepts_tasks, volumes::claim};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -122,8 +123,7 @@ impl Decision {
                     node.as_str().clone_into(&mut task.node_id);
                     task.assigned_generic_resources.clone_from(claimed);
                     task.volumes.clone_from(volumes);
-                    data_check::finish(task);
-                    path_check::finish(task, *node);
+                    Question::finish_all(task, *node);
                     task.status = Some(TaskStatus {
                         state: TaskState::Assigned.into(),
                         timestamp,
@@ -155,37 +155,23 @@ impl Decision {
 fn claim_data(tx: &mut Tx, id: TaskId, task: &Task, node: NodeId) -> Result<Outcome, WriteError> {
     // The task of a removed service is about to be removed too.
     let service = tx.get_text::<Service>(&task.service_id).cloned().unwrap_or_default();
-    let required = data::node_for(tx, &service, task);
-    if let Ok(Some(other)) = required
-        && other != node
-    {
-        tx.modify::<Task>(&id, |task| pin(task, Some(other)))?;
-        return Ok(Outcome::Pinned);
-    }
-    if let Err(wait) = required.and_then(|_| data::check_locks(tx, &service, task, node)) {
-        explain_wait(tx, id, &wait.to_string())?;
-        return Ok(Outcome::Held);
-    }
-    if !path_check::is_answered(task, node, tx.now())
-        && path_check::is_needed(tx, &service, task, node)
-    {
-        // The leader looks again by itself at a task that waits for a path.
-        if !path_check::is_waiting(task) {
-            tx.modify::<Task>(&id, |task| path_check::request(task, node))?;
+    let now = tx.now();
+    match admit(tx, &service, task, node, now) {
+        Ok(Admission::Assign) => {
+            record::assignment(tx, &service, task, node)?;
+            return Ok(Outcome::Written);
         }
-        return Ok(Outcome::Held);
+        Ok(Admission::Elsewhere(other)) => {
+            tx.modify::<Task>(&id, |task| pin(task, Some(other)))?;
+            return Ok(Outcome::Pinned);
+        }
+        Ok(Admission::Ask(question)) => {
+            tx.modify::<Task>(&id, |task| question.ask(task, node, now))?;
+        }
+        Ok(Admission::Asked) => {}
+        Err(wait) => explain_wait(tx, id, &wait.to_string())?,
     }
-    if !data_check::is_answered(task, node, tx.now())
-        && !data_check::pins(tx, task, node).is_empty()
-    {
-        explain_wait(tx, id, &data::DataWait::Unchecked.to_string())?;
-        tx.modify::<Task>(&id, |task| data_check::request(task, node))?;
-        return Ok(Outcome::Held);
-    }
-    if !path_check::is_unchecked_on(task, node) {
-        data::record(tx, &service, task, node)?;
-    }
-    Ok(Outcome::Written)
+    Ok(Outcome::Held)
 }
 
 /// Writes into the status of a wanted task why it is pending, unless it says that already.
@@ -204,11 +190,7 @@ fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
 /// Whether the task waits for something other than a suitable node.
 pub fn is_held(task: &Task) -> bool {
     is_wanted(task)
-        && (data::is_waiting(task) || status_error(task).starts_with(blocked::NOT_ALLOWED))
-}
-
-fn status_error(task: &Task) -> &str {
-    task.status.as_ref().map_or("", |status| &status.err)
+        && (waits_for_data(task) || status_error(task).starts_with(blocked::NOT_ALLOWED))
 }
 
 /// The version of a stored node object.

@@ -12,16 +12,12 @@
 #![warn(missing_docs)]
 
 pub mod candidates;
-pub mod data;
-pub mod data_check;
 mod decision;
 pub mod enforcer;
 mod explain;
 mod failures;
 mod filter;
 mod nodes;
-mod one_off;
-pub mod path_check;
 mod place;
 pub mod placement;
 mod predecessor;
@@ -45,7 +41,6 @@ use skep_store::{Kind, Lagged, Selector, Store, UpdateError, View, Watcher};
 use skep_work::Activity;
 use tokio::{task::JoinSet, time::sleep};
 
-pub use data::NODE_UNKNOWN;
 pub use decision::Decision;
 pub use explain::{excluded_by_constraints, explain_placement};
 pub use nodes::NodeIndex;

@@ -1,12 +1,15 @@
 //! What a task requires of its node, extracted once for all tasks of a spec.
 
-use skep_objects::{cluster_volumes::GROUP_PREFIX, swarm_images::Name, volume_groups::Owner};
+use skep_objects::{
+    cluster_volumes::GROUP_PREFIX, swarm_images::Name, volume_groups::Owner, volumes::spec_name,
+};
 use skep_proto::{
     ids::Id,
     network::is_ingress,
     swarmkit::{
-        ContainerSpec, Mount, NetworkAttachment, Platform, Task, mount::Type,
-        placement_preference::Preference, port_config::PublishMode, task_spec::Runtime,
+        ContainerSpec, Mount, NetworkAttachment, Platform, PortConfig, ServiceSpec, Task, TaskSpec,
+        mount::Type, placement_preference::Preference, port_config::PublishMode,
+        task_spec::Runtime,
     },
 };
 
@@ -128,7 +131,20 @@ impl Requirements {
 
     /// The requirements of a task.
     pub fn of(task: &Task) -> Requirements {
-        let spec = task.spec.as_deref();
+        Requirements {
+            volume_owner: Owner::of(task),
+            ..Requirements::new(task.spec.as_deref(), ports_of(task), &task.networks)
+        }
+    }
+
+    /// The requirements of a service that has no task yet.
+    pub fn of_service(spec: &ServiceSpec) -> Requirements {
+        let ports = spec.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
+        let volume_owner = Some(Owner::new(spec_name(spec), 1));
+        Requirements { volume_owner, ..Requirements::new(spec.task.as_deref(), ports, &[]) }
+    }
+
+    fn new(spec: Option<&TaskSpec>, ports: &[PortConfig], networks: &[NetworkAttachment]) -> Self {
         let placement = spec.and_then(|spec| spec.placement.as_ref());
         let container = spec.and_then(|spec| match &spec.runtime {
             Some(Runtime::Container(container)) => Some(container),
@@ -136,7 +152,7 @@ impl Requirements {
         });
         Requirements {
             reservation: Reservation::of(spec),
-            ports: host_ports(task),
+            ports: host_ports(ports),
             max_replicas: placement.map_or(0, |p| p.max_replicas),
             constraints: match placement {
                 Some(placement) => Constraints::parse(&placement.constraints).ok(),
@@ -144,11 +160,11 @@ impl Requirements {
             },
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
             has_swarm_image: spec.and_then(Name::of_task).is_some(),
-            plugins: plugins(task, container),
+            plugins: plugins(spec, container, networks),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
             cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),
-            volume_owner: Owner::of(task),
-            ingress: includes_ingress(&task.networks),
+            volume_owner: None,
+            ingress: includes_ingress(networks),
         }
     }
 }
@@ -158,11 +174,14 @@ pub fn includes_ingress(attachments: &[NetworkAttachment]) -> bool {
     attachments.iter().any(|attachment| attachment.network.as_deref().is_some_and(is_ingress))
 }
 
-/// The task's host ports: the allocated ones, or else those of the spec.
-fn host_ports(task: &Task) -> Vec<HostPort> {
-    let Some(endpoint) = &task.endpoint else { return Vec::new() };
+/// The task's ports: the allocated ones, or else those of the spec.
+fn ports_of(task: &Task) -> &[PortConfig] {
+    let Some(endpoint) = &task.endpoint else { return &[] };
     let asked = || endpoint.spec.as_ref().map_or(&[][..], |spec| &spec.ports);
-    let ports = if endpoint.ports.is_empty() { asked() } else { &endpoint.ports };
+    if endpoint.ports.is_empty() { asked() } else { &endpoint.ports }
+}
+
+fn host_ports(ports: &[PortConfig]) -> Vec<HostPort> {
     let on_host = ports.iter().filter(|port| {
         port.publish_mode == i32::from(PublishMode::Host) && port.published_port != 0
     });
@@ -177,16 +196,20 @@ fn mounts(container: Option<&ContainerSpec>, kind: Type) -> impl Iterator<Item =
     mounts.iter().filter(move |mount| mount.r#type == i32::from(kind))
 }
 
-fn plugins(task: &Task, container: Option<&ContainerSpec>) -> Vec<RequiredPlugin> {
+fn plugins(
+    spec: Option<&TaskSpec>,
+    container: Option<&ContainerSpec>,
+    networks: &[NetworkAttachment],
+) -> Vec<RequiredPlugin> {
     let volumes = mounts(container, Type::Volume).filter_map(|mount| {
         let driver = mount.volume_options.as_ref()?.driver_config.as_ref()?;
         (driver.name != "local").then_some((PluginKind::Volume, &driver.name))
     });
-    let networks = task.networks.iter().filter_map(|attachment| {
+    let networks = networks.iter().filter_map(|attachment| {
         let driver = attachment.network.as_ref()?.driver_state.as_ref()?;
         Some((PluginKind::Network, &driver.name))
     });
-    let log = task.spec.as_ref().and_then(|spec| spec.log_driver.as_ref());
+    let log = spec.and_then(|spec| spec.log_driver.as_ref());
     let log =
         log.filter(|driver| driver.name != "none").map(|driver| (PluginKind::Log, &driver.name));
     let mut plugins: Vec<RequiredPlugin> = Vec::new();

@@ -74,7 +74,7 @@ async fn record_absent_engines(store: &Store) {
 
 fn absent_or_recorded(tables: &Tables) -> Vec<String> {
     let absent = tables.all::<Node>().filter(|node| engine_keys::is_away(node));
-    let recorded = skep_resources::list::<EngineKeys>(tables, &[]).flatten();
+    let recorded = skep_resources::list_readable::<EngineKeys>(tables, &[]);
     absent.map(|node| node.id.clone()).chain(recorded.map(|record| record.node_id)).collect()
 }
 

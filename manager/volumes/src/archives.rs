@@ -16,7 +16,7 @@ use crate::{
     error::Result,
     identity::refuse_if_wrong,
     nodes::no_input,
-    users::{self, User, locate, service_names},
+    users::{self, User, requested_node, service_names},
 };
 
 impl Volumes {
@@ -26,7 +26,7 @@ impl Volumes {
         request: &ExportVolumeRequest,
     ) -> Result<BoxStream<'static, Result<ExportVolumeResponse>>> {
         let ExportVolumeRequest { name, node_id, transfer_id } = request;
-        let node_id = locate(&self.store.view(), name, node_id)?;
+        let node_id = requested_node(&self.store.view(), name, node_id)?;
         // With a node, the operator asks for that copy, and may have no quorum.
         let wrong = refuse_if_wrong(&self.store.view(), name, &node_id).err();
         if let Some(error) = wrong.clone().filter(|_| request.node_id.is_empty()) {
@@ -63,7 +63,7 @@ impl Volumes {
         archive: Data,
     ) -> Result<UploadVolumeResponse> {
         let UploadVolumeRequest { name, node_id, from_folder, keep_top_folder, .. } = request;
-        let node_id = locate(&self.store.view(), name, node_id)?;
+        let node_id = requested_node(&self.store.view(), name, node_id)?;
         let command = |action| VolumeCommand::new(action, name, transfer_id);
         self.ask(&node_id, command(Action::Begin)).await?;
         let unpack = VolumeCommand {

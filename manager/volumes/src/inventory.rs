@@ -4,113 +4,114 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{node::machines, task::is_on_worker, volumes::of_task};
-use skep_orchestrator::pins::update_waiting_tasks;
+use skep_placement::{copies, paths::is_on_trial, pins, update_waiting_tasks};
 use skep_proto::{
-    skep::VolumeCopy,
+    skep::ReportedVolume,
     swarmkit::{Node, Task},
 };
-use skep_resources::{
-    RecordError, Typed as _, delete, get, list,
-    volumes::{is_pinned, is_pinned_on, record_copy},
-};
-use skep_scheduler::path_check::is_on_trial;
+use skep_resources::{ReadError, RecordError};
 use skep_store::{Tables, Tx};
 use skep_usage::Samples;
+use skep_work::{Activity, Attempts};
 use tokio::time::sleep;
 
 use crate::Volumes;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
+/// The name and the node of a volume.
+type Key = [String; 2];
+
 pub async fn run(volumes: &Volumes) {
+    let mut attempts = Attempts::new(Activity::VolumeOperations, "the inventory".to_owned());
     let mut missed_before = BTreeSet::new();
     loop {
         sleep(INTERVAL).await;
-        let (view, samples) = (volumes.store.view(), volumes.reports.samples());
-        let Ok(Difference { new, old, missing }) =
-            skep_host::spawn_blocking(move || compare(&view, &samples)).await
-        else {
-            continue;
-        };
+        let samples = volumes.reports.samples();
+        let difference = volumes.compute(move |tables| compare(tables, &samples)).await;
+        let Ok(Difference { new, old, missing }) = difference else { continue };
         // A report may be older than a new volume, so a record goes only when it is missed twice.
         let gone = Vec::from_iter(missing.intersection(&missed_before).cloned());
         missed_before = missing;
-        // The next pass repeats the writes that fail.
-        volumes.store.batch(&new, add).await;
-        volumes.store.batch(&old, record_old).await;
-        volumes.store.batch(&gone, |tx, key: &Vec<String>| remove(tx, key)).await;
+        let mut written = volumes.store.batch(&old, record_old).await;
+        written.extend(volumes.store.batch(&new, add).await);
+        written.extend(volumes.store.batch(&gone, remove).await);
+        attempts.ended("cannot record the volumes of nodes; retrying", written);
     }
 }
 
-pub fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
-    if matches!(get::<VolumeCopy>(tx, &copy.key()), Ok(Some(_))) {
+/// Adds the record of a volume that a node has, or repairs it.
+pub fn add(tx: &mut Tx, [name, node_id]: &Key) -> Result<(), RecordError> {
+    match copies::get(tx, name, node_id) {
+        Ok(Some(_)) | Err(ReadError::Newer(_)) => Ok(()),
+        Ok(None) => copies::record(tx, name, node_id),
+        Err(ReadError::Damaged(_)) => {
+            copies::record(tx, name, node_id)?;
+            update_waiting_tasks(tx, std::slice::from_ref(name))
+        }
+    }
+}
+
+fn record_old(tx: &mut Tx, [name, node_id]: &Key) -> Result<(), RecordError> {
+    if pins::is_pinned_on(tx, name, node_id) {
         Ok(())
     } else {
-        record_copy(tx, copy)
+        copies::record_old(tx, name, node_id)
     }
 }
 
-fn record_old(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
-    if is_pinned_on(tx, &copy.name, &copy.node_id) { Ok(()) } else { record_copy(tx, copy) }
-}
-
-fn remove(tx: &mut Tx, key: &[String]) -> Result<(), RecordError> {
-    let old = get::<VolumeCopy>(tx, key).ok().flatten().filter(|copy| copy.is_old);
-    delete::<VolumeCopy>(tx, key)?;
-    old.map_or(Ok(()), |copy| update_waiting_tasks(tx, &[copy.name]))
+fn remove(tx: &mut Tx, [name, node_id]: &Key) -> Result<(), RecordError> {
+    let may_hold_tasks = copies::is_old(tx, name, node_id) != Ok(false);
+    copies::remove(tx, name, node_id)?;
+    if may_hold_tasks { update_waiting_tasks(tx, std::slice::from_ref(name)) } else { Ok(()) }
 }
 
 struct Difference {
-    new: Vec<VolumeCopy>,
+    /// The copies without a readable record.
+    new: BTreeSet<Key>,
     /// The copies that their nodes have marked as old, and the store has not.
-    old: Vec<VolumeCopy>,
-    /// The keys of records.
-    missing: BTreeSet<Vec<String>>,
+    old: Vec<Key>,
+    /// The records without a copy.
+    missing: BTreeSet<Key>,
 }
 
 fn compare(tables: &Tables, samples: &Samples) -> Difference {
-    let (mut present, mut missing) = (present(tables, samples), BTreeSet::new());
+    let mut present = present(tables, samples);
     let reports =
         |node: &Node| samples.of_node(node).is_some_and(|report| report.volumes.is_some());
-    for copy in list::<VolumeCopy>(tables, &[]).flatten() {
-        let is_present = present.remove(&[copy.name.clone(), copy.node_id.clone()]);
-        if !is_present && tables.get_text::<Node>(&copy.node_id).is_none_or(|node| reports(node)) {
-            missing.insert(copy.key());
-        }
-    }
-    let new =
-        present.into_iter().map(|[name, node_id]| VolumeCopy { name, node_id, is_old: false });
-    Difference { new: new.collect(), old: old_copies(tables, samples), missing }
+    let mut missing =
+        BTreeSet::from_iter(copies::keys(tables).filter(|key| !present.contains(key)));
+    missing
+        .retain(|[_, node_id]| tables.get_text::<Node>(node_id).is_none_or(|node| reports(node)));
+    present.retain(|[name, node_id]| !matches!(copies::get(tables, name, node_id), Ok(Some(_))));
+    Difference { new: present, old: old_copies(tables, samples), missing }
 }
 
 /// Without a pin, the operator has given up the newer data, and tasks may use any copy.
-fn old_copies(tables: &Tables, samples: &Samples) -> Vec<VolumeCopy> {
-    let mut copies = Vec::new();
-    for node in machines(tables) {
+fn old_copies(tables: &Tables, samples: &Samples) -> Vec<Key> {
+    let old = reported(tables, samples).filter(|(volume, node)| {
+        volume.mark.as_ref().is_some_and(|mark| mark.is_old)
+            && pins::is_pinned(tables, &volume.name)
+            && copies::is_old(tables, &volume.name, &node.id) != Ok(true)
+    });
+    old.map(|(volume, node)| [volume.name.clone(), node.id.clone()]).collect()
+}
+
+fn reported<'a>(
+    tables: &'a Tables,
+    samples: &'a Samples,
+) -> impl Iterator<Item = (&'a ReportedVolume, &'a Node)> {
+    machines(tables).flat_map(|node| {
         let report = samples.of_node(node).and_then(|report| report.volumes.as_ref());
-        let reported = report.into_iter().flat_map(|report| &report.volumes);
-        for volume in reported.filter(|volume| volume.mark.as_ref().is_some_and(|mark| mark.is_old))
-        {
-            let copy =
-                VolumeCopy { name: volume.name.clone(), node_id: node.id.clone(), is_old: true };
-            if is_pinned(tables, &copy.name)
-                && get(tables, &copy.key()).ok().flatten().as_ref() != Some(&copy)
-            {
-                copies.push(copy);
-            }
-        }
-    }
-    copies
+        report.into_iter().flat_map(|report| &report.volumes).map(move |volume| (volume, node))
+    })
 }
 
 /// The name and the node of each volume that is reported or in use.
-pub fn present(tables: &Tables, samples: &Samples) -> BTreeSet<[String; 2]> {
-    let mut present = BTreeSet::new();
-    for node in machines(tables) {
-        let report = samples.of_node(node).and_then(|report| report.volumes.as_ref());
-        let reported = report.into_iter().flat_map(|report| &report.volumes);
-        present.extend(reported.map(|volume| [volume.name.clone(), node.id.clone()]));
-    }
+pub fn present(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
+    let keys =
+        reported(tables, samples).map(|(volume, node)| [volume.name.clone(), node.id.clone()]);
+    let mut present = BTreeSet::from_iter(keys);
     // An engine that lacks a host path rejects the task before it creates a volume.
     for task in tables.all::<Task>().filter(|task| is_on_worker(task) && !is_on_trial(task)) {
         present.extend(of_task(task).into_iter().map(|volume| [volume.name, task.node_id.clone()]));

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{node::machines, quote::bare};
+use skep_placement::pins;
 use skep_proto::skep::{
     ImportVolumeRequest, KeptData, RestoreVolumeRequest, RestoreVolumeResponse, VolumeCommand,
     VolumeFacts, volume_command::Action,
 };
-use skep_resources::volumes::{hostname, is_pinned, is_pinned_on};
+use skep_resources::volumes::hostname;
 use skep_store::Tables;
 use skep_usage::Samples;
 
@@ -18,7 +19,7 @@ use crate::{
     error::{Result, VolumeError, refuse},
     pins::check_idle,
     rights::Rights,
-    users::{self, User, locate, service_names},
+    users::{self, User, requested_node, service_names},
 };
 
 /// What the nodes report of the volumes with these names, or of all. Each node's newest is first.
@@ -114,7 +115,7 @@ fn choose_node(
     request: &RestoreVolumeRequest,
 ) -> Result<String> {
     let RestoreVolumeRequest { name, node_id, kept_id, .. } = request;
-    let located = locate(tables, name, node_id);
+    let located = requested_node(tables, name, node_id);
     if !node_id.is_empty() {
         return located;
     }
@@ -139,7 +140,7 @@ fn choose_node(
 
 /// The import refuses this too, but cannot name the way to restore an old copy.
 fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
-    if !is_pinned(tables, name) || is_pinned_on(tables, name, node_id) {
+    if !pins::is_pinned(tables, name) || pins::is_pinned_on(tables, name, node_id) {
         return Ok(());
     }
     refuse(format!(

@@ -6,7 +6,7 @@
 //! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
 //! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
 //! the store. `skep-backups` saves and restores volumes through such operations.
-//! `host_paths` finds or creates the sources of bind mounts, and `stacks` serves `skep up`.
+//! `questions` asks nodes for the data of new tasks, and `stacks` serves `skep up`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -15,7 +15,6 @@ pub mod anonymous;
 mod archives;
 mod error;
 mod groups;
-mod host_paths;
 mod identity;
 mod inventory;
 pub mod kept;
@@ -26,6 +25,7 @@ mod operation;
 pub mod pins;
 mod plan;
 mod prune;
+mod questions;
 mod removal;
 mod restored_backups;
 mod rights;
@@ -37,13 +37,12 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod unused;
-#[allow(missing_docs)]
 pub mod users;
 
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
-use skep_store::Store;
+use skep_store::{Store, Tables};
 use skep_usage::Reports;
 
 pub use self::{
@@ -77,8 +76,18 @@ impl Volumes {
             () = identity::run(&self) => {}
             () = inventory::run(&self) => {}
             () = groups::run(&self.store) => {}
-            () = host_paths::run(&self) => {}
+            () = questions::run(&self) => {}
             () = operation::run_all(&self, rng) => {}
         }
+    }
+
+    /// Runs a long computation on the current tables, on a thread that may block.
+    async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Tables) -> T + Send + 'static,
+    ) -> error::Result<T> {
+        let view = self.store.view();
+        let result = skep_host::spawn_blocking(move || work(&view)).await;
+        result.map_err(|error| VolumeError::Refused(error.to_string()))
     }
 }

@@ -8,14 +8,14 @@ use skep_objects::{
     containers::tasks_of,
     host_paths, names,
     node::{machines, runs_tasks},
-    pinned_data::supersedes,
     task::state,
     volumes::spec_name,
 };
+use skep_placement::{Members, Subject, copies, existing, locate, pinned_data::supersedes, pins};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
-        BackupStatus, DataMark, LocalVolume, VolumeCopy, VolumePin,
+        BackupStatus, DataMark, LocalVolume,
         backup_run::{Kind, Mode},
         local_volume::State,
         volume_operation::Phase,
@@ -23,9 +23,9 @@ use skep_proto::{
     swarmkit::{Node, Service, Task, TaskState},
 };
 use skep_resources::{
+    ReadResult as _,
     backups::{slot_of, status_key, status_of},
-    data_groups::Members,
-    get, job_schedule, list, volumes,
+    get_readable, job_schedule, volumes,
 };
 use skep_store::Tables;
 use skep_usage::Samples;
@@ -39,8 +39,7 @@ use crate::{
 /// Each volume on each node, by name.
 pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
     let mut keys = present(tables, samples);
-    keys.extend(list::<VolumeCopy>(tables, &[]).flatten().map(|copy| [copy.name, copy.node_id]));
-    keys.extend(list::<VolumePin>(tables, &[]).flatten().map(|pin| [pin.name, pin.node_id]));
+    keys.extend(existing::keys(tables));
     let (users, operations) = (users::all(tables), volumes::operations(tables));
     // By the volume and the node, which is empty for a user that may get any.
     let mut users_of: BTreeMap<[&str; 2], Vec<&User>> = BTreeMap::new();
@@ -66,7 +65,8 @@ pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
         volume
     });
     let is_gone = |volume: &LocalVolume| {
-        volume.pin.is_none() && matches!(volume.state(), State::Missing | State::NodeRemoved)
+        !pins::is_pinned_on(tables, &volume.name, &volume.node_id)
+            && matches!(volume.state(), State::Missing | State::NodeRemoved)
     };
     listed.filter(|volume| !is_gone(volume)).collect()
 }
@@ -93,15 +93,14 @@ pub(crate) fn describe(
         (_, _, None) if !is_used() => State::Missing,
         _ => State::Present,
     };
-    let pin = volumes::pin(tables, name, node_id).ok().flatten();
+    let pin = pins::get(tables, name, node_id).unreadable_as_absent();
     let former_hostname = pin.as_ref().map_or(node_id, |pin| &pin.hostname);
-    let is_recorded_as_old = get::<VolumeCopy>(tables, &[name, node_id])
-        .is_ok_and(|copy| copy.is_some_and(|copy| copy.is_old));
+    let is_recorded_as_old = copies::is_old(tables, name, node_id) == Ok(true);
     // The record follows the marks only after some seconds.
     let mark = reported.and_then(|volume| volume.mark.as_ref());
     let is_superseded = |mark: &DataMark| {
-        let mut pinned = list::<VolumePin>(tables, &[name]).flatten().filter_map(|pin| pin.data);
-        pinned.any(|data| supersedes(&data, mark))
+        let pins = pins::of_volume(tables, name).unreadable_as_absent();
+        pins.into_iter().filter_map(|pin| pin.data).any(|data| supersedes(&data, mark))
     };
     LocalVolume {
         name: name.to_owned(),
@@ -120,7 +119,9 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
     let times = backups
         .clone()
         .filter(|user| !has_saved_another_copy(tables, &user.service, volume))
-        .filter_map(|user| job_schedule::get(tables, &user.service.id).ok()?.last_success_at);
+        .filter_map(|user| {
+            job_schedule::get(tables, &user.service.id).unreadable_as_absent().last_success_at
+        });
     let mut labelled = Vec::new();
     // A volume that has lost the label keeps its status.
     let mut status = volume.pin.as_ref().and_then(|pin| status_of(tables, pin));
@@ -128,7 +129,7 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
         let Some(saved_as) = saved_as(user, &volume.name) else { continue };
         let slot = volume.pin.as_ref().map_or(1, slot_of);
         let key = status_key(Kind::Volumes, &saved_as, slot);
-        status = get::<BackupStatus>(tables, &key).ok().flatten().or(status);
+        status = get_readable::<BackupStatus>(tables, &key).or(status);
         labelled.push(user);
     }
     let saved_at = status.and_then(|status| status.last);
@@ -159,7 +160,7 @@ fn has_saved_another_copy(tables: &Tables, job: &Service, volume: &LocalVolume) 
     let ran_on = |node_id: &str| {
         complete.iter().any(|task| Some(run(task)) == last && task.node_id == node_id)
     };
-    !ran_on(&volume.node_id) && volumes::holders(tables, &volume.name).any(|node| ran_on(&node.id))
+    !ran_on(&volume.node_id) && copies::holders(tables, &volume.name).any(|node| ran_on(&node.id))
 }
 
 /// Names the nodes that do not report their volumes, with a sentence for each cause.
@@ -184,7 +185,10 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
     let names: std::collections::BTreeSet<_> =
         users.iter().flat_map(|user| &user.volumes).map(|volume| &volume.name).collect();
     let note = |name: &String| {
-        let pins = volumes::pins(tables, name).ok().filter(|pins| !pins.is_empty())?;
+        let pins = match pins::of_volume(tables, name) {
+            Ok(pins) => Some(pins).filter(|pins| !pins.is_empty())?,
+            Err(error) => return Some(error.to_string()),
+        };
         let hosts = shortened(&Vec::from_iter(pins.iter().map(|pin| &pin.hostname)));
         let operation = volumes::active_operation(tables, name)
             .map(|one| format!("; {} is in the phase {}", one.purpose(), one.phase().word()));
@@ -196,10 +200,10 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
 
 fn group_note(tables: &Tables, service: &Service) -> Option<String> {
     let members = Members::of_service(tables, service)?;
-    let place = match members.node(tables) {
+    let place = match locate(tables, Subject::Services(&members)) {
         Ok(Some(node)) => format!("runs on {}", volumes::hostname(tables, node.as_str())),
         Ok(None) => "has no node yet; its first task chooses one".to_owned(),
-        Err(split) => format!("has no node: {split}"),
+        Err(wait) => format!("has no node: {}", wait.cause()),
     };
     let names = shortened(&Vec::from_iter(members.specs().iter().map(spec_name)));
     Some(format!("its data group ({names}) {place}"))

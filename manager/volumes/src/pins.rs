@@ -1,22 +1,22 @@
 //! `skep volume pin` and `unpin`. Neither stops a task.
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{
+use skep_objects::{service::is_global, sticky::is_sticky};
+use skep_placement::{
+    copies,
     pinned_data::{self, in_state, is_wrong},
-    service::is_global,
-    sticky::is_sticky,
+    pins, update_waiting_tasks,
 };
-use skep_orchestrator::pins::{relocate, update_waiting_tasks};
 use skep_proto::{
     skep::{
-        PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
-        local_volume::State, pinned_data::State as DataState,
+        JobSchedule, PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeOperation,
+        VolumePin, local_volume::State, pinned_data::State as DataState,
     },
     swarmkit::Node,
 };
 use skep_resources::{
-    backups, delete_damaged, job_schedule,
-    volumes::{self, add_pin, hostname, new_pin, record_copy},
+    ReadResult as _, backups, check_versions, job_schedule,
+    volumes::{self, hostname},
 };
 use skep_store::{Tables, Tx};
 use skep_usage::Samples;
@@ -25,12 +25,12 @@ use crate::{
     error::{Result, refuse},
     identity::set_data,
     listing::describe,
-    users::{self, User, locate, service_names},
+    users::{self, User, requested_node, service_names},
 };
 
 /// Pins a volume, or moves its only pin to the node that has the data now.
 pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result<VolumeChange> {
-    let (name, node_id) = (&request.name, &locate(tx, &request.name, &request.node_id)?);
+    let (name, node_id) = (&request.name, &requested_node(tx, &request.name, &request.node_id)?);
     check_idle(tx, name)?;
     let volume = describe(tx, samples, name, node_id);
     let host = &volume.hostname;
@@ -39,7 +39,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
             "node {host} was removed; name the node that has the data with --node"
         ));
     }
-    let is_known = volumes::holders(tx, name).any(|node| node.id == *node_id);
+    let is_known = copies::holders(tx, name).any(|node| node.id == *node_id);
     let lacks =
         volume.state() == State::Missing || volume.state() == State::NotReporting && !is_known;
     if !request.force && (volume.is_old || lacks) {
@@ -58,7 +58,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
             && user.mounts(name)
             && !is_global(&user.service)
             && !user.may_be_on(node_id)
-            && !volumes::is_pinned_on(tx, name, &user.task.node_id)
+            && !pins::is_pinned_on(tx, name, &user.task.node_id)
     };
     let warning = |service| {
         format!(
@@ -82,23 +82,20 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     let obstacle = match &volume.pin {
         Some(pin) => pinned_data::obstacle(pin),
         None => {
-            state.and_then(|state| pinned_data::obstacle_in(&new_pin(tx, name, node_id), state))
+            state.and_then(|state| pinned_data::obstacle_in(&pins::new(tx, name, node_id), state))
         }
     };
     warnings
         .extend(obstacle.map(|obstacle| format!("tasks wait, because volume {name} {obstacle}")));
     if !request.dry_run {
         match replaced {
-            Some(pin) => relocate(tx, &pin, node_id.parse().ok())?,
+            Some(pin) => pins::relocate(tx, &pin, node_id.parse().ok())?,
             None => add_own_pin(tx, name, node_id)?,
         }
-        if let Some((state, pin)) = state.zip(volumes::pin(tx, name, node_id)?) {
+        if let Some((state, pin)) = state.zip(pins::get(tx, name, node_id)?) {
             set_data(tx, &pin, in_state(&pin.data.clone().unwrap_or_default(), state))?;
         }
-        record_copy(
-            tx,
-            &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false },
-        )?;
+        copies::record(tx, name, node_id)?;
         update_waiting_tasks(tx, std::slice::from_ref(name))?;
     }
     Ok(VolumeChange { hostname: volume.hostname, warnings, ..Default::default() })
@@ -121,7 +118,7 @@ fn has_had_data(
     };
     let has_saved = |user: &User| {
         let schedule = job_schedule::get(tables, &user.service.id);
-        user.backs_up(name) && schedule.is_ok_and(|schedule| schedule.last_success_at.is_some())
+        user.backs_up(name) && !matches!(schedule, Ok(JobSchedule { last_success_at: None, .. }))
     };
     former.is_some_and(had_data)
         || backups::may_have_backup(tables, name)
@@ -129,7 +126,7 @@ fn has_had_data(
 }
 
 fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {
-    let mut pins = volumes::pins(tables, name)?;
+    let mut pins = pins::of_volume(tables, name)?;
     let Some(pin) = pins.pop() else { return Ok(None) };
     if !pins.is_empty() {
         return refuse(format!(
@@ -149,11 +146,11 @@ fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {
 
 /// Removes a pin, also a damaged one. The node may be given by the host name in the pin.
 pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> {
-    let (name, node) = (&request.name, &locate(tx, &request.name, &request.node_id)?);
+    let (name, node) = (&request.name, &requested_node(tx, &request.name, &request.node_id)?);
     check_idle(tx, name)?;
     let mut host = hostname(tx, node).to_owned();
-    if request.dry_run || !delete_damaged::<VolumePin>(tx, &[name, node])? {
-        let pins = volumes::pins(tx, name)?;
+    if request.dry_run || !pins::remove_damaged(tx, name, node)? {
+        let pins = pins::of_volume(tx, name)?;
         let by_host = || pins.iter().find(|pin| pin.hostname == host);
         let Some(pin) = pins.iter().find(|pin| pin.node_id == *node).or_else(by_host) else {
             return refuse(format!("volume {name} is not pinned on {host}"));
@@ -165,7 +162,7 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
         }
         host.clone_from(&pin.hostname);
         if !request.dry_run {
-            relocate(tx, pin, None)?;
+            pins::relocate(tx, pin, None)?;
         }
     }
     if !request.dry_run {
@@ -180,7 +177,7 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
 
 /// A warning about the pins that a change on this host leaves as they are.
 fn other_pins(tables: &Tables, name: &str, host: &str) -> Option<String> {
-    let pins = volumes::pins(tables, name).ok()?;
+    let pins = pins::of_volume(tables, name).unreadable_as_absent();
     let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|other| *other != host));
     (!hosts.is_empty()).then(|| format!("volume {name} stays pinned on {}, so tasks may use the data there; see 'skep volume unpin --node'", shortened(&hosts)))
 }
@@ -192,12 +189,13 @@ fn running(tables: &Tables, pin: &VolumePin, counts: impl Fn(&User) -> bool) -> 
 
 /// Adds a pin that belongs to no service.
 pub(crate) fn add_own_pin(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
-    let pin = new_pin(tx, name, node_id);
-    Ok(add_pin(tx, &pin)?)
+    let pin = pins::new(tx, name, node_id);
+    Ok(pins::add(tx, &pin)?)
 }
 
 /// A volume takes one operation at a time.
 pub fn check_idle(tables: &Tables, name: &str) -> Result<()> {
+    check_versions::<VolumeOperation>(tables, &[])?;
     volumes::active_operation(tables, name).map_or(Ok(()), |active| {
         refuse(format!(
             "volume {name} is busy with {}; wait, or run 'skep volume cancel {name}'",

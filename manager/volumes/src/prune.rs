@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use skep_proto::skep::{RemoveLocalVolumeRequest, StickySlot, VolumeChange, VolumeCopy, VolumePin};
-use skep_resources::{delete, sticky};
+use skep_placement::{existing, sticky_slots};
+use skep_proto::skep::{RemoveLocalVolumeRequest, VolumeChange};
 use skep_store::Tx;
 
 use crate::{
@@ -40,8 +40,7 @@ impl Volumes {
             }
             let remove_records = |tx: &mut Tx| -> Result<()> {
                 check(tx)?;
-                delete::<VolumePin>(tx, &[name, node_id])?;
-                Ok(delete::<VolumeCopy>(tx, &[name, node_id])?)
+                Ok(existing::forget(tx, name, node_id)?)
             };
             self.store.update(remove_records).await?;
         }
@@ -57,7 +56,9 @@ impl Volumes {
         let view = self.store.view();
         let mut slots = Vec::new();
         for name in &names {
-            slots.extend(sticky::slots(&view, name).into_iter().map(|slot| (name.clone(), slot)));
+            slots.extend(
+                sticky_slots::numbers(&view, name).into_iter().map(|slot| (name.clone(), slot)),
+            );
         }
         drop(view);
         for result in self.store.batch(slots, remove_slot).await {
@@ -71,13 +72,13 @@ fn remove_slot(tx: &mut Tx, (name, slot): (String, u64)) -> Result<()> {
     if !is_removed(tx, &name) {
         return refuse(format!("service {name} was created again"));
     }
-    Ok(delete::<StickySlot>(tx, &sticky::key(&name, slot))?)
+    Ok(sticky_slots::remove(tx, &name, slot)?)
 }
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::Node;
-    use skep_resources::{save, volumes::is_pinned};
+    use skep_placement::pins::is_pinned;
+    use skep_proto::{skep::VolumePin, swarmkit::Node};
 
     use super::*;
     use crate::single_node::{FakeNode, Swarm, idle_service};
@@ -93,8 +94,8 @@ mod tests {
                 ..Default::default()
             };
             let written = self.volumes.store.update(|tx| {
-                save(tx, &pin)?;
-                sticky::set(tx, service, 1, node_id.parse().ok())
+                skep_resources::save(tx, &pin)?;
+                sticky_slots::set(tx, service, 1, node_id.parse().ok())
             });
             written.await.unwrap();
         }
@@ -127,7 +128,7 @@ mod tests {
         let names = ["blog_db".to_owned(), "shop_db".to_owned()];
         assert_eq!(swarm.volumes.prune_slots(&names).await.unwrap(), ["blog_db"]);
         let view = swarm.volumes.store.view();
-        assert_eq!(names.map(|name| sticky::slots(&view, &name).len()), [0, 1]);
+        assert_eq!(names.map(|name| sticky_slots::numbers(&view, &name).len()), [0, 1]);
     }
 
     #[tokio::test]
@@ -148,7 +149,7 @@ mod tests {
         swarm.create(idle_service("db", "data", "/data")).await;
         let store = &swarm.volumes.store;
         assert!(store.update(|tx| remove_slot(tx, ("db".into(), 1))).await.is_err());
-        assert_eq!(sticky::slots(&store.view(), "db"), [1]);
+        assert_eq!(sticky_slots::numbers(&store.view(), "db"), [1]);
     }
 
     #[tokio::test]

@@ -1,12 +1,9 @@
 //! `skep volume rm`.
 
-use skep_objects::{pinned_data::is_wrong, task::is_on_worker, volumes::service_name};
-use skep_orchestrator::pins::update_waiting_tasks;
-use skep_proto::skep::{RemoveLocalVolumeRequest, VolumeChange, VolumeCopy};
-use skep_resources::{
-    delete, get, stored,
-    volumes::{hostname, is_pinned_on, pin},
-};
+use skep_objects::{task::is_on_worker, volumes::service_name};
+use skep_placement::{copies, pinned_data::is_wrong, pins, update_waiting_tasks};
+use skep_proto::skep::{RemoveLocalVolumeRequest, VolumeChange};
+use skep_resources::volumes::hostname;
 use skep_store::{Tables, Tx};
 
 use crate::{
@@ -23,7 +20,7 @@ impl Volumes {
     pub async fn remove(&self, request: &RemoveLocalVolumeRequest) -> Result<VolumeChange> {
         let RemoveLocalVolumeRequest { name, node_id, forget, dry_run, purge } = request;
         let hostname = hostname(&self.store.view(), node_id).to_owned();
-        if is_pinned_on(&self.store.view(), name, node_id) {
+        if pins::is_pinned_on(&self.store.view(), name, node_id) {
             // The right data may have returned since the last check.
             if self.check_data(name, node_id).await? == Checked::NoAnswer && !forget {
                 return refuse(format!(
@@ -33,7 +30,7 @@ impl Volumes {
         }
         check_unused(&self.store.view(), name, node_id)?;
         let exists = if *forget {
-            stored::<VolumeCopy>(&self.store.view(), &[name, node_id]).is_some()
+            copies::get(&self.store.view(), name, node_id) != Ok(None)
         } else {
             let facts = self.inspect(node_id, name).await?;
             facts.exists || *purge && !facts.kept.is_empty()
@@ -51,9 +48,8 @@ impl Volumes {
             let begin = |tx: &mut Tx| -> Result<()> {
                 check_unused(tx, name, node_id)?;
                 // An old copy must stay one if the removal fails. Any other must attract no task.
-                let copy = get::<VolumeCopy>(tx, &[name, node_id]).ok().flatten();
-                if copy.is_none_or(|copy| !copy.is_old) {
-                    delete::<VolumeCopy>(tx, &[name, node_id])?;
+                if !copies::is_old(tx, name, node_id)? {
+                    copies::remove(tx, name, node_id)?;
                 }
                 Ok(())
             };
@@ -62,7 +58,7 @@ impl Volumes {
                 kept = self.remove_on_node(node_id, name, *purge).await?;
             }
             let finish = |tx: &mut Tx| -> Result<()> {
-                delete::<VolumeCopy>(tx, &[name, node_id])?;
+                copies::remove(tx, name, node_id)?;
                 // A new replica may wait for the removal of an old copy.
                 Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
             };
@@ -78,7 +74,7 @@ fn check_unused(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     if let Some(task) = tasks_on(tables, &names, node_id).find(|task| is_on_worker(task)) {
         return refuse(format!("{} uses volume {name} on {host}", service_name(task)));
     }
-    if pin(tables, name, node_id)?.is_some_and(|pin| !is_wrong(&pin)) {
+    if pins::get(tables, name, node_id)?.is_some_and(|pin| !is_wrong(&pin)) {
         return refuse(format!(
             "volume {name} is pinned on {host}; to delete its data, unpin it first"
         ));

@@ -4,17 +4,12 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, stream};
 use skep_objects::labels::{COMPOSE_PROJECT, STACK};
+use skep_placement::{copies, existing, pins, sticky_slots};
 use skep_proto::{
-    skep::{
-        StickySlot, UnusedVolume, UnusedVolumes, VolumeCopy, VolumeFacts, VolumeOperation,
-        VolumePin,
-    },
+    skep::{UnusedVolume, UnusedVolumes, VolumeFacts, VolumeOperation},
     swarmkit::{Node, Service},
 };
-use skep_resources::{
-    get, list,
-    volumes::{self, hostname},
-};
+use skep_resources::volumes::{self, hostname};
 use skep_store::{By, Tables};
 
 use crate::{
@@ -55,14 +50,14 @@ impl Uses {
         if self.mounted.contains(name) {
             return refuse(format!("a service or a task mounts volume {name}"));
         }
-        let pins = volumes::pins(tables, name)?;
+        let pins = pins::of_volume(tables, name)?;
         if self.operations.iter().any(|operation| operation.concerns(name))
             || pins.iter().any(|pin| pin.lock.is_some())
         {
             return refuse(format!("volume {name} is busy with an operation"));
         }
         let pin = pins.iter().find(|pin| pin.node_id == node_id);
-        let is_old = get::<VolumeCopy>(tables, &[name, node_id])?.is_some_and(|copy| copy.is_old);
+        let is_old = copies::is_old(tables, name, node_id)?;
         let owner = pin.or(pins.first().filter(|_| is_old)).map(|pin| pin.service_name.clone());
         let is_node_removed = tables.get_text::<Node>(node_id).is_none();
         let former_hostname = pin.filter(|_| is_node_removed).map(|pin| pin.hostname.as_str());
@@ -114,9 +109,8 @@ impl Volumes {
     /// The unused volumes that have a pin, and their other copies. For a stack, also those that
     /// only have its label.
     pub async fn unused(&self, stack: &str) -> Result<UnusedVolumes> {
-        let (view, wanted) = (self.store.view(), stack.to_owned());
-        let found = skep_host::spawn_blocking(move || candidates(&view, &wanted)).await;
-        let found = found.or_else(|error| refuse(error.to_string()))?;
+        let wanted = stack.to_owned();
+        let found = self.compute(move |tables| candidates(tables, &wanted)).await?;
         let asked = Vec::from_iter(found.into_iter().map(|one| self.ask_node(one, stack)));
         let answers: Vec<_> = stream::iter(asked).buffered(INSPECTIONS_MAX).collect().await;
         let volumes = Vec::from_iter(answers.into_iter().flatten());
@@ -136,12 +130,8 @@ impl Volumes {
 }
 
 fn candidates(tables: &Tables, stack: &str) -> Vec<Candidate> {
-    let pins = list::<VolumePin>(tables, &[]).flatten();
-    let mut keys = BTreeSet::from_iter(pins.map(|pin| [pin.name, pin.node_id]));
-    let copies = list::<VolumeCopy>(tables, &[])
-        .flatten()
-        .filter(|copy| volumes::is_pinned(tables, &copy.name) || is_in(stack, &copy.name));
-    keys.extend(copies.map(|copy| [copy.name, copy.node_id]));
+    let mut keys = existing::keys(tables);
+    keys.retain(|[name, _]| pins::is_pinned(tables, name) || is_in(stack, name));
     let uses = Uses::of(tables);
     let mut found = Vec::from_iter(
         keys.iter().filter_map(|[name, node_id]| uses.check(tables, name, node_id).ok()),
@@ -156,12 +146,14 @@ fn candidates(tables: &Tables, stack: &str) -> Vec<Candidate> {
 pub fn removed_services(tables: &Tables, pruned: &[UnusedVolume], stack: &str) -> Vec<String> {
     let pruned = BTreeSet::from_iter(pruned.iter().map(|volume| (&volume.name, &volume.node_id)));
     let (mut with_pins, mut with_pruned) = (BTreeSet::new(), BTreeSet::new());
-    for pin in list::<VolumePin>(tables, &[]).flatten() {
+    for pin in pins::all(tables) {
+        // An unreadable pin may be of any service.
+        let Ok(pin) = pin else { return Vec::new() };
         let is_pruned = pruned.contains(&(&pin.name, &pin.node_id));
         let owners = if is_pruned { &mut with_pruned } else { &mut with_pins };
         owners.insert(pin.service_name.to_lowercase());
     }
-    let slots = list::<StickySlot>(tables, &[]).flatten();
+    let slots = sticky_slots::readable(tables);
     let mut names = BTreeSet::from_iter(slots.map(|slot| slot.service_name));
     // The name alone does not tell the stack shop from the stack shop_eu.
     names.retain(|name| {

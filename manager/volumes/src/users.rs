@@ -17,13 +17,16 @@ use skep_objects::{
     volumes::{Mounted, is_valid_name, of_slot, of_task, slots},
 };
 use skep_orchestrator::task::{Slot, new_task};
+use skep_placement::{
+    Subject,
+    existing::{self, Host},
+    locate,
+};
 use skep_proto::{
     ids::NodeId,
     sticky::required_node,
     swarmkit::{Service, Task},
 };
-use skep_resources::volumes::{holders, hostname, pins};
-use skep_scheduler::data::node_for;
 use skep_store::Tables;
 
 use crate::error::{Result, VolumeError, refuse};
@@ -34,23 +37,27 @@ const IDLE_SLOTS_MAX: usize = 100;
 /// A task with volumes, or of a data group. For a service without tasks, it is the one that the
 /// service gets next.
 pub struct User {
+    /// The service, as a job if it has a schedule.
     pub service: Arc<Service>,
+    /// The task.
     pub task: Task,
+    /// The volumes that the task mounts.
     pub volumes: Vec<Mounted>,
     /// `None` if the task may get any node.
     pub node: Option<NodeId>,
 }
 
 impl User {
+    /// The name of its service.
     pub fn name(&self) -> &str {
         names::service(&self.service)
     }
 
-    pub fn group(&self) -> Option<DataGroup<'_>> {
+    pub(crate) fn group(&self) -> Option<DataGroup<'_>> {
         DataGroup::of_service(&self.service)
     }
 
-    pub fn mounts(&self, name: &str) -> bool {
+    pub(crate) fn mounts(&self, name: &str) -> bool {
         self.volumes.iter().any(|volume| volume.name == name)
     }
 
@@ -60,7 +67,7 @@ impl User {
             && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
     }
 
-    pub fn may_be_on(&self, node_id: &str) -> bool {
+    pub(crate) fn may_be_on(&self, node_id: &str) -> bool {
         self.node.is_none_or(|node| node.as_str() == node_id)
     }
 
@@ -75,6 +82,7 @@ impl User {
     }
 }
 
+/// The users in all services.
 pub fn all(tables: &Tables) -> Vec<User> {
     tables.all::<Service>().flat_map(|service| of_service(tables, service)).collect()
 }
@@ -97,6 +105,7 @@ pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User
     users
 }
 
+/// The users in one service.
 pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
     let service = as_job(service);
     let is_member = DataGroup::of_service(&service).is_some();
@@ -121,7 +130,8 @@ pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
         let (source, mut rng) = (TaskSource::current(&service), StdRng::seed_from_u64(0));
         for slot in slots(spec).take(IDLE_SLOTS_MAX) {
             let task = new_task(None, source, Slot::Number(slot), Default::default(), &mut rng);
-            users.extend(user(&task, node_for(tables, &service, &task).ok().flatten()));
+            users
+                .extend(user(&task, locate(tables, Subject::Task(&service, &task)).ok().flatten()));
         }
     }
     users
@@ -132,35 +142,26 @@ pub fn service_names<'u>(users: impl IntoIterator<Item = &'u User>) -> Vec<Strin
     BTreeSet::from_iter(users.into_iter().map(|user| user.name().to_owned())).into_iter().collect()
 }
 
-/// The nodes on which tasks use the volume now, apart from those of global services.
-pub fn nodes_in_use(tables: &Tables, name: &str) -> BTreeSet<String> {
-    let users = all(tables)
-        .into_iter()
-        .filter(|user| user.is_active() && user.mounts(name) && !is_global(&user.service));
-    users.map(|user| user.task.node_id).collect()
-}
-
 /// The node that a request means: the given one, or else the only one on which the volume is
 /// pinned, used or present.
-pub fn locate(tables: &Tables, name: &str, given_node_id: &str) -> Result<String> {
+pub fn requested_node(tables: &Tables, name: &str, given_node_id: &str) -> Result<String> {
     if !is_valid_name(name) {
         return refuse(format!("{} is not a valid name of a volume", bare(name)));
     }
     if !given_node_id.is_empty() {
         return Ok(given_node_id.to_owned());
     }
-    let mut nodes: Vec<String> = pins(tables, name)?.into_iter().map(|pin| pin.node_id).collect();
-    if nodes.is_empty() {
-        nodes.extend(nodes_in_use(tables, name));
-    }
-    if nodes.is_empty() {
-        nodes.extend(holders(tables, name).map(|node| node.id.clone()));
-    }
-    if nodes.len() > 1 {
-        let hosts = shortened(&Vec::from_iter(nodes.iter().map(|id| hostname(tables, id))));
+    let host = only_host(name, existing::hosts(tables, name, |_| true)?)?;
+    host.map(|host| host.id).ok_or_else(|| VolumeError::not_found(tables, name, name.to_owned()))
+}
+
+/// Refuses a request that could mean the volume on several nodes.
+pub fn only_host(name: &str, mut hosts: Vec<Host>) -> Result<Option<Host>> {
+    if hosts.len() > 1 {
+        let hosts = shortened(&Vec::from_iter(hosts.iter().map(|host| &host.hostname)));
         return refuse(format!(
             "volume {name} is on several nodes ({hosts}); choose one with --node"
         ));
     }
-    nodes.pop().ok_or_else(|| VolumeError::not_found(tables, name, name.to_owned()))
+    Ok(hosts.pop())
 }

@@ -3,7 +3,7 @@
 use skep_proto::{
     lost_nodes::held_reason,
     pairing,
-    swarmkit::{Node, NodeDescription, NodeRole, node_status::State},
+    swarmkit::{Node, NodeDescription, NodeRole, node_spec::Availability, node_status::State},
 };
 use skep_store::{By, Tables};
 
@@ -44,8 +44,22 @@ pub fn architecture(name: &str) -> &str {
 
 /// Whether the node is down or silent, so that its last reports say nothing.
 pub fn is_lost(node: &Node) -> bool {
-    held_reason(node).is_some()
-        || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+    held_reason(node).is_some() || is_down(node)
+}
+
+/// Whether the leader has declared the node down, so that its tasks are replaced.
+pub fn is_down(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+}
+
+/// Whether the node with this ID is down or was removed.
+pub fn is_down_or_removed(tables: &Tables, node_id: &str) -> bool {
+    tables.get_text::<Node>(node_id).is_none_or(|node| is_down(node))
+}
+
+/// Whether the operator wants the node without tasks.
+pub fn is_drained(node: &Node) -> bool {
+    node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
 }
 
 /// Whether this is the node of a daemon that is paired with an engine. The engine's node represents

@@ -26,6 +26,11 @@ pub fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
+/// The error in the task's status; empty if there is none.
+pub fn status_error(task: &Task) -> &str {
+    task.status.as_ref().map_or("", |status| &status.err)
+}
+
 /// Whether a node's report changes the task. A task's state never goes back, so late reports of
 /// earlier states do not. Nor does a new time alone: an engine sends a status again with the
 /// current time when it is told to stop the task, and after its own restart.

@@ -34,7 +34,12 @@ impl Owner {
     pub fn of(task: &Task) -> Option<Owner> {
         let has_group = mounts(task.spec.as_deref()).iter().any(takes_member);
         (has_group && !is_of_job(task) && !service_name(task).is_empty())
-            .then(|| Owner { service: service_name(task).to_lowercase(), slot: task.slot })
+            .then(|| Owner::new(service_name(task), task.slot))
+    }
+
+    /// A slot of the service with this name.
+    pub fn new(service_name: &str, slot: u64) -> Owner {
+        Owner { service: service_name.to_lowercase(), slot }
     }
 
     /// `db.1`, or `db.NODE-ID` for a global service.

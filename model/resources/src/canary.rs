@@ -9,7 +9,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, read::last_elements};
+use crate::{ReadError, Typed, keys};
 
 impl Typed for Canary {
     const KIND: &'static str = "skep.canary";
@@ -46,7 +46,7 @@ pub fn is_in_progress(tables: &Tables, service: &Service) -> bool {
 
 /// The services with a canary update, or with an unreadable record of one.
 pub fn services(tables: &Tables) -> impl Iterator<Item = &Arc<Service>> {
-    let ids = last_elements::<Canary>(tables, &[]);
+    let ids = keys::<Canary>(tables, &[]).flatten();
     let services = ids.filter_map(|id| tables.get_text::<Service>(&id));
     services.filter(|service| is_in_progress(tables, service))
 }

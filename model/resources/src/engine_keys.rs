@@ -24,7 +24,7 @@ impl Typed for EngineKeys {
 
 /// The record of a node, if it has a readable one.
 pub fn get(tables: &Tables, node_id: &str) -> Option<EngineKeys> {
-    crate::get(tables, &[node_id]).ok().flatten()
+    crate::get_readable(tables, &[node_id])
 }
 
 /// Stores a record, unless a newer version has written one for the node.

@@ -16,8 +16,6 @@ pub mod backups;
 pub mod blocked;
 pub mod canary;
 pub mod cluster_volumes;
-pub mod data_groups;
-pub mod data_warnings;
 pub mod deployment;
 pub mod engine_keys;
 pub mod https;
@@ -28,7 +26,6 @@ mod read;
 pub mod revision;
 pub mod routed_addresses;
 pub mod settings;
-pub mod sticky;
 pub mod swarm_images;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -37,8 +34,8 @@ pub mod volumes;
 mod write;
 
 pub use read::{
-    ReadError, changed, check_versions, decode, get, get_readable, list, list_readable, numbers,
-    select, stored,
+    ReadError, ReadResult, changed, check_versions, decode, get, get_readable, keys, list,
+    list_readable, numbers, select, stored,
 };
 pub use write::{RecordError, Write, delete, delete_damaged, extension, put, remove, repair, save};
 

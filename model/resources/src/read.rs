@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use percent_encoding::percent_decode_str;
 use skep_proto::swarmkit::Resource;
 use skep_store::{By, Event, Kind, Object as _, Select, Tables};
 
@@ -16,6 +17,18 @@ pub enum ReadError {
     /// It is not a message of its kind.
     #[error("{0} is damaged")]
     Damaged(String),
+}
+
+/// The result of a read.
+pub trait ReadResult<T> {
+    /// Takes unreadable objects for absent ones. Use it only where that is the safe side.
+    fn unreadable_as_absent(self) -> T;
+}
+
+impl<T: Default> ReadResult<T> for Result<T, ReadError> {
+    fn unreadable_as_absent(self) -> T {
+        self.unwrap_or_default()
+    }
 }
 
 /// The resource that holds the object with this key.
@@ -54,19 +67,21 @@ pub fn list_readable<'t, T: Typed>(
     list(tables, group).flatten()
 }
 
-/// The last element of each key in a group, whether or not the object can be read.
-pub(crate) fn last_elements<'t, T: Typed>(
+/// The keys in a group, whether or not their objects can be read.
+pub fn keys<'t, T: Typed>(
     tables: &'t Tables,
     group: &[&str],
-) -> impl Iterator<Item = String> + use<'t, T> {
-    let resources = tables.find::<Resource>(By::NamePrefix(name::<T>(group)));
-    resources.filter_map(|resource| Some(resource.name()?.rsplit('/').nth(1)?.to_owned()))
+) -> impl Iterator<Item = Vec<String>> + use<'t, T> {
+    let unescaped = |element: &str| percent_decode_str(element).decode_utf8_lossy().into_owned();
+    tables.find::<Resource>(By::NamePrefix(name::<T>(group))).filter_map(move |resource| {
+        Some(resource.name()?.split_terminator('/').skip(1).map(unescaped).collect())
+    })
 }
 
 /// The numbers that end the keys in a group, in ascending order. Unreadable objects count too.
 pub fn numbers<T: Typed>(tables: &Tables, group: &[&str]) -> Vec<u64> {
     let mut numbers: Vec<u64> =
-        last_elements::<T>(tables, group).filter_map(|text| text.parse().ok()).collect();
+        keys::<T>(tables, group).filter_map(|key| key.last()?.parse().ok()).collect();
     numbers.sort_unstable();
     numbers
 }

@@ -21,7 +21,7 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-use crate::{RecordError, Typed, get, is_reserved, repair};
+use crate::{ReadResult as _, RecordError, Typed, get, is_reserved, repair};
 
 /// There is one object of this kind.
 const KEY: [&str; 0] = [];
@@ -43,7 +43,9 @@ impl Typed for ClusterSettings {
 pub fn current(tables: &Tables) -> ClusterSettings {
     let spec = cluster::get(tables).and_then(|cluster| cluster.spec.as_ref());
     let labelled = spec.map(from_labels).unwrap_or_default();
-    let Ok(Some(stored)) = get::<ClusterSettings>(tables, &KEY) else { return labelled };
+    let Some(stored) = get::<ClusterSettings>(tables, &KEY).unreadable_as_absent() else {
+        return labelled;
+    };
     if !lacks_a_setting(&stored, &labelled) {
         return labelled;
     }
@@ -122,8 +124,7 @@ pub fn reconcile(tx: &mut Tx) -> Result<(), StoreError> {
 }
 
 fn store(tx: &mut Tx, settings: &ClusterSettings) -> Result<(), RecordError> {
-    if get::<ClusterSettings>(tx, &KEY).is_ok_and(|stored| stored.unwrap_or_default() == *settings)
-    {
+    if get(tx, &KEY).map(Option::unwrap_or_default).as_ref() == Ok(settings) {
         return Ok(());
     }
     Ok(repair(tx, settings)?.apply(tx)?)

@@ -92,7 +92,7 @@ pub(crate) fn remove_unused(tables: &Tables, all: &[Deployment]) -> Vec<Write> {
     };
     let used: BTreeSet<_> =
         all.iter().map(|it| identity(&it.stack, it.number, it.submitted_at)).collect();
-    let records = skep_resources::list::<DeploymentFiles>(tables, &[]).flatten();
+    let records = skep_resources::list_readable::<DeploymentFiles>(tables, &[]);
     records
         .filter(|it| !used.contains(&identity(&it.stack, it.number, it.submitted_at)))
         .filter_map(|it| skep_resources::remove::<DeploymentFiles>(tables, &it.key()))

@@ -99,7 +99,7 @@ pub fn remove_unused_parts(tables: &Tables) -> Vec<Write> {
     let Ok(all) = all else { return Vec::new() };
     let used: BTreeSet<(&str, &str)> =
         all.iter().map(|d| (d.stack.as_str(), d.content_digest.as_str())).collect();
-    let parts = skep_resources::list::<DeploymentPart>(tables, &[]).flatten();
+    let parts = skep_resources::list_readable::<DeploymentPart>(tables, &[]);
     let unused =
         parts.filter(|part| !used.contains(&(part.stack.as_str(), part.content_digest.as_str())));
     unused

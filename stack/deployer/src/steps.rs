@@ -142,8 +142,9 @@ pub(crate) struct Steps {
 
 impl Steps {
     pub fn new(tables: &Tables, stack: &str, is_rollback: bool, at: Option<Timestamp>) -> Steps {
-        let mut all = skep_resources::list::<Deployment>(tables, &[stack]).flatten();
-        Steps { is_rollback, submitted_at: at.filter(|_| all.any(|earlier| earlier.has_worked)) }
+        let mut all = skep_resources::list::<Deployment>(tables, &[stack]);
+        let may_have_worked = all.any(|earlier| earlier.map_or(true, |earlier| earlier.has_worked));
+        Steps { is_rollback, submitted_at: at.filter(|_| may_have_worked) }
     }
 
     /// What a plan shows for a step.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_objects::pinned_data::asks_for_data;
+use skep_placement::mentions_lost_data;
 use tokio::time::Instant;
 
 /// Time for the managers to replace a waiting task of an earlier spec.
@@ -26,7 +26,7 @@ impl LostData {
         troubles: impl IntoIterator<Item = &'t str>,
         now: Instant,
     ) -> Option<&'t str> {
-        let found = troubles.into_iter().find(|text| self.is_enabled && asks_for_data(text));
+        let found = troubles.into_iter().find(|text| self.is_enabled && mentions_lost_data(text));
         self.since = found.map(|_| self.since.unwrap_or(now));
         found.filter(|_| self.since.is_some_and(|since| now - since >= DELAY))
     }
@@ -34,7 +34,7 @@ impl LostData {
 
 #[cfg(test)]
 mod tests {
-    use skep_objects::pinned_data::obstacle_in;
+    use skep_placement::pinned_data::obstacle_in;
     use skep_proto::skep::pinned_data::State;
 
     use super::*;

@@ -13,11 +13,11 @@ use skep_objects::{
     warnings::of_spec,
     writers::may_add_writer,
 };
+use skep_placement::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use skep_proto::{
     skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
-use skep_resources::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use tonic::Code;
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use skep_placement::Question;
 use skep_proto::{
     ids::TaskId,
     swarmkit::{Task, TaskState},
 };
-use skep_scheduler::data_check::was_skipped;
 
 use crate::{
     Violation,
@@ -75,7 +75,7 @@ impl Volumes {
 
     fn note_unchecked(&mut self, world: &World) {
         let tasks = world.committed().into_iter().flat_map(|tables| tables.all::<Task>());
-        let skipped = tasks.filter(|task| was_skipped(task));
+        let skipped = tasks.filter(|task| Question::Volumes.was_skipped(task));
         self.unchecked.extend(skipped.filter_map(|task| skep_objects::task::id(task)));
     }
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
-use skep_objects::{labels, names::hostname, node::is_ours, pinned_data::is_wrong};
+use skep_objects::{labels, names::hostname, node::is_ours};
+use skep_placement::{pinned_data::is_wrong, pins};
 use skep_proto::{
     skep::{
         AcceptVolumeRequest, DataMark, DeploymentRequest, MoveVolumesRequest, PinVolumeRequest,
@@ -13,7 +14,7 @@ use skep_proto::{
         Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition,
     },
 };
-use skep_resources::volumes::{active_operation, is_pinned, is_pinned_on, pins};
+use skep_resources::volumes::active_operation;
 use skep_store::{By, Tables};
 
 use super::{
@@ -31,13 +32,13 @@ use crate::{
 
 /// Creates the sticky database, which pins the volume.
 pub fn setup(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
-    (!is_pinned(tables, VOLUME)).then(|| create_database(rng))
+    (!pins::is_pinned(tables, VOLUME)).then(|| create_database(rng))
 }
 
 pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Call> {
     let lacks = |name: &str| tables.find_one::<Service>(By::Name(name.into())).is_none();
     let targets = tables.all::<Node>().filter(|node| {
-        !is_ours(node.description.as_ref()) && !is_pinned_on(tables, VOLUME, &node.id)
+        !is_ours(node.description.as_ref()) && !pins::is_pinned_on(tables, VOLUME, &node.id)
     });
     Some(match rng.random_range(0..16) {
         0 => Call::new("cancel the operation", Request::CancelVolumeOperations),
@@ -111,7 +112,7 @@ pub fn stop_services(tables: &Tables) -> Vec<Call> {
 /// do not look like nodes with `skepd`, so they would not be asked after a restore of that state.
 pub fn lacks_identity(tables: &Tables) -> bool {
     let lacks = |pin: &VolumePin| pin.data.as_ref().is_none_or(|data| data.id.is_empty());
-    pins(tables, VOLUME).is_ok_and(|pins| pins.iter().any(lacks))
+    pins::of_volume(tables, VOLUME).is_ok_and(|pins| pins.iter().any(lacks))
 }
 
 /// Removes the volume from all workers, once no task is left. Returns whether it has done so.
@@ -135,7 +136,9 @@ pub fn create_database(rng: &mut StdRng) -> Call {
 
 /// Accepts what the pinned node has, unless another one has newer data, which Skep must find.
 pub fn accept(world: &World, tables: &Tables) -> Option<Call> {
-    let pins = pins(tables, VOLUME).ok().filter(|_| active_operation(tables, VOLUME).is_none())?;
+    let pins = pins::of_volume(tables, VOLUME)
+        .ok()
+        .filter(|_| active_operation(tables, VOLUME).is_none())?;
     let pin = pins.into_iter().find(is_wrong)?;
     let data = pin.data.as_ref()?;
     let is_newer =
@@ -168,7 +171,9 @@ fn disks(world: &World) -> impl Iterator<Item = (&str, &Disk)> {
 
 /// Gives up the data of a removed node, and then the backup job, which would wait for it.
 pub fn repair(tables: &Tables) -> Option<Call> {
-    let pins = pins(tables, VOLUME).ok().filter(|_| active_operation(tables, VOLUME).is_none())?;
+    let pins = pins::of_volume(tables, VOLUME)
+        .ok()
+        .filter(|_| active_operation(tables, VOLUME).is_none())?;
     if pins.is_empty() {
         return tables
             .find_one::<Service>(By::Name("backup".into()))

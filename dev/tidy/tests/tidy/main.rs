@@ -3,5 +3,6 @@
 mod layers;
 mod links;
 mod paths;
+mod records;
 mod style;
 mod workspace;

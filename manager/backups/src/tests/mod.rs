@@ -9,7 +9,7 @@ mod unreadable;
 use std::{ops::Deref, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::pinned_data::RESTORED_LABEL;
+use skep_placement::pinned_data::RESTORED_LABEL;
 use skep_proto::{
     skep::{
         backup_run::{Kind, Phase as RunPhase},

@@ -1,6 +1,6 @@
 //! A record that cannot be read loses no data, and gives no false success.
 
-use skep_objects::pinned_data::is_just_restored;
+use skep_placement::pinned_data::is_just_restored;
 use skep_resources::{
     Typed,
     testing::{Flaw, store_unreadable},

@@ -6,11 +6,11 @@ use skep_diagnosis::{Finding, Id, Severity, finding::shortened, title};
 use skep_objects::{
     backups::{BackupPolicy, is_turned_off},
     containers::service,
-    pinned_data,
     service::is_global,
     settings::ServiceSettings,
     volumes::{Mounted, of_slot, slots},
 };
+use skep_placement::pinned_data;
 use skep_proto::{
     local_data::is_disposable,
     skep::{LocalVolume, pinned_data::State},

@@ -18,7 +18,7 @@ use skep_docker::server::{Server, serve_connection};
 use skep_host::net::Stream;
 use skep_objects::names;
 use skep_proto::swarmkit::Node;
-use skep_resources::users;
+use skep_resources::{ReadResult as _, users};
 use skep_work::Activity;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
@@ -109,7 +109,7 @@ fn hosts(access: &Access, stored: &[String]) -> Vec<String> {
 impl skep_api::listener::UserPort for UserPort {
     fn server_config(&self) -> Option<Arc<ServerConfig>> {
         let access = self.access.get().filter(|_| self.servers.get().is_some())?;
-        let authority = users::authority(&access.store.view()).ok()??;
+        let authority = users::authority(&access.store.view()).unreadable_as_absent()?;
         let hosts = hosts(access, &authority.hosts);
         let mut tls = self.tls.lock();
         let now = access.clock.now();

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey, key_file::KeyFileState};
-use skep_objects::pinned_data::RESTORED_LABEL;
+use skep_placement::pinned_data::RESTORED_LABEL;
 use skep_proto::{
     ids::ClusterId,
     prost_types,

@@ -243,7 +243,7 @@ impl Users for UsersService {
 /// The names of providers have the letter case that the provider sends.
 fn case_warning(tables: &Tables, name: &str) -> Option<String> {
     provider_of(name)?;
-    let mut users = skep_resources::list::<User>(tables, &[]).flatten();
+    let mut users = skep_resources::list_readable::<User>(tables, &[]);
     let other = users.find(|user| user.name != name && user.name.eq_ignore_ascii_case(name))?;
     Some(format!("{} differs in letter case, and is not changed", bare(&other.name)))
 }

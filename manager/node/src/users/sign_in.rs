@@ -41,8 +41,7 @@ impl Authentication for UsersService {
         _: Request<skep::GetSignInOptionsRequest>,
     ) -> Result<Response<skep::GetSignInOptionsResponse>, Status> {
         let view = self.access.store.view();
-        let providers = skep_resources::list::<IdentityProvider>(&view, &[])
-            .flatten()
+        let providers = skep_resources::list_readable::<IdentityProvider>(&view, &[])
             .filter(|provider| provider.is_interactive);
         Ok(Response::new(skep::GetSignInOptionsResponse {
             ca_digest: users::authority(&view)
@@ -83,7 +82,7 @@ impl Authentication for UsersService {
         } else {
             let provider = oidc::issuer_of(
                 &request.id_token,
-                skep_resources::list(&self.access.store.view(), &[]).flatten(),
+                skep_resources::list_readable(&self.access.store.view(), &[]),
             )?;
             let person = self.providers.accept_id_token(&provider, &request.id_token).await;
             self.store_keys(&provider).await?;
@@ -218,8 +217,7 @@ fn remove_expired(tx: &mut Tx) -> Result<(), ControlError> {
             && user.grants.is_empty()
             && user.credentials.iter().all(|credential| is_expired(credential, tx.now()))
     };
-    let unused: Vec<User> = skep_resources::list::<User>(tx, &[])
-        .flatten()
+    let unused: Vec<User> = skep_resources::list_readable::<User>(tx, &[])
         .filter(is_unused)
         .take(EXPIRED_AT_ONCE)
         .collect();

@@ -7,6 +7,7 @@ use skep_objects::{
     task_source::TaskSource,
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
+use skep_resources::ReadResult as _;
 use skep_store::Tables;
 
 use crate::{
@@ -26,7 +27,8 @@ pub(crate) const UNTIL_CANARY_LABEL: &str = "skep.until-canary";
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
     let holders = holders(service, tasks);
     // A task that is unchanged since before the update is older, also if a clock was set back.
-    let record = (holders.len() > 1).then(|| skep_resources::canary::get(tables, service).ok()?);
+    let record = (holders.len() > 1)
+        .then(|| skep_resources::canary::get(tables, service).unreadable_as_absent());
     let began = record.flatten().map_or(0, |record| record.since_version);
     let age = |task: &&Arc<Task>| {
         let written = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;

@@ -11,13 +11,13 @@ use skep_objects::{
     service::{is_global, is_job},
     task::{is_alive, state},
 };
+use skep_placement::stays_on_node;
 use skep_proto::{
     ids::{NodeId, ServiceId},
     leaving::is_leaving,
     moves::{AtDeadline, Drain, MoveReason, TaskMove},
     swarmkit::{Node, Service, Task, TaskState, node_spec::Availability},
 };
-use skep_resources::volumes::stays_on_node;
 use skep_store::{By, Tables};
 
 use super::{

@@ -11,6 +11,7 @@ use skep_proto::{
     moves::MAX_UNAVAILABLE_LABEL,
     swarmkit::{Service, Task, TaskState, update_status::UpdateState},
 };
+use skep_resources::ReadResult as _;
 use skep_store::Tables;
 
 use super::slot::SlotMove;
@@ -171,7 +172,7 @@ fn update_wait(tables: &Tables, service: &Service) -> Option<MoveWait> {
     let stored =
         tables.get_text::<Service>(&service.id).filter(|stored| step_message(stored).is_some());
     if stored
-        .and_then(|stored| skep_resources::canary::get(tables, stored).ok()?)
+        .and_then(|stored| skep_resources::canary::get(tables, stored).unreadable_as_absent())
         .is_some_and(|canary| canary.is_holding)
     {
         return None;

@@ -7,12 +7,12 @@ use skep_objects::{
     service::is_job,
     task::{id, is_alive, state},
 };
+use skep_placement::stays_on_node;
 use skep_proto::{
     ids::NodeId,
     moves::{Drain, MOVE_CANCELLED_LABEL, MOVE_LABEL, MOVED_LABEL, MoveReason, TaskMove},
     swarmkit::{Task, TaskState},
 };
-use skep_resources::volumes::stays_on_node;
 use skep_store::Tables;
 
 use super::policy::{MovePolicy, ServiceMoves};

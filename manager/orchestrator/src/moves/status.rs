@@ -8,13 +8,13 @@ use skep_objects::{
     service::{is_global, is_job},
     task::{ended_by_itself, is_alive, state},
 };
+use skep_placement::stays_on_node;
 use skep_proto::{
     ids::ServiceId,
     moves::{Drain, MoveReason, TaskMove},
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState},
 };
-use skep_resources::volumes::stays_on_node;
 use skep_store::Tables;
 
 use super::{

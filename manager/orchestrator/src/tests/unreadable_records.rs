@@ -1,6 +1,7 @@
 //! The orchestrator does not treat a damaged or newer record as an absent one.
 
 use skep_objects::labels::{CANARY, STICKY};
+use skep_placement::sticky_slots;
 use skep_proto::{
     skep::{Canary, ProvenSpec, ServiceRevision, StickySlot},
     sticky::pinned_node,
@@ -53,7 +54,7 @@ async fn a_sticky_slot_keeps_its_record_until_a_damaged_one_is_released() {
         let db = world.add_service("db", spec).await;
         world.orchestrator().pass().await.unwrap();
         assert_eq!((world.wanted(db)[0].slot, pinned_node(&world.wanted(db)[0])), (4, None));
-        assert!(skep_resources::sticky::get(&world.store.view(), "db", 4).is_err());
+        assert!(sticky_slots::get(&world.store.view(), "db", 4).is_err());
 
         let node = "n2".parse().ok();
         let released = world.store.update(|tx| sticky::release(tx, "db", Some(4), node)).await;

@@ -13,7 +13,7 @@ use skep_proto::{
     ids::ServiceId,
     swarmkit::{Service, update_status::UpdateState},
 };
-use skep_resources::RecordError;
+use skep_resources::{ReadResult as _, RecordError};
 use skep_store::{Commit, Event, Kind, Lagged, Selector, Store, Tables, Tx, UpdateError, Watcher};
 use skep_work::Activity;
 use tokio::{
@@ -169,8 +169,7 @@ impl Supervisor {
                     .map(|verdict| Judged { service: service.clone(), verdict }),
             );
             let Some(gate) = CanaryUpdate::of(tables, service)
-                .ok()
-                .flatten()
+                .unreadable_as_absent()
                 .and_then(|canary| canary.policy.gate)
             else {
                 continue;

@@ -18,12 +18,12 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use skep_objects::task::{self, is_alive};
+use skep_placement::keeps_its_nodes;
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::TaskMove,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
-use skep_resources::volumes::keeps_its_nodes;
 use skep_store::{By, Tables};
 
 pub use self::plan::spread;

@@ -3,6 +3,7 @@
 use rand::{SeedableRng, rngs::StdRng};
 use skep_ca::Clock;
 use skep_objects::labels::STICKY;
+use skep_placement::sticky_slots;
 use skep_proto::{
     ids::TaskId,
     skep::StickySlot,
@@ -148,7 +149,7 @@ async fn a_sticky_task_with_an_unreadable_record_stays_pending_and_says_why() {
         skep_proto::sticky::pin(&mut pinned, "n1".parse().ok());
         store.update(|tx| tx.update(pinned)).await.unwrap();
         until(&store, is_assigned).await;
-        assert!(skep_resources::sticky::get(&store.view(), "db", 1).is_err());
+        assert!(sticky_slots::get(&store.view(), "db", 1).is_err());
         scheduler.abort();
     }
 }

@@ -12,6 +12,7 @@ use skep_proto::skep::{
     certificates_server::Certificates,
 };
 use skep_raft_group::RaftGroup;
+use skep_resources::ReadResult as _;
 use skep_store::Tx;
 use tonic::{Request, Response, Status};
 
@@ -57,7 +58,7 @@ impl Certificates for CertificatesService {
         let now = self.https.now();
         let probed = request.checks_ports.then(|| request.clone());
         let listed = self.queries.run(move |view| {
-            let account = skep_resources::https::account(&view).ok().flatten();
+            let account = skep_resources::https::account(&view).unreadable_as_absent();
             Ok(ListCertificatesResponse {
                 certificates: listing::list(&view, &request, now),
                 warnings,

@@ -13,6 +13,7 @@ use skep_objects::{
     service::{is_global, is_job},
 };
 use skep_orchestrator::{cancel, is_rebalanced, mark, rebalance};
+use skep_placement::keeps_its_nodes;
 use skep_proto::{
     ids::{ServiceId, TaskId},
     local_data::needs_local_data,
@@ -26,7 +27,6 @@ use skep_proto::{
     swarmkit::{Node, Service, Task, node_spec::Availability},
 };
 use skep_raft_group::RaftGroup;
-use skep_resources::volumes::keeps_its_nodes;
 use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 

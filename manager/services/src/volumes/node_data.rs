@@ -11,6 +11,7 @@ use skep_objects::{
     task::{is_alive, is_on_worker},
     volumes::other_data,
 };
+use skep_placement::sticky_slots;
 use skep_proto::{
     local_data::needs_local_data,
     skep::{ListNodeDataRequest, NodeData, StickySlot},
@@ -27,7 +28,7 @@ pub fn list(tables: &Tables, samples: &Samples, request: &ListNodeDataRequest) -
         machines(tables)
             .any(|node| !is_asked(node) && node_accepts_tasks(node) && can_attach(volume, node))
     };
-    let slots = Vec::from_iter(skep_resources::list::<StickySlot>(tables, &[]).flatten());
+    let slots = Vec::from_iter(sticky_slots::readable(tables));
     let mut found = Vec::new();
     for node in machines(tables).filter(|node| is_asked(node)) {
         let mut lost = anonymous::on_node(tables, samples, node);

@@ -12,6 +12,7 @@ use skep_access::spec::Checker;
 use skep_ca::Clock;
 use skep_control::{audit_summary, query::QueryPool};
 use skep_csi::members;
+use skep_placement::pins;
 use skep_proto::skep::{
     AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
     ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
@@ -122,7 +123,7 @@ impl LocalVolumes for VolumesService {
         let request = request.get_ref();
         self.write(|tx| {
             // A local volume may have the name of a cluster volume.
-            if skep_resources::volumes::is_pinned(tx, &request.name)
+            if pins::is_pinned(tx, &request.name)
                 || !request.node_id.is_empty()
                 || members::kept_volume(tx, &request.name).is_none()
             {

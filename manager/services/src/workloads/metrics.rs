@@ -7,14 +7,15 @@ use prometheus_client::{
     registry::Registry,
 };
 use skep_objects::{cron::is_scheduled, names};
-use skep_orchestrator::{canary::CanaryUpdate, sticky::is_waiting};
+use skep_orchestrator::canary::CanaryUpdate;
+use skep_placement::waits_for_node;
 use skep_proto::{
     canary::awaits_promotion,
     leaving::is_leaving,
     skep::ServiceRevision,
     swarmkit::{Resource, Service, Task},
 };
-use skep_resources::{job_schedule, name};
+use skep_resources::{ReadResult as _, job_schedule, name};
 use skep_store::{By, Object as _, Tables};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -51,13 +52,13 @@ pub fn register(registry: &mut Registry, tables: &Tables) {
         "1 if the last run that ended has failed or timed out",
     );
 
-    for task in tables.all::<Task>().filter(|task| is_waiting(task) || is_leaving(task)) {
+    for task in tables.all::<Task>().filter(|task| waits_for_node(task) || is_leaving(task)) {
         if let Some(service) = tables.get_text::<Service>(&task.service_id) {
             if is_leaving(task) { leaving(service) } else { waiting(service) }.inc();
         }
     }
     for service in tables.all::<Service>() {
-        if let Ok(Some(canary)) = CanaryUpdate::of(tables, service) {
+        if let Some(canary) = CanaryUpdate::of(tables, service).unreadable_as_absent() {
             step(service).set(i64::from(canary.record.step) + 1);
             awaits(service).set(awaits_promotion(service).into());
         }

@@ -15,14 +15,17 @@ use skep_objects::{
     volumes::of_task,
     warnings,
 };
-use skep_orchestrator::{canary::CanaryUpdate, sticky::is_waiting};
+use skep_orchestrator::canary::CanaryUpdate;
+use skep_placement::{
+    data_warnings::DataWarnings, pins, sticky_slots, waits_for_data, waits_for_node,
+};
 use skep_proto::{
     canary::step_message,
     skep::{JobRun, StickySlot, VolumePin},
     sticky::pinned_node,
     swarmkit::{Node, Service, ServiceSpec, Task},
 };
-use skep_resources::{backups::status_of, data_warnings::DataWarnings, job_schedule, volumes};
+use skep_resources::{ReadResult as _, backups::status_of, job_schedule};
 use skep_store::{By, Tables};
 
 /// Warnings about settings that are probably unintended.
@@ -100,7 +103,7 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     notes.extend(skep_volumes::listing::notes(tables, service));
     notes.extend(skep_csi::listing::notes(tables, service));
     if is_sticky(tables, service) {
-        let records = skep_resources::sticky::list(tables, names::service(service));
+        let records = sticky_slots::list(tables, names::service(service));
         let kept = records.iter().flatten().filter(|record| !record.node_id.is_empty());
         let slots: Vec<String> =
             kept.map(|record| format!("{} on {}", record.slot, node_name(record))).collect();
@@ -179,8 +182,8 @@ fn node_name(record: &StickySlot) -> &str {
 pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     // The old task still runs on that node, so the new spec is the obstacle.
     if skep_objects::successor::predecessor(task).is_some()
-        || !is_waiting(task)
-        || skep_scheduler::data::is_waiting(task)
+        || !waits_for_node(task)
+        || waits_for_data(task)
     {
         return None;
     }
@@ -188,12 +191,11 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
         (pinned_node(task)?, names::service(tables.get_text::<Service>(&task.service_id)?));
     let pins: Vec<_> = of_task(task)
         .iter()
-        .filter_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?)
+        .filter_map(|volume| pins::get(tables, &volume.name, node.as_str()).unreadable_as_absent())
         .collect();
     let pin = pins.first();
-    let slot = skep_resources::sticky::get(tables, name, task.slot)
-        .ok()?
-        .filter(|record| record.node_id == node.as_str());
+    let Ok(slot) = sticky_slots::get(tables, name, task.slot) else { return None };
+    let slot = slot.filter(|record| record.node_id == node.as_str());
     let is_up = tables.get::<Node>(&node).is_some_and(|node| !is_lost(node));
     let mut hints = Vec::new();
     if !is_up && tables.get::<Node>(&node).is_some() {

@@ -5,11 +5,11 @@ use skep_objects::{
     labels::{COMPOSE, DATA_GROUP, STICKY},
     task::is_alive,
 };
+use skep_placement::{copies, pins};
 use skep_proto::{
     skep::{DependencyCondition, DeploymentRequest, VolumeCopy},
     swarmkit::{Mount, Node, Task, mount},
 };
-use skep_resources::volumes::{add_pin, new_pin, record_copy};
 
 use super::{deployers::deployer, world::*};
 
@@ -32,7 +32,7 @@ fn member(name: &str, volume: &str) -> Wanted {
 async fn put_volume(world: &World, name: &str, index: usize) -> String {
     let node_id = world.store.view().all::<Node>().nth(index).unwrap().id.clone();
     let copy = VolumeCopy { name: name.into(), node_id: node_id.clone(), is_old: false };
-    world.store.update(|tx| record_copy(tx, &copy)).await.unwrap();
+    world.store.update(|tx| copies::record(tx, &copy)).await.unwrap();
     node_id
 }
 
@@ -91,9 +91,9 @@ async fn a_member_that_runs_apart_from_the_pins_is_told_to_restart() {
     let pin = {
         let view = world.store.view();
         let used = &view.all::<Task>().next().unwrap().node_id;
-        new_pin(&view, "shop_v1", &view.all::<Node>().find(|node| node.id != *used).unwrap().id)
+        pins::new(&view, "shop_v1", &view.all::<Node>().find(|node| node.id != *used).unwrap().id)
     };
-    world.store.update(|tx| add_pin(tx, &pin)).await.unwrap();
+    world.store.update(|tx| pins::add(tx, &pin)).await.unwrap();
     let both = || shop([member("shop_a", "shop_v1"), reader()]);
     let said = refusal(&world, both()).await;
     assert!(said.contains("'skep service update --force shop_b'"), "{said}");

@@ -1,17 +1,15 @@
 //! `skep volume accept`: the operator declares what a node has to be the data of a pinned volume.
 
-use skep_objects::{
+use skep_objects::task::id;
+use skep_placement::{
     pinned_data::{obstacle, raised},
-    task::id,
+    pins,
 };
 use skep_proto::{
     skep::{AcceptVolumeRequest, FoundData, VolumeChange, VolumePin, pinned_data::State},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
-use skep_resources::{
-    backups::status_of,
-    volumes::{self, hostname},
-};
+use skep_resources::{backups::status_of, volumes::hostname};
 use skep_store::{Tables, Tx};
 
 use super::set_data;
@@ -19,14 +17,14 @@ use crate::{
     Volumes,
     error::{Result, refuse},
     pins::check_idle,
-    users::{self, User, locate, service_names},
+    users::{self, User, requested_node, service_names},
 };
 
 impl Volumes {
     /// Lets tasks start on the volume as it is. No task is stopped, and no file changes.
     pub async fn accept(&self, request: &AcceptVolumeRequest) -> Result<VolumeChange> {
         let AcceptVolumeRequest { name, empty, dry_run, .. } = request;
-        let node_id = &locate(&self.store.view(), name, &request.node_id)?;
+        let node_id = &requested_node(&self.store.view(), name, &request.node_id)?;
         // The volume may have been removed since the node's last report.
         self.check_data(name, node_id).await?;
         let pin = idle_pin(&self.store.view(), name, node_id)?;
@@ -91,7 +89,7 @@ fn fail_waiting_backups(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
 
 fn idle_pin(tables: &Tables, name: &str, node_id: &str) -> Result<VolumePin> {
     check_idle(tables, name)?;
-    let Some(pin) = volumes::pin(tables, name, node_id)? else {
+    let Some(pin) = pins::get(tables, name, node_id)? else {
         let host = hostname(tables, node_id);
         return refuse(format!("volume {name} is not pinned on {host}; see 'skep volume pin'"));
     };

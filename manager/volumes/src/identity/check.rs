@@ -1,11 +1,12 @@
 //! Asks a node for the data of a pinned volume, and brings the pin and the mark into agreement.
 
 use prost::Message as _;
-use skep_objects::{
+use skep_objects::task::{id, is_alive, is_on_worker, state};
+use skep_placement::{
+    identity::{self, Step},
     pinned_data::{self, in_state, is_wrong, obstacle, raised, restores},
-    task::{id, is_alive, is_on_worker, state},
+    pins, update_waiting_tasks,
 };
-use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
     ids::TaskId,
     skep::{
@@ -14,11 +15,9 @@ use skep_proto::{
     },
     swarmkit::{Service, Task, TaskState},
 };
-use skep_resources::{save, volumes};
 use skep_store::{Tables, Tx};
 use tracing::{debug, warn};
 
-use super::rules::{self, Step};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
@@ -43,7 +42,7 @@ impl Volumes {
     /// Brings a pin up to date. An error is one of the store.
     pub async fn check_data(&self, name: &str, node_id: &str) -> Result<Checked> {
         for _ in 0..STEPS_MAX {
-            let Some(pin) = volumes::pin(&self.store.view(), name, node_id)? else {
+            let Some(pin) = pins::get(&self.store.view(), name, node_id)? else {
                 return Ok(Checked::Current);
             };
             // A move or an import changes the marks itself.
@@ -54,7 +53,7 @@ impl Volumes {
                 Ok(found) => found,
                 Err(error) => return self.without_answer(&pin, error).await,
             };
-            match rules::next(pin.data.as_ref(), &found) {
+            match identity::next(pin.data.as_ref(), &found) {
                 Step::Done => return Ok(Checked::Current),
                 Step::Store(data) => self.update_data(&pin, |_| data).await?,
                 Step::Accept(mut data) => {
@@ -100,7 +99,7 @@ impl Volumes {
         data: impl FnOnce(&mut Tx) -> PinnedData,
     ) -> Result<()> {
         let written = self.store.update(|tx| -> Result<Option<VolumePin>> {
-            if volumes::pin(tx, &pin.name, &pin.node_id)?.as_ref() != Some(pin) {
+            if pins::get(tx, &pin.name, &pin.node_id)?.as_ref() != Some(pin) {
                 return Ok(None);
             }
             let data = data(tx);
@@ -135,7 +134,7 @@ impl Volumes {
 /// Stores the data of a pin, updates the tasks that depend on it, and returns the new pin.
 pub fn set_data(tx: &mut Tx, old: &VolumePin, data: PinnedData) -> Result<VolumePin> {
     let new = VolumePin { data: Some(data), ..old.clone() };
-    save(tx, &new)?;
+    pins::update(tx, &new)?;
     if obstacle(old) != obstacle(&new) {
         if is_wrong(&new) {
             replace_unstarted_tasks(tx, &new)?;
@@ -161,7 +160,7 @@ pub fn replace_unstarted_tasks(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
 
 /// A copy of wrong data would look like the right data.
 pub fn refuse_if_wrong(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
-    let pin = volumes::pin(tables, name, node_id)?.filter(is_wrong);
+    let pin = pins::get(tables, name, node_id)?.filter(is_wrong);
     let obstacle = pin.as_ref().and_then(pinned_data::obstacle);
     obstacle.map_or(Ok(()), |obstacle| refuse(format!("volume {name} {obstacle}")))
 }

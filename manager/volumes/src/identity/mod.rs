@@ -4,16 +4,14 @@
 //! gets a generation only after a pin on that node has it. So the highest generation is the newest
 //! data, whatever a restored store says.
 //!
-//! `rules` compares a pin with what its node has, and `check` applies the result. That happens
-//! before each task (`admission`), and when a report differs from a pin (`review`). `restored`
-//! prepares the pins of a backup, and `accept` is the operator's way out.
+//! [`skep_placement::identity`] compares a pin with what its node has, and `check` applies the
+//! result. That happens before each task (`questions`), and when a report differs from a pin
+//! (`review`). `restored` prepares the pins of a backup, and `accept` is the operator's way out.
 
 mod accept;
-mod admission;
 mod check;
 mod restored;
 mod review;
-mod rules;
 
 use std::time::Duration;
 
@@ -22,13 +20,8 @@ use skep_work::Policy;
 pub use self::{
     check::{Checked, refuse_if_wrong, set_data},
     restored::prepare,
+    review::run,
 };
-use crate::Volumes;
 
 /// Short, because tasks may be waiting.
-const BACKOFF: Policy = Policy::doubling(Duration::from_millis(200), Duration::from_secs(2));
-
-/// Never returns; safe to drop.
-pub async fn run(volumes: &Volumes) {
-    tokio::join!(admission::run(volumes), review::run(volumes));
-}
+pub const BACKOFF: Policy = Policy::doubling(Duration::from_millis(200), Duration::from_secs(2));

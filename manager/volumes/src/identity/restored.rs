@@ -1,16 +1,16 @@
 //! Prepares the pins of a swarm that was restored from a backup. The data may have moved since, so
 //! the nodes must confirm them. Until this has run, the scheduler holds the tasks of all pins.
 
-use skep_objects::{
-    cluster,
+use skep_objects::cluster;
+use skep_placement::{
     pinned_data::{RESTORED_LABEL, in_state, is_just_restored},
+    pins, update_waiting_tasks,
 };
-use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
     skep::{PinnedData, VolumeOperation, VolumePin, pinned_data::State},
     swarmkit::Cluster,
 };
-use skep_resources::{list, save, volumes};
+use skep_resources::{save, volumes};
 use skep_store::{Store, Tx};
 use skep_work::{Activity, Failure, Next, Worker, Workers};
 
@@ -41,7 +41,7 @@ impl Worker for Preparation {
 }
 
 async fn prepare_all(store: &Store) -> Result<()> {
-    let pins: Vec<VolumePin> = list(&store.view(), &[]).flatten().collect();
+    let pins: Vec<VolumePin> = pins::readable(&store.view()).collect();
     for written in store.batch(&pins, prepare_pin).await {
         written?;
     }
@@ -52,11 +52,11 @@ async fn prepare_all(store: &Store) -> Result<()> {
 }
 
 fn prepare_pin(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
-    let Some(pin) = volumes::pin(tx, &pin.name, &pin.node_id)? else { return Ok(()) };
+    let Some(pin) = pins::get(tx, &pin.name, &pin.node_id)? else { return Ok(()) };
     let has_skepd = has_skepd(tx, &pin.node_id);
     let data = Some(restored(&pin.data.clone().unwrap_or_default(), has_skepd));
     replace_unstarted_tasks(tx, &pin)?;
-    Ok(save(tx, &VolumePin { data, ..pin })?)
+    Ok(pins::update(tx, &VolumePin { data, ..pin })?)
 }
 
 /// What the operator had accepted then says nothing about the data that the node has now.

@@ -5,17 +5,20 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
     node::{machines, runs_tasks},
-    pinned_data::{self, in_state, is_unconfirmed, is_wrong, may_be_new},
     service::is_global,
     task::{is_alive, is_on_worker, state},
     volumes::has_driver_options,
 };
-use skep_orchestrator::pins::{relocate, update_waiting_tasks};
+use skep_placement::{
+    copies,
+    pinned_data::{self, in_state, is_unconfirmed, is_wrong, may_be_new},
+    pins, update_waiting_tasks,
+};
 use skep_proto::{
-    skep::{DataMark, PinnedData, ReportedVolume, VolumeCopy, VolumePin, pinned_data::State},
+    skep::{DataMark, PinnedData, ReportedVolume, VolumePin, pinned_data::State},
     swarmkit::{Node, Service, Task, TaskState},
 };
-use skep_resources::{changed, get, list, select, volumes};
+use skep_resources::{ReadResult as _, changed, select, volumes};
 use skep_store::{Selector, Tables, Tx};
 use skep_usage::Samples;
 use skep_work::{Activity, Failure, Next, Worker, Workers};
@@ -69,7 +72,7 @@ pub async fn run(volumes: &Volumes) {
 /// The pins that may be out of date, and the old copies without such a mark.
 fn due(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
     let mut due = BTreeSet::new();
-    for pin in list::<VolumePin>(tables, &[]).flatten() {
+    for pin in pins::readable(tables) {
         let is_due = match (&pin.data, reported(tables, samples, &pin.name, &pin.node_id)) {
             _ if is_unconfirmed(&pin) => true,
             (_, None | Some(None)) if may_be_new(&pin) => has_run(tables, &pin),
@@ -84,7 +87,7 @@ fn due(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
             due.insert([pin.name, pin.node_id]);
         }
     }
-    for VolumeCopy { name, node_id, .. } in list(tables, &[]).flatten() {
+    for [name, node_id] in copies::keys(tables) {
         if old_mark(tables, samples, &name, &node_id).is_some() {
             due.insert([name, node_id]);
         }
@@ -110,12 +113,12 @@ fn old_mark(
     name: &str,
     node_id: &str,
 ) -> Option<(Option<DataMark>, DataMark)> {
-    if !volumes::is_pinned(tables, name) || volumes::is_pinned_on(tables, name, node_id) {
+    if !pins::is_pinned(tables, name) || pins::is_pinned_on(tables, name, node_id) {
         return None;
     }
     let volume = reported(tables, samples, name, node_id)?.filter(|volume| volume.can_have_mark)?;
-    let pins = volumes::pins(tables, name).ok()?.into_iter().filter_map(|pin| pin.data);
-    let mut newest = pins.filter(|data| data.state() == State::Matching);
+    let pins = pins::of_volume(tables, name).unreadable_as_absent().into_iter();
+    let mut newest = pins.filter_map(|pin| pin.data).filter(|data| data.state() == State::Matching);
     let old = match &volume.mark {
         Some(mark) if mark.is_old => return None,
         Some(mark) => {
@@ -123,10 +126,10 @@ fn old_mark(
             DataMark { is_old: true, ..mark.clone() }
         }
         // A move without marks has left it behind.
-        None => {
-            get::<VolumeCopy>(tables, &[name, node_id]).ok()?.filter(|copy| copy.is_old)?;
+        None if copies::is_old(tables, name, node_id) == Ok(true) => {
             DataMark { id: newest.next()?.id, generation: 0, is_old: true }
         }
+        None => return None,
     };
     Some((volume.mark.clone(), old))
 }
@@ -195,7 +198,7 @@ impl Review {
 
     /// A pin that cannot be read keeps its tasks waiting anyway.
     fn pin(&self) -> Option<VolumePin> {
-        volumes::pin(&self.volumes.store.view(), &self.key[0], &self.key[1]).ok()?
+        pins::get(&self.volumes.store.view(), &self.key[0], &self.key[1]).unreadable_as_absent()
     }
 
     fn all_nodes_report(&self) -> bool {
@@ -209,8 +212,7 @@ impl Review {
     fn newest_copy(&self, pin: &VolumePin) -> Option<(String, DataMark)> {
         let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
         let data = pin.data.as_ref()?;
-        let others =
-            machines(&view).filter(|node| !volumes::is_pinned_on(&view, &pin.name, &node.id));
+        let others = machines(&view).filter(|node| !pins::is_pinned_on(&view, &pin.name, &node.id));
         let marks = others.filter_map(|node| {
             Some((node.id.clone(), reported(&view, &samples, &pin.name, &node.id)??.mark.clone()?))
         });
@@ -241,20 +243,18 @@ impl Review {
                 let service = tx.get_text::<Service>(&task.service_id);
                 is_alive(task) && is_on_worker(task) && !service.is_some_and(|one| is_global(one))
             };
-            if volumes::pin(tx, &pin.name, &pin.node_id)?.as_ref() != Some(pin)
-                || volumes::is_pinned_on(tx, &pin.name, &node_id)
+            if pins::get(tx, &pin.name, &pin.node_id)?.as_ref() != Some(pin)
+                || pins::is_pinned_on(tx, &pin.name, &node_id)
                 || volumes::active_operation(tx, &pin.name).is_some()
                 || tasks_on(tx, names, &pin.node_id).any(runs)
             {
                 return Ok(false);
             }
-            relocate(tx, pin, node_id.parse().ok())?;
-            let Some(moved) = volumes::pin(tx, &pin.name, &node_id)? else { return Ok(false) };
+            pins::relocate(tx, pin, node_id.parse().ok())?;
+            let Some(moved) = pins::get(tx, &pin.name, &node_id)? else { return Ok(false) };
             let DataMark { id, generation, .. } = mark;
             set_data(tx, &moved, PinnedData { id, generation, state: State::Restored.into() })?;
-            let copy =
-                VolumeCopy { name: pin.name.clone(), node_id: node_id.clone(), is_old: false };
-            volumes::record_copy(tx, &copy)?;
+            copies::record(tx, &pin.name, &node_id)?;
             update_waiting_tasks(tx, names)?;
             Ok(true)
         };

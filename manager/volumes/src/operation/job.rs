@@ -10,7 +10,10 @@ use skep_objects::{
     task::{id, is_alive, is_on_worker},
     volumes::of_task,
 };
-use skep_orchestrator::pins::update_waiting_tasks;
+use skep_placement::{
+    DataWait, Question, Subject, check_locks, existing::nodes_in_use, locate, pins,
+    update_waiting_tasks, waits_for_data,
+};
 use skep_proto::{
     ids::{NodeId, TaskId},
     skep::{
@@ -20,11 +23,7 @@ use skep_proto::{
     sticky::required_node,
     swarmkit::{Service, Task, TaskState, TaskStatus},
 };
-use skep_resources::volumes::{active_operation, is_pinned_on};
-use skep_scheduler::{
-    data::{self, DataWait},
-    data_check,
-};
+use skep_resources::volumes::active_operation;
 use skep_store::{Store, Tables, Tx};
 use skep_work::{Failure, Next, Worker};
 use tokio::time::{sleep, timeout};
@@ -34,7 +33,7 @@ use super::{
     runner::{IDLE_INTERVAL, Runner},
     transitions,
 };
-use crate::{error::Result, plan, users::nodes_in_use};
+use crate::{error::Result, plan};
 
 /// How long a job that has used up its time may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,8 +45,8 @@ pub fn waiting_tasks(tables: &Tables) -> BTreeSet<TaskId> {
     };
     let jobs = tables.all::<Service>().filter(|service| has_label(service));
     let tasks = jobs.flat_map(|job| tasks_of(tables, job));
-    let waiting = tasks.filter(|task| is_alive(task) && data::is_waiting(task));
-    waiting.filter(|task| data_check::requested(task).is_none()).filter_map(id).collect()
+    let waiting = tasks.filter(|task| is_alive(task) && waits_for_data(task));
+    waiting.filter(|task| Question::Volumes.open(task).is_none()).filter_map(id).collect()
 }
 
 /// Creates the operation that a job's task waits for. Also has the scheduler look again at a task
@@ -71,14 +70,14 @@ impl Worker for WaitingTask {
 }
 
 fn create_operation(tx: &mut Tx, id: TaskId) -> Result<()> {
-    let Some(task) = tx.get::<Task>(&id).filter(|task| is_alive(task) && data::is_waiting(task))
+    let Some(task) = tx.get::<Task>(&id).filter(|task| is_alive(task) && waits_for_data(task))
     else {
         return Ok(());
     };
     let Some(job) = tx.get_text::<Service>(&task.service_id) else { return Ok(()) };
-    let Ok(Some(node)) = data::node_for(tx, job, task) else { return Ok(()) };
+    let Ok(Some(node)) = locate(tx, Subject::Task(job, task)) else { return Ok(()) };
     let names: Vec<String> = of_task(task).into_iter().map(|volume| volume.name).collect();
-    match data::check_locks(tx, job, task, node) {
+    match check_locks(tx, job, task, node) {
         Ok(()) => Ok(update_waiting_tasks(tx, &names)?),
         Err(DataWait::InUse(node))
             if names.iter().all(|name| active_operation(tx, name).is_none()) =>
@@ -99,7 +98,7 @@ fn create_operation(tx: &mut Tx, id: TaskId) -> Result<()> {
 fn shared(tables: &Tables, mut names: Vec<String>, node: NodeId) -> Vec<String> {
     let first = Vec::from_iter(names.first().cloned());
     names.retain(|name| {
-        is_pinned_on(tables, name, node.as_str())
+        pins::is_pinned_on(tables, name, node.as_str())
             || nodes_in_use(tables, name).contains(node.as_str())
     });
     if names.is_empty() { first } else { names }

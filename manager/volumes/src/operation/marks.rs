@@ -1,14 +1,14 @@
 //! What operations do with the identity of their data.
 
-use skep_objects::{
+use skep_objects::task::{created_at, state};
+use skep_placement::{
     pinned_data::{is_unconfirmed, is_wrong, mark, raised, restores},
-    task::{created_at, state},
+    pins,
 };
 use skep_proto::{
     skep::{DataMark, VolumeOperation, VolumePin, pinned_data::State},
     swarmkit::{Service, Task, TaskState},
 };
-use skep_resources::volumes::pin;
 use skep_store::{Tables, Tx};
 
 use super::{runner::Runner, tasks_on};
@@ -95,13 +95,13 @@ impl Runner {
     }
 
     fn source_pin(&self, name: &str) -> Result<Option<VolumePin>> {
-        Ok(pin(&self.volumes.store.view(), name, &self.operation.node_id)?)
+        Ok(pins::get(&self.volumes.store.view(), name, &self.operation.node_id)?)
     }
 }
 
 /// Gives a pin the next generation.
 pub fn raise(tx: &mut Tx, name: &str, node_id: &str, state: State) -> Result<()> {
-    let Some(pin) = pin(tx, name, node_id)? else { return Ok(()) };
+    let Some(pin) = pins::get(tx, name, node_id)? else { return Ok(()) };
     // Data without an ID has no mark that the node could be asked for.
     let has_id = pin.data.as_ref().is_some_and(|data| !data.id.is_empty());
     let state = if has_id { state } else { State::Accepted };

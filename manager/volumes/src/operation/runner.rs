@@ -9,6 +9,7 @@ use skep_objects::{
     task::{is_alive, is_of_job, is_on_lost_node, is_on_worker},
     volumes::service_name,
 };
+use skep_placement::pins;
 use skep_proto::{
     skep::{
         VolumeOperation,
@@ -16,7 +17,7 @@ use skep_proto::{
     },
     swarmkit::{Service, update_status::UpdateState},
 };
-use skep_resources::{Typed as _, get, save};
+use skep_resources::{Typed as _, get, get_readable, save};
 use skep_store::{Store, Tables, Tx};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
@@ -245,8 +246,8 @@ impl Deadline {
 }
 
 async fn cancelled(store: Store, key: Vec<String>) {
-    while !get::<VolumeOperation>(&store.view(), &key)
-        .is_ok_and(|found| found.is_some_and(|one| one.is_cancelled))
+    while !get_readable::<VolumeOperation>(&store.view(), &key)
+        .is_some_and(|operation| operation.is_cancelled)
     {
         sleep(IDLE_INTERVAL).await;
     }
@@ -273,8 +274,7 @@ fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<String> {
 
 /// What has become of the data, for the message of a failure.
 fn whereabouts(tables: &Tables, operation: &VolumeOperation) -> String {
-    let is_on_source =
-        |name: &String| skep_resources::volumes::is_pinned_on(tables, name, &operation.node_id);
+    let is_on_source = |name: &String| pins::is_pinned_on(tables, name, &operation.node_id);
     match (operation.kind(), operation.phase()) {
         (Kind::Move, _) if operation.volumes.iter().all(is_on_source) => {
             format!("; the data and its tasks stay on {}", operation.hostname)

@@ -6,17 +6,17 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::{
     containers::{is_running, service, tasks_of},
     names,
-    pinned_data::is_wrong,
     task::{ended_by_itself, id, is_of_job, is_wanted, state},
     volumes::{mounts_any, must_stop},
 };
+use skep_placement::{pinned_data::is_wrong, pins};
 use skep_proto::{
     ids::TaskId,
     skep::{VolumeOperation, volume_operation::Kind},
     sticky::required_node,
     swarmkit::{Task, TaskState},
 };
-use skep_resources::volumes::{is_pinned_on, pin};
+use skep_resources::ReadResult as _;
 use skep_store::{Tables, Tx};
 use tokio::time::{Instant, sleep};
 
@@ -116,14 +116,18 @@ fn could_not_start(task: &Task) -> bool {
 /// The obstacle with the shortest timeout.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     let host = &operation.to_hostname;
-    if !operation.volumes.iter().all(|name| is_pinned_on(tables, name, &operation.to_node_id)) {
+    if !operation.volumes.iter().all(|name| pins::is_pinned_on(tables, name, &operation.to_node_id))
+    {
         return Some(Obstacle {
             text: format!("its tasks did not start on {host}"),
             timeout: Duration::ZERO,
         });
     }
     let lacks_data = |name: &String| {
-        pin(tables, name, &operation.node_id).is_ok_and(|pin| pin.as_ref().is_some_and(is_wrong))
+        pins::get(tables, name, &operation.node_id)
+            .unreadable_as_absent()
+            .as_ref()
+            .is_some_and(is_wrong)
     };
     // After a failed restore, the tasks wait as before, and the next attempt must not.
     if operation.kind() == Kind::Job && operation.volumes.iter().any(lacks_data) {

@@ -4,20 +4,17 @@ use skep_objects::{
     task::{id, is_alive, is_of_job, is_on_worker},
     volumes::{STOP_LABEL, mounts_any, service_name},
 };
-use skep_orchestrator::pins::{relocate, update_waiting_tasks};
+use skep_placement::{copies, pins, update_waiting_tasks};
 use skep_proto::{
     ids::TaskId,
     skep::{
-        VolumeCopy, VolumeLock, VolumeOperation, VolumePin,
+        VolumeLock, VolumeOperation, VolumePin,
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
     swarmkit::{Node, Task},
 };
-use skep_resources::{
-    save,
-    volumes::{pin, record_copy},
-};
+use skep_resources::ReadResult as _;
 use skep_scheduler::placement::is_active;
 use skep_store::Tx;
 
@@ -81,8 +78,10 @@ pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
 /// Lets the tasks start, and goes to this phase.
 pub fn unlock(tx: &mut Tx, operation: &mut VolumeOperation, phase: Phase) -> Result<()> {
     for name in &operation.volumes {
-        if let Ok(Some(pin @ VolumePin { lock: Some(_), .. })) = pin(tx, name, &operation.node_id) {
-            save(tx, &VolumePin { lock: None, ..pin })?;
+        // An unreadable pin must not keep the other volumes locked.
+        let pin = pins::get(tx, name, &operation.node_id).unreadable_as_absent();
+        if let Some(pin) = pin.filter(|pin| pin.lock.is_some()) {
+            pins::update(tx, &VolumePin { lock: None, ..pin })?;
         }
     }
     enter(operation, phase);
@@ -93,7 +92,7 @@ pub fn lock(tx: &mut Tx, operation: &VolumeOperation, job_id: &str) -> Result<()
     for name in &operation.volumes {
         let lock = Some(VolumeLock { purpose: operation.purpose(), job_id: job_id.to_owned() });
         let pin = VolumePin { lock, ..own_pin(tx, name, &operation.node_id)? };
-        save(tx, &pin)?;
+        pins::update(tx, &pin)?;
     }
     Ok(())
 }
@@ -107,14 +106,10 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
     replace_tasks(tx, &ids, &operation.purpose())?;
     for name in &operation.volumes {
         let pin = own_pin(tx, name, from)?;
-        relocate(tx, &pin, to.parse().ok())?;
+        pins::relocate(tx, &pin, to.parse().ok())?;
         marks::raise(tx, name, to, State::Raised)?;
-        for (node_id, is_old) in [(from, true), (to, false)] {
-            record_copy(
-                tx,
-                &VolumeCopy { name: name.clone(), node_id: node_id.to_owned(), is_old },
-            )?;
-        }
+        copies::record_old(tx, name, from)?;
+        copies::record(tx, name, to)?;
     }
     Ok(update_waiting_tasks(tx, &operation.volumes)?)
 }
@@ -138,5 +133,6 @@ pub fn enter(operation: &mut VolumeOperation, phase: Phase) {
 }
 
 fn own_pin(tx: &Tx, name: &str, node_id: &str) -> Result<VolumePin> {
-    pin(tx, name, node_id)?.map_or_else(|| refuse(format!("the pin of volume {name} is gone")), Ok)
+    pins::get(tx, name, node_id)?
+        .map_or_else(|| refuse(format!("the pin of volume {name} is gone")), Ok)
 }

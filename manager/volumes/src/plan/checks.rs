@@ -10,15 +10,13 @@ use skep_objects::{
     update_phase::UpdatePhase,
     volumes::other_data,
 };
+use skep_placement::{copies, existing::nodes_in_use, pins};
 use skep_proto::{
     local_data::needs_local_data,
     skep::{VolumeOperation, volume_operation::Kind},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
-use skep_resources::{
-    blocked,
-    volumes::{holders, is_pinned, is_pinned_on},
-};
+use skep_resources::blocked;
 use skep_scheduler::{
     GroupKey, GroupSpec, SchedulerState, explain_placement,
     placement::{is_active, is_ready},
@@ -28,7 +26,7 @@ use skep_store::Tables;
 use crate::{
     Volumes, anonymous,
     error::{Result, VolumeError, refuse},
-    users::{self, User, nodes_in_use},
+    users::{self, User},
 };
 
 impl Volumes {
@@ -55,18 +53,18 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
     let VolumeOperation { node_id, hostname, to_node_id, to_hostname, .. } = operation;
     for name in &operation.volumes {
         let in_use = nodes_in_use(tables, name);
-        if is_pinned(tables, name) && !is_pinned_on(tables, name, node_id) {
+        if pins::is_pinned(tables, name) && !pins::is_pinned_on(tables, name, node_id) {
             return refuse(format!(
                 "volume {name} is not pinned on {hostname}, but on another node; 'skep volume ls {name}' shows which"
             ));
         }
-        if !is_pinned(tables, name) && !in_use.is_empty() && !in_use.contains(node_id) {
+        if !pins::is_pinned(tables, name) && !in_use.is_empty() && !in_use.contains(node_id) {
             return refuse(format!(
                 "volume {name} is not in use on {hostname}, but on another node; 'skep volume ls {name}' shows which"
             ));
         }
         if operation.changes_node()
-            && (is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
+            && (pins::is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
         {
             return refuse(format!(
                 "volume {name} is already pinned or in use on {to_hostname}; if that data is not needed, see 'skep volume unpin'"
@@ -149,12 +147,12 @@ fn can_follow(user: &User, operation: &VolumeOperation) -> Result<()> {
 
 /// Whether a user needs the data that this volume has on a node.
 pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
-    is_pinned_on(tables, name, node_id)
+    pins::is_pinned_on(tables, name, node_id)
         || !is_job(&user.service)
             && !is_global(&user.service)
             && needs_local_data(&user.service)
-            && !is_pinned(tables, name)
-            && (user.is_active() || holders(tables, name).any(|node| node.id == node_id))
+            && !pins::is_pinned(tables, name)
+            && (user.is_active() || copies::holders(tables, name).any(|node| node.id == node_id))
 }
 
 /// These volumes, and all others of the node that their users and their data groups need, in

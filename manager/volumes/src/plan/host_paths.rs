@@ -1,6 +1,7 @@
 //! Asks whether the target of a move has the host paths that the moving tasks read.
 
 use skep_objects::{host_paths, quote::bare};
+use skep_placement::paths::rules::Answer;
 use skep_proto::{
     skep::{VolumeOperation, found_paths::State},
     swarmkit::Node,
@@ -10,7 +11,7 @@ use skep_scheduler::candidates::Candidate;
 use crate::{
     Volumes,
     error::{Result, refuse},
-    host_paths::{rules::Answer, survey::Survey},
+    questions::survey::Survey,
     users,
 };
 

@@ -7,14 +7,14 @@ mod moves;
 mod room;
 
 use skep_diagnosis::finding::shortened;
-use skep_orchestrator::pins::update_waiting_tasks;
+use skep_placement::{existing::nodes_in_use, pins, update_waiting_tasks};
 use skep_proto::skep::{
     ImportVolumeRequest, SnapshotVolumeRequest, VolumeOperation, VolumeOperations,
     volume_operation::Kind,
 };
 use skep_resources::{
     Typed as _, delete, numbers, save,
-    volumes::{hostname, is_pinned, operations},
+    volumes::{hostname, operations},
 };
 use skep_store::{Tables, Tx};
 
@@ -24,7 +24,7 @@ use crate::{
     error::{Result, VolumeError, refuse},
     identity::refuse_if_wrong,
     pins::{add_own_pin, check_idle},
-    users::{self, locate, nodes_in_use, service_names},
+    users::{self, requested_node, service_names},
 };
 
 /// Operations that are kept after their end. One request creates no more than these.
@@ -61,7 +61,7 @@ impl Volumes {
 
     fn on_one_volume(&self, kind: Kind, name: &str, node_id: &str) -> Result<VolumeOperation> {
         let view = self.store.view();
-        Ok(new(&view, kind, vec![name.to_owned()], &locate(&view, name, node_id)?))
+        Ok(new(&view, kind, vec![name.to_owned()], &requested_node(&view, name, node_id)?))
     }
 
     /// Checks a new operation against the store and its nodes, and sets its size.
@@ -130,7 +130,7 @@ pub fn create(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
         if operations(tx).iter().any(is_in_the_way) {
             check_idle(tx, name)?;
         }
-        if !is_pinned(tx, name) {
+        if !pins::is_pinned(tx, name) {
             for node_id in nodes_in_use(tx, name).iter().chain([&operation.node_id]) {
                 add_own_pin(tx, name, node_id)?;
             }

@@ -3,13 +3,12 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use skep_objects::{names, node::machines};
+use skep_placement::pins;
 use skep_proto::{
-    skep::{
-        MoveVolumesRequest, VolumeOperation, VolumeOperations, VolumePin, volume_operation::Kind,
-    },
+    skep::{MoveVolumesRequest, VolumeOperation, VolumeOperations, volume_operation::Kind},
     swarmkit::Node,
 };
-use skep_resources::{list, volumes::hostname};
+use skep_resources::volumes::hostname;
 use skep_scheduler::placement::node_accepts_tasks;
 use skep_store::Tables;
 
@@ -21,7 +20,7 @@ use crate::{
     Volumes,
     error::{Result, refuse},
     nodes::check_reachable,
-    users::{self, locate},
+    users::{self, requested_node},
 };
 
 /// The nodes that are tried as the target of one move.
@@ -122,7 +121,7 @@ fn groups(tables: &Tables, request: &MoveVolumesRequest) -> Result<Vec<VolumeOpe
     }
     let given = from_node_ids.first().map_or("", String::as_str);
     let mut nodes: BTreeSet<String> =
-        names.iter().map(|name| locate(tables, name, given)).collect::<Result<_>>()?;
+        names.iter().map(|name| requested_node(tables, name, given)).collect::<Result<_>>()?;
     let Some(node_id) = nodes.pop_first().filter(|_| nodes.is_empty()) else {
         return refuse("these volumes are on different nodes; move them one by one");
     };
@@ -139,7 +138,7 @@ fn groups(tables: &Tables, request: &MoveVolumesRequest) -> Result<Vec<VolumeOpe
 /// The volumes that are pinned on a node, or that its tasks need.
 fn of_node(tables: &Tables, node_id: &str) -> Result<Vec<VolumeOperation>> {
     let mut names = BTreeSet::new();
-    for pin in list::<VolumePin>(tables, &[]) {
+    for pin in pins::all(tables) {
         names.extend(Some(pin?).filter(|pin| pin.node_id == node_id).map(|pin| pin.name));
     }
     for user in users::all(tables).iter().filter(|user| user.is_active() && user.may_be_on(node_id))

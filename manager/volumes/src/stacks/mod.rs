@@ -9,12 +9,9 @@ mod seed;
 use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, stream};
-use skep_objects::{pinned_data::may_be_new, task::is_on_worker};
-use skep_proto::{
-    skep::{VolumeCopy, VolumePin},
-    swarmkit::Node,
-};
-use skep_resources::{list, volumes};
+use skep_objects::task::is_on_worker;
+use skep_placement::{existing, pinned_data::may_be_new, pins};
+use skep_proto::swarmkit::Node;
 use skep_store::Tables;
 
 use crate::{Volumes, operation::tasks_on};
@@ -25,7 +22,7 @@ const QUESTIONS_MAX: usize = 32;
 impl Volumes {
     /// The names of the volumes that have or had data.
     pub async fn with_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
-        let keys = copies(&self.store.view(), owns);
+        let keys = keys(&self.store.view(), owns);
         let asked = Vec::from_iter(keys.into_iter().map(|key| self.name_if_used(key)));
         let names: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
         Vec::from_iter(BTreeSet::from_iter(names.into_iter().flatten()))
@@ -34,7 +31,7 @@ impl Volumes {
     /// In doubt a volume has data. An empty one that no task has had is what a seed may leave.
     async fn name_if_used(&self, [name, node_id]: [String; 2]) -> Option<String> {
         let view = self.store.view();
-        let pin = volumes::pin(&view, &name, &node_id);
+        let pin = pins::get(&view, &name, &node_id);
         if matches!(pin, Ok(None)) && view.get_text::<Node>(&node_id).is_none() {
             return None;
         }
@@ -52,8 +49,6 @@ impl Volumes {
 }
 
 /// The name and the node of each copy and each pin with such a name.
-fn copies(tables: &Tables, is_meant: impl Fn(&Tables, &str) -> bool) -> BTreeSet<[String; 2]> {
-    let copies = list::<VolumeCopy>(tables, &[]).flatten().map(|copy| [copy.name, copy.node_id]);
-    let pins = list::<VolumePin>(tables, &[]).flatten().map(|pin| [pin.name, pin.node_id]);
-    copies.chain(pins).filter(|[name, _]| is_meant(tables, name)).collect()
+fn keys(tables: &Tables, is_meant: impl Fn(&Tables, &str) -> bool) -> BTreeSet<[String; 2]> {
+    existing::keys(tables).into_iter().filter(|[name, _]| is_meant(tables, name)).collect()
 }

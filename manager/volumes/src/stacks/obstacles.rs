@@ -5,13 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use skep_objects::{names::hostname, node::machines, task::is_on_worker};
+use skep_placement::copies;
 use skep_proto::{
-    skep::{
-        Leftovers, ListStackObstaclesRequest, VolumeCommand, VolumeCopy, volume_command::Action,
-    },
+    skep::{Leftovers, ListStackObstaclesRequest, VolumeCommand, volume_command::Action},
     swarmkit::Node,
 };
-use skep_resources::volumes::holders;
 
 use super::QUESTIONS_MAX;
 use crate::{
@@ -45,11 +43,7 @@ impl Volumes {
         for (node, found) in answers.into_iter().flatten() {
             let host = hostname(&node);
             for name in volume_names.iter().filter(|name| found.volume_names.contains(name)) {
-                copies.push(VolumeCopy {
-                    name: name.clone(),
-                    node_id: node.id.clone(),
-                    is_old: false,
-                });
+                copies.push([name.clone(), node.id.clone()]);
                 // Beside running tasks, such a container is the operator's, such as a backup.
                 let has_tasks =
                     tasks_on(&view, std::slice::from_ref(name), &node.id).any(is_on_worker);
@@ -72,7 +66,7 @@ impl Volumes {
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {
         let (view, samples) = (self.store.view(), self.reports.samples());
-        let with_volume = volume_names.iter().flat_map(|name| holders(&view, name));
+        let with_volume = volume_names.iter().flat_map(|name| copies::holders(&view, name));
         let mut seen = BTreeSet::new();
         with_volume
             .chain(machines(&view))

@@ -7,18 +7,16 @@ use skep_objects::{
     node::is_ours,
     task::{is_on_lost_node, is_on_worker},
 };
+use skep_placement::{existing, sticky_slots};
 use skep_proto::{
-    skep::{
-        RemoveStackVolumesRequest, RemoveStackVolumesResponse, StickySlot, UnusedVolume,
-        VolumeCopy, VolumePin,
-    },
+    skep::{RemoveStackVolumesRequest, RemoveStackVolumesResponse, UnusedVolume},
     swarmkit::{Node, Task},
 };
-use skep_resources::{delete, list, volumes::hostname};
+use skep_resources::volumes::hostname;
 use skep_store::{Tables, Tx};
 use tokio::time::{sleep, timeout};
 
-use super::copies;
+use super::keys;
 use crate::{
     Volumes,
     error::{Result, VolumeError},
@@ -60,7 +58,7 @@ impl Volumes {
                 && request.external_names.iter().all(|one| one != name)
         };
         let mut response = RemoveStackVolumesResponse::default();
-        let keys = copies(&self.store.view(), is_meant);
+        let keys = keys(&self.store.view(), is_meant);
         for [name, node_id] in keys {
             let has_own_name = owns(&self.store.view(), &name);
             let hostname = hostname(&self.store.view(), &node_id).to_owned();
@@ -130,8 +128,7 @@ impl Volumes {
         }
         let remove_records = |tx: &mut Tx| {
             check(tx)?;
-            delete::<VolumePin>(tx, &[name, node_id])?;
-            Ok::<_, VolumeError>(delete::<VolumeCopy>(tx, &[name, node_id])?)
+            Ok::<_, VolumeError>(existing::forget(tx, name, node_id)?)
         };
         self.store.update(remove_records).await?;
         Ok(removed)
@@ -150,10 +147,11 @@ fn has_stopping_tasks(tables: &Tables, stack: &str) -> bool {
 
 /// The sticky services of the stack. Those with host paths must find them again.
 fn services_without_data(tables: &Tables, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
-    let slots = list::<StickySlot>(tables, &[]).flatten();
-    let slots = Vec::from_iter(slots.filter(|slot| owns(tables, &slot.service_name)));
-    let with_paths = slots.iter().filter(|slot| !slot.host_paths.is_empty());
-    let with_paths = BTreeSet::from_iter(with_paths.map(|slot| &slot.service_name));
-    let names = slots.iter().map(|slot| &slot.service_name);
-    names.filter(|name| !with_paths.contains(name)).cloned().collect()
+    let slots = sticky_slots::readable(tables).filter(|slot| owns(tables, &slot.service_name));
+    let mut names = BTreeSet::from_iter(slots.map(|slot| slot.service_name));
+    names.retain(|name| match sticky_slots::list(tables, name) {
+        Ok(slots) => slots.iter().all(|slot| slot.host_paths.is_empty()),
+        Err(_) => false,
+    });
+    names.into_iter().collect()
 }

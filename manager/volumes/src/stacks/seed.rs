@@ -6,37 +6,37 @@
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt as _;
-use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::{
     labels::STACK,
     node::is_ours,
     quote::bare,
-    task_source::TaskSource,
     volumes::{is_valid_name, mounts},
 };
-use skep_orchestrator::{
-    pins::update_waiting_tasks,
-    task::{Slot, new_task},
+use skep_placement::{
+    Members, Subject, copies,
+    existing::nodes_in_use,
+    locate,
+    paths::rules::{self, Answer, Verdict},
+    pins, update_waiting_tasks,
 };
 use skep_proto::{
-    skep::{SeedVolumeRequest, VolumeChange, VolumeCommand, VolumeCopy, volume_command::Action},
-    swarmkit::{Node, Service, ServiceSpec},
+    skep::{SeedVolumeRequest, VolumeChange, VolumeCommand, volume_command::Action},
+    swarmkit::Node,
 };
-use skep_resources::{data_groups::Members, volumes};
-use skep_scheduler::{candidates::Candidate, placement::node_accepts_tasks};
+use skep_resources::volumes;
+use skep_scheduler::{
+    candidates::{Candidate, for_services},
+    placement::node_accepts_tasks,
+};
 use skep_store::{Tables, Tx};
 
-use super::copies;
+use super::keys;
 use crate::{
     Data, Volumes,
     error::{Result, VolumeError, refuse},
-    host_paths::{
-        rules::{self, Answer, Verdict},
-        survey::{Survey, candidates},
-    },
     nodes::check_reachable,
     pins::check_idle,
-    users::nodes_in_use,
+    questions::survey::Survey,
 };
 
 /// Bounds the records that a user can create without any service.
@@ -57,7 +57,7 @@ impl Volumes {
             return refuse(format!("{} is not a valid name of a volume", bare(name)));
         }
         let prefix = format!("{stack}_");
-        if copies(&self.store.view(), |_, name| name.starts_with(&prefix)).len() >= VOLUMES_MAX
+        if keys(&self.store.view(), |_, name| name.starts_with(&prefix)).len() >= VOLUMES_MAX
             || services.len().max(folders.len()) > LIST_MAX
         {
             return refuse("the stack has too many volumes or mounts; see 'skep volume prune'");
@@ -66,7 +66,12 @@ impl Volumes {
             return refuse("it has data already; 'skep volume import --replace' replaces that");
         }
         let members = Members::new(services.iter().cloned());
-        let node_id = &self.node_for_seed(&members).await?;
+        let required = locate(&self.store.view(), Subject::Services(&members));
+        let node_id = &match required {
+            Ok(Some(node)) => node.to_string(),
+            Ok(None) => self.choose_first_node(&members).await?,
+            Err(wait) => return refuse(wait.cause()),
+        };
         let node = self.store.view().get_text::<Node>(node_id).cloned();
         if node.is_some_and(|node| is_ours(node.description.as_ref())) {
             // A simulated node has no files.
@@ -82,9 +87,8 @@ impl Volumes {
         let pin = |tx: &mut Tx| -> Result<()> {
             check_pin(tx, name, node_id)?;
             let pin = members.new_pin(tx, name, node_id);
-            volumes::add_pin(tx, &pin)?;
-            let copy = VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false };
-            volumes::record_copy(tx, &copy)?;
+            pins::add(tx, &pin)?;
+            copies::record(tx, name, node_id)?;
             Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
         };
         self.store.update(pin).await?;
@@ -112,31 +116,22 @@ impl Volumes {
             if nodes_in_use(tx, name).is_empty() { Ok(()) } else { refuse("a task uses it now") }
         };
         self.store.update(check).await?;
-        let (labels, refuse_if_lost) = (labels(request), true);
-        let commit = VolumeCommand { labels, refuse_if_lost, ..command(Action::Commit) };
+        let labels = labels(request);
+        let commit = VolumeCommand { labels, refuse_if_lost: true, ..command(Action::Commit) };
         self.ask(node_id, commit).await.map(drop)
     }
 
-    /// The node of the services' other data, else one with their host paths and the most room.
-    async fn node_for_seed(&self, members: &Members) -> Result<String> {
-        let view = self.store.view();
-        if let Some(node) = members.node(&view).or_else(|split| refuse(split.to_string()))? {
-            return Ok(node.to_string());
-        }
-        // The IDs of these tasks are not used.
-        let mut rng = StdRng::seed_from_u64(0);
-        let tasks = Vec::from_iter(members.specs().iter().map(|spec: &ServiceSpec| {
-            let service = Service { spec: Some(spec.clone()), ..Default::default() };
-            let source = TaskSource::current(&service);
-            new_task(None, source, Slot::Number(1), Default::default(), &mut rng)
-        }));
-        let (mut nodes, samples) = (candidates(view, tasks).await?, self.reports.samples());
+    /// Chooses a node for services without any data: one with their host paths and the most room.
+    async fn choose_first_node(&self, members: &Members) -> Result<String> {
+        let specs = members.specs().to_vec();
+        let mut nodes = self.compute(move |tables| for_services(tables, &specs)).await?;
+        let samples = self.reports.samples();
         nodes.sort_by_cached_key(|Candidate { node, fits, tasks: _ }| {
             let disk = samples.of_node(node).and_then(|report| report.disk.as_ref());
             (!fits, std::cmp::Reverse(disk.map_or(0, |disk| disk.free_bytes)))
         });
         let is_simulated = |node: &Node| is_ours(node.description.as_ref());
-        let first = nodes.iter().map(|one| &one.node).find(|node| {
+        let first = nodes.iter().map(|candidate| &candidate.node).find(|node| {
             node_accepts_tasks(node)
                 && (is_simulated(node) || check_reachable(&samples, node).is_ok())
         });
@@ -162,13 +157,13 @@ impl Volumes {
 }
 
 fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
-    if volumes::is_pinned(tables, name) && !volumes::is_pinned_on(tables, name, node_id) {
+    if pins::is_pinned(tables, name) && !pins::is_pinned_on(tables, name, node_id) {
         return refuse("it has been pinned on another node meanwhile");
     }
     Ok(())
 }
 
-/// Those that the first task would give the volume.
+/// The labels of the new volume: those of its mount, and the stack's name.
 fn labels(request: &SeedVolumeRequest) -> BTreeMap<String, String> {
     let mut all = request.services.iter().flat_map(|spec| mounts(spec.task.as_deref()));
     let options = all

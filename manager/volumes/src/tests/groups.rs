@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use skep_objects::data_group::outline;
-use skep_orchestrator::sticky::release;
-use skep_resources::{data_groups::Members, save};
+use skep_placement::{Members, release};
+use skep_resources::save;
 
 use super::*;
 

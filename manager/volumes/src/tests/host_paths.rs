@@ -1,6 +1,6 @@
 //! The sources of bind mounts.
 
-use skep_orchestrator::sticky::release;
+use skep_placement::release;
 
 use super::*;
 

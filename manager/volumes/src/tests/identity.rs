@@ -1,9 +1,7 @@
 //! No task starts on other data than its pin names.
 
-use skep_objects::pinned_data::RESTORED_LABEL;
-use skep_orchestrator::pins::relocate;
+use skep_placement::{Question, pinned_data::RESTORED_LABEL, pins};
 use skep_proto::skep::pinned_data::State;
-use skep_scheduler::data_check::was_skipped;
 use skep_store::Tx;
 
 use super::*;
@@ -27,7 +25,7 @@ impl Swarm {
     async fn restore(&mut self, earlier: &VolumePin) {
         let current = self.pins().remove(0);
         let restore = |tx: &mut Tx| -> Result<()> {
-            relocate(tx, &current, earlier.node_id.parse().ok())?;
+            pins::relocate(tx, &current, earlier.node_id.parse().ok())?;
             skep_resources::save(tx, earlier)?;
             for node in ["node1", "node2"] {
                 skep_resources::delete::<VolumeCopy>(tx, &["data", node])?;
@@ -130,7 +128,7 @@ async fn a_silent_node_delays_no_restart_and_stops_no_start() {
     swarm.assert_waits("db", "whose data is being checked");
     pass(15).await;
     assert_eq!(swarm.starts("db"), [0, 1, 2]);
-    assert!(was_skipped(&swarm.tasks("db")[0]));
+    assert!(Question::Volumes.was_skipped(&swarm.tasks("db")[0]));
 }
 
 #[tokio::test(start_paused = true)]

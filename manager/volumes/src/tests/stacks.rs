@@ -2,6 +2,7 @@
 
 use futures::{StreamExt as _, stream};
 use skep_objects::labels::STACK;
+use skep_placement::sticky_slots;
 use skep_store::Tables;
 
 use super::*;
@@ -81,7 +82,7 @@ async fn only_the_volumes_of_the_stack_are_removed() {
     );
     assert_eq!((response.warnings.len(), swarm.nodes.disk("node1").others.len()), (1, 6));
     assert!(swarm.pins().is_empty());
-    assert!(skep_resources::sticky::slots(&swarm.store.view(), "shop_db").is_empty());
+    assert!(sticky_slots::numbers(&swarm.store.view(), "shop_db").is_empty());
 }
 
 #[tokio::test(start_paused = true)]

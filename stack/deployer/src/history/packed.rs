@@ -32,7 +32,7 @@ impl Packed {
     pub fn read(tables: &Tables, deployment: &Deployment) -> Option<Packed> {
         let part = |index| {
             let key = part_key(&deployment.stack, &deployment.content_digest, index);
-            Some(skep_resources::get::<DeploymentPart>(tables, &key).ok()??.data)
+            Some(skep_resources::get_readable::<DeploymentPart>(tables, &key)?.data)
         };
         (0..deployment.content_parts).map(part).collect::<Option<_>>().map(Packed)
     }

@@ -8,11 +8,12 @@ use skep_objects::{
     task::{is_alive, is_on_worker},
     volumes::{service_name, spec_name},
 };
+use skep_placement::{Members, Subject, locate, pins};
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, ServiceChange},
     swarmkit::{Service, ServiceSpec},
 };
-use skep_resources::{data_groups::Members, volumes};
+use skep_resources::volumes;
 use skep_store::{By, Tables};
 
 use crate::{Refused, content::listed};
@@ -59,8 +60,8 @@ pub fn check_data_groups(tables: &Tables, plan: &DeploymentPlan) -> Result<(), R
 /// What to do if the pins agree, but members run on another node, as an older leader leaves them.
 /// Neither a move nor a pin helps then.
 fn strays(tables: &Tables, members: &Members) -> Option<String> {
-    let node_id = members.node(tables).ok()??.to_string();
-    members.volumes().iter().find(|name| volumes::is_pinned(tables, name))?;
+    let node_id = locate(tables, Subject::Services(members)).ok()??.to_string();
+    members.volumes().iter().find(|name| pins::is_pinned(tables, name))?;
     let running = members.tasks(tables).filter(|task| is_alive(task) && is_on_worker(task));
     let elsewhere = running.filter(|task| task.node_id != node_id);
     let names = BTreeSet::from_iter(elsewhere.map(service_name));

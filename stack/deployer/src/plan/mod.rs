@@ -26,6 +26,7 @@ use skep_proto::{
     },
     swarmkit::ServiceSpec,
 };
+use skep_resources::ReadResult as _;
 use skep_store::Tables;
 
 use self::{
@@ -173,7 +174,7 @@ fn plan_as(
         Some(Source::RollbackTo(number)) => {
             let (target, content) = from_history(tables, &stack, &history, number)?;
             let number = target.number;
-            files = files::stored(tables, target).unwrap_or_default();
+            files = files::stored(tables, target).unreadable_as_absent();
             left_in_target.clone_from(&target.left);
             (prune, changes.rollback_to) = (true, number);
             (content, Vec::new(), format!("rollback to {number}"))

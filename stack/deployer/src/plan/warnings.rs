@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{warnings::of_spec, writers::Writers};
+use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{
     skep::{ChangeAction, ServiceChange},
     swarmkit::Service,
 };
-use skep_resources::data_warnings::DataWarnings;
 
 use crate::{Swarm, content::listed, losses, stack_of, steps::is_step, swarm::name_of};
 

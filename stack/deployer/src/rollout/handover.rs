@@ -14,14 +14,10 @@ use skep_objects::{
     service::{is_global, is_job},
     sticky::is_sticky_in,
     task::{is_alive, is_on_worker, is_wanted},
-    volumes::service_name,
     writers::{written_by_task, written_volumes},
 };
-use skep_proto::{
-    skep::VolumePin,
-    swarmkit::{Node, Service, ServiceSpec, Task, TaskSpec, task_spec::Runtime},
-};
-use skep_resources::volumes;
+use skep_placement::{copies, pins};
+use skep_proto::swarmkit::{Node, Service, ServiceSpec, Task, TaskSpec, task_spec::Runtime};
 use skep_store::Tables;
 
 use super::item::Item;
@@ -111,9 +107,9 @@ pub fn pins(tables: &Tables, pruned: &[Arc<Service>], items: &[Item]) -> Vec<Wri
     let is_pruned = |name: &str| pruned.iter().any(|service| name_of(&**service) == name);
     let is_undecided = |name: &str| {
         // A controller may have stopped between two of these pins.
-        let is_free = volumes::pins(tables, name)
-            .is_ok_and(|pins| pins.iter().all(|pin| is_pruned(&pin.service_name)));
-        is_free && volumes::holders(tables, name).nth(1).is_some()
+        let Ok(pins) = pins::of_volume(tables, name) else { return false };
+        let is_free = pins.iter().all(|pin| is_pruned(&pin.service_name));
+        is_free && copies::holders(tables, name).nth(1).is_some()
     };
     let mut pins = BTreeMap::new();
     let replicated = pruned.iter().filter(|service| !is_global(service) && !is_job(service));
@@ -122,12 +118,10 @@ pub fn pins(tables: &Tables, pruned: &[Arc<Service>], items: &[Item]) -> Vec<Wri
         let Some(node) = tables.get_text::<Node>(&task.node_id) else { continue };
         for name in written_by_task(task) {
             if is_undecided(&name)
-                && !volumes::is_pinned_on(tables, &name, &node.id)
+                && !pins::is_pinned_on(tables, &name, &node.id)
                 && items.iter().any(|item| stays_with(tables, &item.spec, &name, node))
             {
-                let pin = volumes::new_pin(tables, &name, &node.id);
-                let pin =
-                    VolumePin { service_name: service_name(task).into(), slot: task.slot, ..pin };
+                let pin = pins::new_for_task(tables, &name, task, &node.id);
                 pins.entry((name, node.id.as_str())).or_insert(pin);
             }
         }

@@ -18,6 +18,7 @@ use skep_objects::{
     task::{is_alive, is_wanted, state},
 };
 use skep_orchestrator::{MoveReport, predecessors, restart_of};
+use skep_placement::waits_for_data;
 use skep_proto::{
     skep::{ExplainResponse, PlacementExplanation, TaskExplanation},
     sticky::{pinned_node, required_node},
@@ -29,10 +30,9 @@ use skep_scheduler::{
 };
 use skep_store::{Object as _, Tables};
 
+use crate::{networks, workloads};
 pub use reach::reach;
 pub use subject::Subject;
-
-use crate::{networks, workloads};
 
 /// Tasks listed in one answer.
 const TASKS_LISTED_MAX: usize = 200;
@@ -118,7 +118,7 @@ impl Explained<'_> {
         {
             reason = reason::Reason { text, hints: Vec::new() };
         }
-        if is_alive(task) && skep_scheduler::data::is_waiting(task) {
+        if is_alive(task) && waits_for_data(task) {
             reason = reason::Reason { text: status.err.clone(), hints: Vec::new() };
         }
         if predecessor(task).is_some() && is_alive(task) {

@@ -51,7 +51,7 @@ pub struct Enable {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    stack: StackOptions,
+    stack: ProxyOptions,
     #[command(flatten)]
     rollout: RolloutOptions,
     #[command(flatten)]
@@ -70,11 +70,11 @@ pub struct Disable {
 #[command(after_help = "Example:\n  skep proxy config --access-log > proxy.yaml")]
 pub struct Config {
     #[command(flatten)]
-    stack: StackOptions,
+    stack: ProxyOptions,
 }
 
 #[derive(Debug, clap::Args)]
-struct StackOptions {
+struct ProxyOptions {
     /// Run a proxy on each node that meets this [default: node.role==manager]
     #[arg(long, help_heading = "Proxy", value_name = "CONSTRAINT")]
     constraint: Vec<String>,
@@ -209,7 +209,7 @@ async fn check_ports(connection: &Connection) -> Result<(), Failure> {
     )))
 }
 
-impl StackOptions {
+impl ProxyOptions {
     /// The Compose file. Options that were left out have their values from the current proxy.
     fn file(&self, current: Option<&ServiceSpec>) -> String {
         let image = current.and_then(|spec| labels::text(spec, "com.docker.stack.image"));

@@ -86,7 +86,7 @@ fn visible(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use skep_diagnosis::{ActionKind, Id, ObjectKind, title};
+    use skep_diagnosis::{ActionKind, Id, ObjectKind, Risk, title};
 
     use super::*;
 
@@ -97,15 +97,10 @@ mod tests {
     #[test]
     fn people_see_the_first_of_many_and_programs_all() {
         let ids: Vec<String> = (0..60).map(|n| format!("id{n}")).collect();
-        let finding = Finding::new(
-            Id::NodeDown,
-            Severity::Warning,
-            title!("down"),
-            "60 nodes are down",
-            "Start them.",
-        )
-        .actions(ids.iter().map(Action::shell))
-        .objects(ids.iter().map(|id| Object::new(ObjectKind::Node, id, "")));
+        let finding = Finding::warning(Id::NodeDown, title!("down"), "60 nodes are down")
+            .advice(Risk::None, "Start them.")
+            .actions(ids.iter().map(|id| Action::shell(Risk::None, id)))
+            .objects(ids.iter().map(|id| Object::new(ObjectKind::Node, id, "")));
         let lines = lines(&finding, words);
         assert_eq!(lines[0], "warns      node-down: 60 nodes are down");
         assert_eq!(lines[1], "           Start them.");
@@ -117,11 +112,12 @@ mod tests {
     #[test]
     fn json_has_the_objects_and_actions_as_data() {
         let node = Object::new(ObjectKind::Node, "n1", "a");
-        let remove = Action::skep(ActionKind::RemoveNode, ["node", "rm", "n1"]).on(node.clone());
-        let finding =
-            Finding::new(Id::NodeDown, Severity::Warning, title!("down"), "a is down", "Go.")
-                .actions([remove, Action::shell("free -m")])
-                .objects([node]);
+        let remove = Action::skep(Risk::StopsTasks, ActionKind::RemoveNode, ["node", "rm", "n1"])
+            .on(node.clone());
+        let finding = Finding::warning(Id::NodeDown, title!("down"), "a is down")
+            .advice(Risk::None, "Go.")
+            .actions([remove, Action::shell(Risk::None, "free -m")])
+            .objects([node]);
         let node = json!({ "Kind": "node", "ID": "n1", "Name": "a" });
         let expected = json!({
             "ID": "node-down",
@@ -147,8 +143,8 @@ mod tests {
 
     #[test]
     fn a_finding_cannot_drive_the_terminal() {
-        let finding =
-            Finding::new("x".into(), Severity::Note, title!("x"), "web\u{1b}[2J\nroot", "None.");
+        let finding = Finding::new("x".into(), Severity::Note, title!("x"), "web\u{1b}[2J\nroot")
+            .advice(Risk::None, "None.");
         assert_eq!(lines(&finding, words)[0], "note x: web [2J root");
     }
 }

@@ -298,7 +298,7 @@ impl Reply for skep::WatchSummariesResponse {
 
 #[cfg(test)]
 mod tests {
-    use skep_diagnosis::{Action, ActionKind, Finding, Object, ObjectKind, Severity, title};
+    use skep_diagnosis::{Action, ActionKind, Finding, Object, ObjectKind, Risk, title};
     use skep_objects::labels::STACK;
     use skep_proto::swarmkit::{
         Annotations, ContainerSpec, Mount, Service, ServiceSpec, TaskSpec, mount::Type,
@@ -314,13 +314,16 @@ mod tests {
         let store = Store::system();
         let _leader = lead_alone(&store);
         let (title, what) = (title!("the data may be split"), "shop_db and bank_db share it");
-        let mut finding = Finding::new(Id::VolumeSplit, Severity::Warning, title, what, "");
+        let mut finding = Finding::warning(Id::VolumeSplit, title, what);
         for stack in ["shop", "bank"] {
             let (id, name) = (format!("id-{stack}"), format!("{stack}_db"));
             let object = Object::new(ObjectKind::Service, &id, &name);
-            let show = Action::skep(ActionKind::ShowService, ["service", "ps", &name]);
+            let show = Action::skep(Risk::None, ActionKind::ShowService, ["service", "ps", &name]);
             finding = finding
-                .actions([show.on(object.clone()), Action::run(["docker", "restart", &name])])
+                .actions([
+                    show.on(object.clone()),
+                    Action::run(Risk::StopsTasks, ["docker", "restart", &name]),
+                ])
                 .objects([object, Object::named(ObjectKind::Service, &name)]);
             let labels = [(STACK.to_owned(), stack.to_owned())].into();
             let annotations = Some(Annotations { name, labels, ..Default::default() });
@@ -348,11 +351,16 @@ mod tests {
         let _leader = lead_alone(&store);
         let (title, what) = (title!("the backup has failed"), "volumes bank_data, shop_data");
         let advice = "The cause: cannot reach s3:example.org.";
-        let mut finding = Finding::new(Id::BackupFailed, Severity::Problem, title, what, advice);
+        let mut finding =
+            Finding::problem(Id::BackupFailed, title, what).advice(Risk::None, advice);
         for stack in ["shop", "bank"] {
             let (name, volume) = (format!("{stack}_db"), format!("{stack}_data"));
             finding = finding
-                .actions([Action::skep(ActionKind::RunBackup, ["backup", "run", &volume])])
+                .actions([Action::skep(
+                    Risk::None,
+                    ActionKind::RunBackup,
+                    ["backup", "run", &volume],
+                )])
                 .objects([
                     Object::named(ObjectKind::Volume, &volume),
                     Object::new(ObjectKind::Service, stack, &name),

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use skep_access::withdrawal::withdrawn_from;
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::shortened, title,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, finding::shortened, title,
 };
 use skep_objects::{api_role::is_limited, labels, names, task::state};
 use skep_proto::{
@@ -41,14 +41,9 @@ pub fn admin_sockets(facts: &Facts<'_>) -> Vec<Finding> {
     );
     let advice = "For a proxy or a monitor, set the label skep.api-role=discovery.";
     Vec::from_iter((!tasks.is_empty()).then(|| {
-        Finding::new(
-            Id::AdminSockets,
-            Severity::Note,
-            title!("tasks control the swarm"),
-            what,
-            advice,
-        )
-        .objects(tasks)
+        Finding::new(Id::AdminSockets, Severity::Note, title!("tasks control the swarm"), what)
+            .advice(Risk::None, advice)
+            .objects(tasks)
     }))
 }
 
@@ -87,16 +82,12 @@ pub fn withdrawn_exceptions(facts: &Facts<'_>) -> Vec<Finding> {
         let words = ["skep", "stack", "allow", stack]
             .into_iter()
             .chain(withdrawn.iter().map(String::as_str));
+        let title = title!("new tasks need a withdrawn exception");
         Some(
-            Finding::new(
-                Id::WithdrawnException,
-                Severity::Problem,
-                title!("new tasks need a withdrawn exception"),
-                what,
-                advice,
-            )
-            .actions([Action::run(words)])
-            .objects([objects::service(service), Object::named(ObjectKind::Stack, stack)]),
+            Finding::problem(Id::WithdrawnException, title, what)
+                .advice(Risk::None, advice)
+                .actions([Action::run(Risk::None, words)])
+                .objects([objects::service(service), Object::named(ObjectKind::Stack, stack)]),
         )
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
@@ -126,23 +117,16 @@ fn expiry(user: &str, credential: &UserCredential, now: i64) -> Option<Finding> 
     let verb = if end > now { "expires" } else { "expired" };
     let what = format!("{noun} {} of user {user} {verb} at {}", credential.id, timestamp(end));
     let advice = "Give the user a new one, then revoke this one:";
+    let revoke = ["user", "revoke", user, "--credential", &credential.id];
     Some(
-        Finding::new(
-            Id::UserCredentials,
-            Severity::Warning,
-            title!("a credential expires or has expired"),
-            what,
-            advice,
-        )
-        .actions([
-            Action::skep(ActionKind::ManageUsers, ["user", noun, user]),
-            Action::skep(
-                ActionKind::ManageUsers,
-                ["user", "revoke", user, "--credential", &credential.id],
-            ),
-        ])
-        .objects([Object::named(ObjectKind::User, user)])
-        .parts([format!("{noun} {}", credential.id)]),
+        Finding::warning(Id::UserCredentials, title!("a credential expires or has expired"), what)
+            .advice(Risk::None, advice)
+            .actions([
+                Action::skep(Risk::None, ActionKind::ManageUsers, ["user", noun, user]),
+                Action::skep(Risk::None, ActionKind::ManageUsers, revoke),
+            ])
+            .objects([Object::named(ObjectKind::User, user)])
+            .parts([format!("{noun} {}", credential.id)]),
     )
 }
 

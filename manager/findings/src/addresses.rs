@@ -1,6 +1,6 @@
 //! Machines that have lost their address, and nodes that do not know the managers' new ones.
 
-use skep_diagnosis::{Action, Finding, Id, Object, Severity, addresses as rule, title};
+use skep_diagnosis::{Action, Finding, Id, Object, Risk, addresses as rule, title};
 use skep_objects::node::machines;
 use skep_proto::{
     pairing::partner_id,
@@ -26,9 +26,7 @@ fn finding(name: &str, machine: Object, address: &LostAddress) -> Finding {
     let what = format!("{name} {}", rule::cause(address));
     let remedy = rule::remedy(address);
     let title = title!("the machine has lost its address");
-    Finding::new(Id::AddressLost, Severity::Problem, title, what, remedy.text)
-        .actions(remedy.actions)
-        .objects([machine])
+    Finding { remedy, ..Finding::problem(Id::AddressLost, title, what) }.objects([machine])
 }
 
 /// The address that a manager has lost. One that cannot be asked reports it like a worker.
@@ -74,11 +72,13 @@ pub(super) fn left_behind(facts: &Facts<'_>, down: &[&Node]) -> Option<Finding> 
     let title = title!("nodes do not know the manager's new address");
     let finding = if of_manager(facts, first).is_some() {
         let advice = "Correct the address of the manager first, then run 'skep doctor' again.";
-        Finding::new(Id::AddressLost, Severity::Problem, title, what, advice)
+        Finding::problem(Id::AddressLost, title, what).advice(Risk::None, advice)
     } else {
         let advice = "Run this on each of them. It keeps all data, and restarts Docker there:";
-        Finding::new(Id::AddressLost, Severity::Problem, title, what, advice)
-            .actions([Action::run(["skep", "swarm", "set-address", "--manager", &first.addr])])
+        let words = ["skep", "swarm", "set-address", "--manager", &first.addr];
+        Finding::problem(Id::AddressLost, title, what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([Action::run(Risk::StopsTasks, words)])
     };
     Some(finding.objects(objects::nodes(down)))
 }

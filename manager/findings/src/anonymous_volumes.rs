@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, title};
 use skep_objects::{names, node::machines, quote::bare, sticky::is_sticky};
 use skep_volumes::anonymous::{self, AnonymousData};
 
@@ -37,14 +37,9 @@ fn finding(data: &AnonymousData<'_>) -> Finding {
          Then {correction}, and restore the data. If it is not needed, give the service the label \
          skep.local-data=disposable."
     );
-    Finding::new(
-        Id::VolumeAnonymous,
-        Severity::Warning,
-        title!("data is in an anonymous volume"),
-        what,
-        advice,
-    )
-    .objects([objects::service(data.service)])
+    Finding::warning(Id::VolumeAnonymous, title!("data is in an anonymous volume"), what)
+        .advice(Risk::LosesData, advice)
+        .objects([objects::service(data.service)])
 }
 
 #[cfg(test)]

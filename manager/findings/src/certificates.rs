@@ -7,7 +7,7 @@ use std::{
 
 use humantime::format_rfc3339_seconds;
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
     finding::{counted, shortened},
     title,
@@ -66,17 +66,16 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         counted(late.len(), "node"),
         shortened(&ends)
     );
-    let advice = "Check the date and the log of these nodes. A worker whose certificate has expired has to leave and join again.";
+    let advice = "Check the date and the log of these nodes.";
+    let last_resort = "A worker whose certificate has expired has to leave and join again.";
     let severity = if has_expired { Severity::Problem } else { Severity::Warning };
     vec![
-        Finding::new(
-            ID,
-            severity,
-            title!("a node certificate was not renewed in time"),
-            what,
-            advice,
-        )
-        .objects(late.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name))),
+        Finding::new(ID, severity, title!("a node certificate was not renewed in time"), what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .objects(
+                late.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name)),
+            ),
     ]
 }
 
@@ -91,10 +90,13 @@ fn not_valid_yet(nodes: &[&Validity<'_>], now: SystemTime) -> Finding {
         format_rfc3339_seconds(now),
         shortened(&starts)
     );
-    let advice = "The date is wrong, or was when they were issued. Correct it. A manager's machine \
-                  then replaces its certificates; a worker has to leave and join again.";
+    let advice = "The date is wrong, or was when they were issued. Correct it.";
+    let last_resort =
+        "A manager's machine then replaces its certificates; a worker has to leave and join again.";
     let title = title!("a node certificate is not valid yet");
-    Finding::new(Id::NodeCertificate, Severity::Problem, title, what, advice)
+    Finding::problem(Id::NodeCertificate, title, what)
+        .advice(Risk::None, advice)
+        .advice(Risk::StopsTasks, last_resort)
         .objects(nodes.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name)))
 }
 
@@ -103,21 +105,18 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::RootCertificate;
     let Some(cluster) = facts.cluster() else { return Vec::new() };
     let show = Action::skep(
+        Risk::None,
         ActionKind::ListNodes,
         ["node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"],
     );
     if root_rotates(cluster) {
         let what = "the root certificate is being replaced, and waits for nodes that have not renewed theirs";
-        let advice = "Start nodes that are down, or remove them.";
+        let advice = "Start nodes that are down,";
         return vec![
-            Finding::new(
-                Id::RootRotation,
-                Severity::Warning,
-                title!("the root rotation waits for nodes"),
-                what,
-                advice,
-            )
-            .actions([show]),
+            Finding::warning(Id::RootRotation, title!("the root rotation waits for nodes"), what)
+                .advice(Risk::None, advice)
+                .advice(Risk::StopsTasks, "or remove them.")
+                .actions([show]),
         ];
     }
     let digests: BTreeSet<&String> =
@@ -128,26 +127,20 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
             .map(|(manager, report)| format!("{} has {}", name(manager), report.root_digest))
             .collect();
         let what = format!("the managers trust different root certificates: {}", shortened(&each));
-        let advice = "Wait a minute, as after a rotation. If it stays so, let the manager that differs join again.";
-        return vec![Finding::new(
-            ID,
-            Severity::Problem,
-            title!("the managers trust different root certificates"),
-            what,
-            advice,
-        )];
+        let advice = "Wait a minute, as after a rotation.";
+        let last_resort = "If it stays so, let the manager that differs join again.";
+        return vec![
+            Finding::problem(ID, title!("the managers trust different root certificates"), what)
+                .advice(Risk::None, advice)
+                .advice(Risk::StopsTasks, last_resort),
+        ];
     }
     let ends = match root_end(cluster) {
         Ok(ends) => ends,
         Err(error) => {
             let what = format!("cannot read the root certificate: {error}");
-            return vec![Finding::new(
-                ID,
-                Severity::Unchecked,
-                title!("the root certificate is unreadable"),
-                what,
-                "",
-            )];
+            let title = title!("the root certificate is unreadable");
+            return vec![Finding::new(ID, Severity::Unchecked, title, what)];
         }
     };
     let what = format!("the root certificate expires at {}", format_rfc3339_seconds(ends));
@@ -158,9 +151,9 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
             severity,
             title!("the root certificate expires soon or has expired"),
             what,
-            "Rotate it.",
         )
-        .actions([Action::run(["skep", "swarm", "ca", "--rotate"])]),
+        .advice(Risk::None, "Rotate it.")
+        .actions([Action::run(Risk::None, ["skep", "swarm", "ca", "--rotate"])]),
     }]
 }
 
@@ -189,14 +182,9 @@ pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     let what = format!("the key on the disk of {} is {is}", shortened(&names));
     let advice = "Wait some seconds after a change. If it stays so, check the disks and logs of these managers.";
     vec![
-        Finding::new(
-            ID,
-            Severity::Warning,
-            title!("the key on disk does not match the autolock setting"),
-            what,
-            advice,
-        )
-        .objects(differ.iter().map(|(manager, _)| objects::manager(manager))),
+        Finding::warning(ID, title!("the key on disk does not match the autolock setting"), what)
+            .advice(Risk::None, advice)
+            .objects(differ.iter().map(|(manager, _)| objects::manager(manager))),
     ]
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_diagnosis::{Action, Finding, Id, clocks as rule, finding::shortened, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, clocks as rule, finding::shortened, title};
 use skep_proto::skep::DiagnosisManager;
 
 use super::{Facts, name, objects};
@@ -36,15 +36,10 @@ pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
         .collect();
     let what = format!("the clocks of the managers differ: {}", shortened(&texts));
     vec![
-        Finding::new(
-            ID,
-            severity,
-            title!("the clock differs from those of other managers"),
-            what,
-            rule::ADVICE,
-        )
-        .actions([Action::shell(rule::COMMAND)])
-        .objects(apart.iter().map(|(_, manager)| objects::manager(manager))),
+        Finding::new(ID, severity, title!("the clock differs from those of other managers"), what)
+            .advice(Risk::None, rule::ADVICE)
+            .actions([Action::shell(Risk::None, rule::COMMAND)])
+            .objects(apart.iter().map(|(_, manager)| objects::manager(manager))),
     ]
 }
 

@@ -1,6 +1,6 @@
 //! The ports of the managers, tried from each to each other one.
 
-use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity, title};
+use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Risk, Severity, title};
 use skep_objects::node::is_ours;
 use skep_proto::{
     pairing::partner_id,
@@ -44,15 +44,10 @@ pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
                 "another program on {} uses TCP port 7946, which Docker Engines need to find each other",
                 name(manager)
             );
-            let who = Action::shell("ss -ltnp 'sport = :7946'");
+            let who = Action::shell(Risk::None, "ss -ltnp 'sport = :7946'");
             let advice = "Stop it, or move the manager to another machine.";
-            let finding = Finding::new(
-                Id::GossipPort,
-                Severity::Warning,
-                title!("another program uses the gossip port"),
-                what,
-                advice,
-            );
+            let title = title!("another program uses the gossip port");
+            let finding = Finding::warning(Id::GossipPort, title, what).advice(Risk::None, advice);
             found.push(finding.actions([who]).objects([objects::manager(manager)]));
         }
     }
@@ -86,7 +81,7 @@ fn unreachable(
             "Open this TCP port between all managers, and check the address that the manager advertises.",
         )
     };
-    Finding::new(id, severity, title, what, advice).objects([target])
+    Finding::new(id, severity, title, what).advice(Risk::None, advice).objects([target])
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Versions of the Docker Engine with faults that this swarm can meet.
 
-use skep_diagnosis::{Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
     names,
     node::{engine_release, engine_version, machines},
@@ -52,7 +52,8 @@ fn encrypted_overlays(tables: &Tables) -> Option<Finding> {
     let title = title!("the engine's version breaks encrypted networks");
     let advice = "Upgrade these engines to 29.2.1 or later.";
     Some(
-        Finding::new(Id::EngineVersion, severity, title, what, advice)
+        Finding::new(Id::EngineVersion, severity, title, what)
+            .advice(Risk::StopsTasks, advice)
             .objects(objects::nodes(&faulty)),
     )
 }
@@ -78,7 +79,8 @@ fn unauthorized_pulls(tables: &Tables) -> Option<Finding> {
     let title = title!("the engine's version can reject tasks");
     let advice = "Upgrade these engines to 29.7 or later.";
     Some(
-        Finding::new(Id::EngineVersion, Severity::Warning, title, what, advice)
+        Finding::warning(Id::EngineVersion, title, what)
+            .advice(Risk::StopsTasks, advice)
             .objects(objects::nodes(&faulty)),
     )
 }

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_diagnosis::{Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title};
+use skep_diagnosis::{
+    Finding, Id, Object, ObjectKind, Risk, Severity, Title, finding::shortened, title,
+};
 use skep_input::duration::duration_text;
 use skep_proto::skep::RepeatedFailure;
 use skep_work::Activity;
@@ -36,10 +38,15 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
                 Severity::Problem
             };
             let advice = Activity::advice_for(activity);
-            let mut finding =
-                Finding::new(activity.into(), severity, title(activity), what, advice)
-                    .objects([objects::manager(manager)])
-                    .parts(subjects.iter().copied());
+            let risk = match Activity::from_id(activity) {
+                Some(Activity::NodeDistrustsRoot | Activity::NodeUnknown) => Risk::StopsTasks,
+                Some(Activity::DuplicateSwarm) => Risk::LosesData,
+                _ => Risk::None,
+            };
+            let mut finding = Finding::new(activity.into(), severity, title(activity), what)
+                .advice(risk, advice)
+                .objects([objects::manager(manager)])
+                .parts(subjects.iter().copied());
             if activity == Activity::Notifications.id() {
                 let receivers =
                     subjects.iter().map(|name| Object::named(ObjectKind::Receiver, name));

@@ -1,7 +1,7 @@
 //! Host names without a certificate or a route, and certificates that are not renewed.
 
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::counted, title,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, finding::counted, title,
 };
 use skep_https::{
     NO_RUNNING_PROXY, listing,
@@ -51,7 +51,8 @@ pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
             Kind::Hidden => (Severity::Warning, title!("another route takes the requests")),
             Kind::Open => (Severity::Warning, title!("a path of a protected site is open")),
         };
-        Finding::new(Id::SiteRoute, severity, title, problem.text, "See docs/guides/https.md.")
+        Finding::new(Id::SiteRoute, severity, title, problem.text)
+            .advice(Risk::None, "See docs/guides/https.md.")
             .level(level)
             .objects([objects::service(problem.service)])
     });
@@ -86,12 +87,13 @@ fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Fi
         title!("the certificate needs attention")
     };
     let finding = if summary.failures > 0 {
-        let renew =
-            Action::skep(ActionKind::RenewCertificate, ["certificate", "renew", &summary.name]);
+        let args = ["certificate", "renew", &summary.name];
+        let renew = Action::skep(Risk::None, ActionKind::RenewCertificate, args);
         let advice = order_advice(tables, &summary.name);
-        Finding::new(ID, severity, title, summary.sentence(), advice).actions([renew])
+        Finding::new(ID, severity, title, summary.sentence()).quote(&advice).actions([renew])
     } else {
-        Finding::new(ID, severity, title, summary.sentence(), "See docs/guides/https.md.")
+        Finding::new(ID, severity, title, summary.sentence())
+            .advice(Risk::None, "See docs/guides/https.md.")
     };
     let certificate = Object::named(ObjectKind::Certificate, &summary.name);
     let service = (!summary.service_id.is_empty())

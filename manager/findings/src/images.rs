@@ -1,6 +1,6 @@
 //! The images that the managers keep.
 
-use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, title};
 use skep_objects::{names, swarm_images::Name};
 use skep_proto::swarmkit::Service;
 use skep_resources::swarm_images::{Unavailable, check};
@@ -19,7 +19,7 @@ pub fn lost(facts: &Facts<'_>) -> Vec<Finding> {
                       it from the repository for backups, if that has it. Otherwise send it again \
                       with 'skep up' or 'skep image push'.";
         let title = title!("The image of a service is lost");
-        let found = Finding::new(Id::ImageLost, Severity::Problem, title, what, advice);
+        let found = Finding::problem(Id::ImageLost, title, what).advice(Risk::None, advice);
         Some(found.objects([objects::service(service)]))
     };
     tables.all::<Service>().filter_map(|service| finding(service)).collect()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use skep_diagnosis::{Action, Finding, Id, Severity, disk, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, disk, title};
 use skep_proto::skep::{DiagnosisMachine, DiagnosisManager};
 
 use super::{Facts, name, objects};
@@ -45,14 +45,9 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
                 format!("{name}: the disk of {} hangs: {}", machine.state_dir, machine.disk_error);
             let advice = "Check the disk and its mount: the manager stores nothing meanwhile.";
             return vec![
-                Finding::new(
-                    Id::DiskHangs,
-                    Severity::Problem,
-                    title!("the disk hangs"),
-                    what,
-                    advice,
-                )
-                .actions([Action::shell("dmesg --level err,warn")]),
+                Finding::problem(Id::DiskHangs, title!("the disk hangs"), what)
+                    .advice(Risk::None, advice)
+                    .actions([Action::shell(Risk::None, "dmesg --level err,warn")]),
             ];
         }
         let free = match machine.disk_error.as_str() {
@@ -69,8 +64,9 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
                 "{name}: the disk takes {millis} ms for a small write, and every change of the swarm waits for it"
             );
             let advice = "Find out what else uses the disk, or move the state folder to a faster one.";
-            Finding::new(Id::DiskSlow, Severity::Warning, title!("the disk is slow"), what, advice)
-                .actions([Action::shell("iostat -x 1 5")])
+            Finding::warning(Id::DiskSlow, title!("the disk is slow"), what)
+                .advice(Risk::None, advice)
+                .actions([Action::shell(Risk::None, "iostat -x 1 5")])
         });
         space.into_iter().chain(slow).collect()
     })
@@ -86,13 +82,10 @@ pub fn open_files(facts: &Facts<'_>) -> Vec<Finding> {
         }
         let what = format!("{name}: skepd has {open} files and connections open, of at most {max}");
         let advice = "Raise the limit (LimitNOFILE in the systemd unit), then restart skepd.";
-        vec![Finding::new(
-            ID,
-            Severity::Warning,
-            title!("skepd is near its limit of open files"),
-            what,
-            advice,
-        )]
+        vec![
+            Finding::warning(ID, title!("skepd is near its limit of open files"), what)
+                .advice(Risk::None, advice),
+        ]
     })
 }
 
@@ -114,8 +107,9 @@ pub fn memory(facts: &Facts<'_>) -> Vec<Finding> {
         let advice =
             "Stop what uses the memory, or add some: a manager that swaps loses its leadership.";
         vec![
-            Finding::new(ID, Severity::Warning, title!("memory is low"), what, advice)
-                .actions([Action::shell("free -m")]),
+            Finding::warning(ID, title!("memory is low"), what)
+                .advice(Risk::None, advice)
+                .actions([Action::shell(Risk::None, "free -m")]),
         ]
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Severity,
+    Action, ActionKind, Finding, Id, Risk, Severity,
     finding::{counted, shortened},
     quorum::{margin, quorum as needed},
     title,
@@ -62,13 +62,10 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(margin) = margin(members, answering) else {
         let what = format!("{of}, and {} are needed: nothing can be changed", needed(members));
         let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/operations/recovery.md.";
-        return vec![Finding::new(
-            Id::QuorumLost,
-            Severity::Problem,
-            title!("the quorum is lost"),
-            what,
-            advice,
-        )];
+        return vec![
+            Finding::problem(Id::QuorumLost, title!("the quorum is lost"), what)
+                .advice(Risk::None, advice),
+        ];
     };
     let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
         report.raft.as_ref().is_some_and(|raft| raft.leader_raft_id != 0)
@@ -76,77 +73,40 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     if !facts.reports().any(|(_, report)| has_leader(report)) {
         let what = format!("{of}, but there is no leader: nothing can be changed");
         let advice = "Wait some seconds. If it stays so, check that the managers reach each other.";
-        let show = Action::skep(ActionKind::ShowManagers, ["raft", "status"]);
+        let show = Action::skep(Risk::None, ActionKind::ShowManagers, ["raft", "status"]);
         return vec![
-            Finding::new(
-                Id::NoLeader,
-                Severity::Problem,
-                title!("there is no leader"),
-                what,
-                advice,
-            )
-            .actions([show]),
+            Finding::problem(Id::NoLeader, title!("there is no leader"), what)
+                .advice(Risk::None, advice)
+                .actions([show]),
         ];
     }
     let add = "Add managers until there are 3, which can lose one, or 5, which can lose two.";
-    let join = Action::run(["skep", "swarm", "join-token", "manager"]);
-    match (margin, members) {
+    let join = Action::run(Risk::None, ["skep", "swarm", "join-token", "manager"]);
+    let too_few = |id, title, what: &str| {
+        Finding::warning(id, title, what).advice(Risk::None, add).actions([join])
+    };
+    vec![match (margin, members) {
         (0, 1) => {
             let what = "the swarm has one manager; while it is down, nothing can be changed";
-            vec![
-                Finding::new(
-                    Id::QuorumMargin,
-                    Severity::Warning,
-                    title!("the only manager must not fail"),
-                    what,
-                    add,
-                )
-                .actions([join]),
-            ]
+            too_few(Id::QuorumMargin, title!("the only manager must not fail"), what)
         }
         (0, 2) => {
             let what = "the swarm has 2 managers; while either is down, nothing can be changed";
-            vec![
-                Finding::new(
-                    Id::QuorumMargin,
-                    Severity::Warning,
-                    title!("neither manager may fail"),
-                    what,
-                    add,
-                )
-                .actions([join]),
-            ]
+            too_few(Id::QuorumMargin, title!("neither manager may fail"), what)
         }
         (0, _) => {
             let what = format!("{of}: no further manager may fail");
-            let advice = "Start or repair the others.";
-            vec![Finding::new(
-                Id::QuorumMargin,
-                Severity::Warning,
-                title!("no further manager may fail"),
-                what,
-                advice,
-            )]
+            Finding::warning(Id::QuorumMargin, title!("no further manager may fail"), what)
+                .advice(Risk::None, "Start or repair the others.")
         }
         (margin, _) if members.is_multiple_of(2) => {
             let what = format!(
                 "{of}, and {margin} more may fail: an even number of managers is no safer than one fewer"
             );
-            vec![
-                Finding::new(
-                    Id::EvenManagers,
-                    Severity::Warning,
-                    title!("the number of managers is even"),
-                    what,
-                    add,
-                )
-                .actions([join]),
-            ]
+            too_few(Id::EvenManagers, title!("the number of managers is even"), &what)
         }
-        (margin, _) => {
-            vec![Finding::fine(Id::QuorumMargin, format!("{of}, and {margin} more may fail"))]
-        }
-    }
+        (margin, _) => Finding::fine(Id::QuorumMargin, format!("{of}, and {margin} more may fail")),
+    }]
 }
 
 /// Managers without a report: those that do not answer, and those that have none.
@@ -162,14 +122,16 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
             manager.addr,
             manager.error
         );
-        let advice =
-            "Start or unlock it, and check its log. If the machine is gone for good, remove it while there is a quorum:";
-        let commands = [
-            actions::on_node(ActionKind::DemoteNode, &["demote"], objects::manager(manager)),
-            actions::on_node(ActionKind::ForceRemoveNode, &["rm", "--force"], objects::manager(manager)),
-        ];
-        Finding::new(Id::ManagerUnreachable, Severity::Problem, title!("the manager does not answer"), what, advice)
-            .actions(commands)
+        let advice = "Start or unlock it, and check its log.";
+        let last_resort = "If the machine is gone for good, remove it while there is a quorum:";
+        let on_node =
+            |kind, args| actions::on_node(Risk::StopsTasks, kind, args, objects::manager(manager));
+        let demote = on_node(ActionKind::DemoteNode, &["demote"]);
+        let remove = on_node(ActionKind::ForceRemoveNode, &["rm", "--force"]);
+        Finding::problem(Id::ManagerUnreachable, title!("the manager does not answer"), what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions([demote, remove])
             .objects([objects::manager(manager)])
     });
     let names: Vec<&str> = other.iter().map(|manager| name(manager)).collect();
@@ -178,14 +140,9 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         counted(names.len(), "manager"),
         shortened(&names)
     );
-    let unsupported = Finding::new(
-        Id::ManagerUnsupported,
-        Severity::Unchecked,
-        title!("a manager cannot report about itself"),
-        what,
-        "",
-    )
-    .objects(other.iter().copied().map(objects::manager));
+    let title = title!("a manager cannot report about itself");
+    let unsupported = Finding::new(Id::ManagerUnsupported, Severity::Unchecked, title, what)
+        .objects(other.iter().copied().map(objects::manager));
     of_silent.chain((!names.is_empty()).then_some(unsupported)).collect()
 }
 
@@ -210,15 +167,11 @@ pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
         };
         let what =
             format!("manager {} runs, but does not count for the quorum: {cause}", name(manager));
+        let title = title!("the manager does not count for the quorum");
         Some(
-            Finding::new(
-                Id::ManagerStalled,
-                Severity::Problem,
-                title!("the manager does not count for the quorum"),
-                what,
-                advice,
-            )
-            .objects([objects::manager(manager)]),
+            Finding::problem(Id::ManagerStalled, title, what)
+                .advice(Risk::None, advice)
+                .objects([objects::manager(manager)]),
         )
     };
     facts.managers.iter().filter_map(finding).collect()
@@ -244,13 +197,10 @@ pub fn versions(facts: &Facts<'_>) -> Vec<Finding> {
                 "the managers have different versions of skepd: {}",
                 each.collect::<Vec<_>>().join("; ")
             );
-            vec![Finding::new(
-                ID,
-                Severity::Warning,
-                title!("the managers have different versions"),
-                what,
-                "Finish the upgrade.",
-            )]
+            vec![
+                Finding::warning(ID, title!("the managers have different versions"), what)
+                    .advice(Risk::None, "Finish the upgrade."),
+            ]
         }
     }
 }

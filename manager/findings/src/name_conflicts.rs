@@ -1,7 +1,7 @@
 //! Names of a stack that can lead to a service outside of it.
 
 use skep_access::name_conflicts::are_allowed;
-use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, title};
 use skep_objects::{
     containers::service,
     dns_names::{Conflict, conflicts},
@@ -35,7 +35,8 @@ fn finding(tables: &Tables, conflict: &Conflict<'_>) -> Finding {
         the passwords that may have reached the wrong one.";
     let services = [client, other].into_iter().filter_map(|name| service(tables, name));
     let title = title!("a name can lead to another stack");
-    Finding::new(Id::NameConflict, Severity::Warning, title, what, advice)
+    Finding::warning(Id::NameConflict, title, what)
+        .advice(Risk::None, advice)
         .objects(services.map(objects::service))
 }
 

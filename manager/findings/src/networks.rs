@@ -1,6 +1,6 @@
 //! Networks that run out of addresses. The leader knows them.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, title};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, title};
 use skep_proto::swarmkit::Node;
 
 use super::{Facts, objects};
@@ -14,8 +14,8 @@ pub fn addresses(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let finding = |severity, title, what: &str| {
         let advice = "See how many addresses each network has left:";
-        let show = Action::skep(ActionKind::ListNetworks, ["network", "ls"]);
-        Finding::new(ID, severity, title, what, advice).actions([show])
+        let show = Action::skep(Risk::None, ActionKind::ListNetworks, ["network", "ls"]);
+        Finding::new(ID, severity, title, what).advice(Risk::None, advice).actions([show])
     };
     let full = shortages
         .warnings

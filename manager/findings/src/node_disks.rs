@@ -1,6 +1,8 @@
 //! The disks of the engines: images, volumes and logs.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, disk::FREE_BYTES_FULL, title};
+use skep_diagnosis::{
+    Action, ActionKind, Finding, Id, Risk, Severity, disk::FREE_BYTES_FULL, title,
+};
 use skep_objects::{image_cleanup::ImageCleanup, names};
 use skep_proto::{skep::DiskSpace, swarmkit::Node};
 
@@ -40,16 +42,18 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
     let advice = "Images cannot be pulled, and volumes not written, on a full disk. Remove the \
                   images of old tasks, and see on that node what else takes the space:";
     let mut commands =
-        vec![actions::on_node(ActionKind::PruneNode, &["prune"], objects::node(node))];
+        vec![actions::on_node(Risk::None, ActionKind::PruneNode, &["prune"], objects::node(node))];
     if cleanup == ImageCleanup::Off {
         commands.push(Action::skep(
+            Risk::None,
             ActionKind::EnableImageCleanup,
             ["swarm", "update", "--image-cleanup", "on"],
         ));
     }
-    commands.push(Action::run(["docker", "system", "df"]));
+    commands.push(Action::run(Risk::None, ["docker", "system", "df"]));
     Some(
-        Finding::new(Id::NodeDisk, severity, title!("Docker's disk is nearly full"), what, advice)
+        Finding::new(Id::NodeDisk, severity, title!("Docker's disk is nearly full"), what)
+            .advice(Risk::None, advice)
             .level(u32::from(is_full))
             .actions(commands)
             .objects([objects::node(node)]),

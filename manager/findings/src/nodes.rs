@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Severity,
+    Action, ActionKind, Finding, Id, Risk, Severity,
     finding::{counted, shortened},
     title,
 };
@@ -39,21 +39,20 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
             are(held.len()),
             shown(&held)
         );
-        let advice = "Check the network and the machines. If they are lost for good, replace their tasks now:";
+        let advice = "Check the network and the machines.";
+        let last_resort = "If they are lost for good, replace their tasks now:";
         let replace = Action::skep(
+            Risk::StopsTasks,
             ActionKind::ReplaceLostTasks,
             ["swarm", "update", "--lost-nodes-at-once", "100%"],
         );
+        let title = title!("the tasks of silent nodes are not replaced");
         found.push(
-            Finding::new(
-                Id::NodesHeld,
-                Severity::Problem,
-                title!("the tasks of silent nodes are not replaced"),
-                what,
-                advice,
-            )
-            .actions([replace])
-            .objects(objects::nodes(&held)),
+            Finding::problem(Id::NodesHeld, title, what)
+                .advice(Risk::None, advice)
+                .advice(Risk::StopsTasks, last_resort)
+                .actions([replace])
+                .objects(objects::nodes(&held)),
         );
     }
     let (stopped, down): (Vec<&Node>, Vec<&Node>) =
@@ -61,16 +60,12 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     if !stopped.is_empty() {
         let what = format!("skepd runs, but the Docker Engine is stopped on {}", shown(&stopped));
         let advice = "Start it there. If it runs and does not answer, see 'journalctl -u docker':";
+        let title = title!("the Docker Engine is stopped");
         found.push(
-            Finding::new(
-                Id::EngineStopped,
-                severity(&stopped),
-                title!("the Docker Engine is stopped"),
-                what,
-                advice,
-            )
-            .actions([Action::run(["systemctl", "start", "docker"])])
-            .objects(objects::nodes(&stopped)),
+            Finding::new(Id::EngineStopped, severity(&stopped), title, what)
+                .advice(Risk::None, advice)
+                .actions([Action::run(Risk::None, ["systemctl", "start", "docker"])])
+                .objects(objects::nodes(&stopped)),
         );
     }
     let (disconnected, down): (Vec<&Node>, Vec<&Node>) = down.into_iter().partition(|node| {
@@ -81,21 +76,21 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(finding);
     } else if !down.is_empty() {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
-        let advice = if down.len() == 1 {
-            "Start it. If it is gone for good, remove it:"
+        let (start, removal) = if down.len() == 1 {
+            ("Start it.", "If it is gone for good, remove it:")
         } else {
-            "Start them. If they are gone for good, remove them:"
+            ("Start them.", "If they are gone for good, remove them:")
         };
         let title = if down.len() == 1 {
             title!("the node is not ready")
         } else {
             title!("nodes are not ready")
         };
-        let remove = down
-            .iter()
-            .map(|node| actions::on_node(ActionKind::RemoveNode, &["rm"], objects::node(node)));
+        let remove = down.iter().copied().map(actions::remove_node);
         found.push(
-            Finding::new(Id::NodeDown, severity(&down), title, what, advice)
+            Finding::new(Id::NodeDown, severity(&down), title, what)
+                .advice(Risk::None, start)
+                .advice(Risk::StopsTasks, removal)
                 .actions(remove)
                 .objects(objects::nodes(&down)),
         );
@@ -115,7 +110,8 @@ fn disconnected_engines(nodes: &[&Node]) -> Option<Finding> {
     let what = format!("skepd runs, but the Docker Engine is not connected on {}", shown(nodes));
     let advice = "See 'skep status' and 'journalctl -u docker' there.";
     let title = title!("the node is not ready");
-    let finding = Finding::new(Id::NodeDown, severity(nodes), title, what, advice);
+    let finding =
+        Finding::new(Id::NodeDown, severity(nodes), title, what).advice(Risk::None, advice);
     Some(finding.objects(objects::nodes(nodes)))
 }
 
@@ -125,12 +121,14 @@ fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
     }
     let what =
         format!("the machine runs, but the Docker Engine does not answer on {}", shown(frozen));
-    let advice = "It is frozen, overloaded or still starting: see 'journalctl -u docker' there. If \
-                  that lasts, restart it. Its containers restart too:";
+    let advice = "It is frozen, overloaded or still starting: see 'journalctl -u docker' there.";
+    let last_resort = "If that lasts, restart it. Its containers restart too:";
     let title = title!("the Docker Engine is frozen");
     Some(
-        Finding::new(Id::EngineFrozen, severity(frozen), title, what, advice)
-            .actions([Action::run(["systemctl", "restart", "docker"])])
+        Finding::new(Id::EngineFrozen, severity(frozen), title, what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions([Action::run(Risk::StopsTasks, ["systemctl", "restart", "docker"])])
             .objects(objects::nodes(frozen)),
     )
 }

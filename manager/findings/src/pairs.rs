@@ -1,6 +1,6 @@
 //! Machines with a daemon and a Docker Engine.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, finding::shortened, title};
 use skep_objects::{names, node::is_paired_daemon};
 use skep_proto::{
     pairing::{PLACEMENT_ROLE_LABEL, is_placed_as_worker, partner_id},
@@ -20,14 +20,13 @@ pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
     let failed = facts.reports().filter(|(_, report)| !report.engine_problem.is_empty());
     let findings = failed.map(|(manager, report)| {
         let what = format!("skepd on {} has a problem with its Docker Engine", name(manager));
-        Finding::new(
-            Id::Engine,
-            Severity::Warning,
-            title!("skepd has a problem with its Docker Engine"),
-            what,
-            report.engine_problem.clone(),
-        )
-        .objects([objects::manager(manager)])
+        // The daemon, which may have any version, sends the cause and then its advice.
+        let text = &report.engine_problem;
+        let (cause, advice) = text.split_at(text.find(". ").map_or(text.len(), |end| end + 1));
+        Finding::warning(Id::Engine, title!("skepd has a problem with its Docker Engine"), what)
+            .quote(cause)
+            .advice(Risk::Unknown, advice.trim_start())
+            .objects([objects::manager(manager)])
     });
     findings.collect()
 }
@@ -58,16 +57,12 @@ pub fn demoted_engines(facts: &Facts<'_>) -> Vec<Finding> {
         let what =
             format!("the Docker Engine on {} has not stopped its manager yet", name(manager));
         let advice = "If this lasts for minutes, restart Docker there. Its containers restart too:";
+        let title = title!("the demoted engine still runs its manager");
         Some(
-            Finding::new(
-                Id::EngineStillManager,
-                Severity::Warning,
-                title!("the demoted engine still runs its manager"),
-                what,
-                advice,
-            )
-            .actions([Action::run(["systemctl", "restart", "docker"])])
-            .objects([objects::node(engine)]),
+            Finding::warning(Id::EngineStillManager, title, what)
+                .advice(Risk::StopsTasks, advice)
+                .actions([Action::run(Risk::StopsTasks, ["systemctl", "restart", "docker"])])
+                .objects([objects::node(engine)]),
         )
     });
     findings.collect()
@@ -88,15 +83,13 @@ pub fn daemons(facts: &Facts<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let what = format!("tasks run, but skepd is down on {}", shown(&stopped));
-    let advice =
-        "Start skepd there. If it was uninstalled, remove it from the swarm; the engine stays:";
+    let advice = "Start skepd there.";
+    let last_resort = "If it was uninstalled, remove it from the swarm; the engine stays:";
     vec![
-        Finding::new(Id::DaemonDown, Severity::Warning, title!("skepd is down"), what, advice)
-            .actions(
-                stopped.iter().map(|node| {
-                    actions::on_node(ActionKind::RemoveNode, &["rm"], objects::node(node))
-                }),
-            )
+        Finding::warning(Id::DaemonDown, title!("skepd is down"), what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions(stopped.iter().copied().map(actions::remove_node))
             .objects(objects::nodes(&stopped)),
     ]
 }
@@ -120,16 +113,14 @@ pub fn placed_as_workers(facts: &Facts<'_>) -> Vec<Finding> {
                 shortened(&services)
             )
         };
-        let switch = ["update", "--label-rm", PLACEMENT_ROLE_LABEL];
-        Finding::new(
-            Id::PlacedAsWorker,
-            Severity::Warning,
-            title!("the manager counts as a worker in constraints"),
-            what,
-            advice,
-        )
-        .actions([actions::on_node(ActionKind::UpdateNode, &switch, objects::node(node))])
-        .objects([objects::node(node)])
+        let args = ["update", "--label-rm", PLACEMENT_ROLE_LABEL];
+        let switch =
+            actions::on_node(Risk::StopsTasks, ActionKind::UpdateNode, &args, objects::node(node));
+        let title = title!("the manager counts as a worker in constraints");
+        Finding::warning(Id::PlacedAsWorker, title, what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([switch])
+            .objects([objects::node(node)])
     });
     findings.collect()
 }
@@ -145,7 +136,9 @@ pub fn mixed_managers(facts: &Facts<'_>) -> Vec<Finding> {
         );
         let advice = "Running tasks are safe. Do not deploy role constraints while one of them is the leader. Finish the \
                       takeover or the upgrade.";
-        Finding::new(Id::MixedManagers, Severity::Warning, title!("some managers see paired managers as workers"), what, advice)
+        let title = title!("some managers see paired managers as workers");
+        Finding::warning(Id::MixedManagers, title, what)
+            .advice(Risk::None, advice)
             .objects(objects::nodes(&managers))
     });
     findings.into_iter().collect()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity, title};
+use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Risk, title};
 use skep_objects::{
     cluster_volumes::name,
     plugins::{in_use, managers_without},
@@ -23,16 +23,11 @@ pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
         let (kind, hosts) = (kind.as_str(), shown(&managers));
         let what = format!("{kind} plugin {plugin} is in use, and not enabled on {hosts}");
         let advice = "New tasks wait while such a manager leads. Check the name, and install it:";
-        Finding::new(
-            Id::PluginMissing,
-            Severity::Warning,
-            title!("a plugin in use is missing"),
-            what,
-            advice,
-        )
-        .actions([Action::run(["docker", "plugin", "install", plugin])])
-        .objects(objects::nodes(&managers))
-        .parts([plugin])
+        Finding::warning(Id::PluginMissing, title!("a plugin in use is missing"), what)
+            .advice(Risk::None, advice)
+            .actions([Action::run(Risk::None, ["docker", "plugin", "install", plugin])])
+            .objects(objects::nodes(&managers))
+            .parts([plugin])
     });
     findings.take(LISTED_MAX).collect()
 }
@@ -44,18 +39,9 @@ pub fn cluster_volumes(facts: &Facts<'_>) -> Vec<Finding> {
         let cause = format!("The cause: {}.", skep_csi::listing::problem(tables, volume)?);
         let what = format!("cluster volume {} is stuck", name(volume));
         Some(
-            Finding::new(
-                Id::ClusterVolume,
-                Severity::Problem,
-                title!("the cluster volume is stuck"),
-                what,
-                cause,
-            )
-            .objects([Object::new(
-                ObjectKind::ClusterVolume,
-                &volume.id,
-                name(volume),
-            )]),
+            Finding::problem(Id::ClusterVolume, title!("the cluster volume is stuck"), what)
+                .quote(&cause)
+                .objects([Object::new(ObjectKind::ClusterVolume, &volume.id, name(volume))]),
         )
     });
     findings.take(LISTED_MAX).collect()

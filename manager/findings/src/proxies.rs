@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_diagnosis::{Action, Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_https::names_without_certificate;
 use skep_objects::{
     https::is_proxy,
@@ -30,10 +30,11 @@ pub fn options(facts: &Facts<'_>) -> Vec<Finding> {
     let title = title!("the proxy lacks the current defaults");
     let what = format!("the proxy {}", faults.join(", and "));
     let advice = "Update it; each proxy is down for some seconds:";
-    let finding = Finding::new(Id::ProxyOptions, Severity::Note, title, what, advice);
+    let finding = Finding::new(Id::ProxyOptions, Severity::Note, title, what)
+        .advice(Risk::StopsTasks, advice);
     vec![
         finding
-            .actions([Action::run(["skep", "proxy", "enable"])])
+            .actions([Action::run(Risk::StopsTasks, ["skep", "proxy", "enable"])])
             .objects([objects::service(service)]),
     ]
 }
@@ -66,7 +67,8 @@ pub fn shared_addresses(facts: &Facts<'_>) -> Vec<Finding> {
             what += &format!(", which {} allows or trusts", shortened(&trusting));
             (Severity::Problem, title!("any visitor over IPv6 passes a list of addresses"))
         };
-        let finding = Finding::new(Id::ProxyIpv6, severity, title, what, advice(tables, shared));
+        let finding = Finding::new(Id::ProxyIpv6, severity, title, what)
+            .advice(Risk::StopsTasks, advice(tables, shared));
         finding.objects(objects::nodes(nodes))
     });
     findings.collect()
@@ -123,7 +125,8 @@ pub fn routers(facts: &Facts<'_>) -> Vec<Finding> {
             shortened(hosts)
         );
         let advice = "Unless Traefik has one from a file, add the name to the label skep.https.";
-        Finding::new(Id::RouterCertificate, Severity::Note, title, what, advice)
+        Finding::new(Id::RouterCertificate, Severity::Note, title, what)
+            .advice(Risk::None, advice)
             .objects([objects::service(service)])
     });
     findings.collect()

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, title};
 use skep_objects::{
     names,
     slot_failures::{FAILURES_MAX, failure_times, keeps_failing},
@@ -50,13 +50,13 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
         {
             (
                 "The last task failed before its container started. See why:",
-                actions::on_service(ActionKind::ShowService, &["explain"], service),
+                actions::show_service("explain", service),
             )
         } else {
-            ("Read its logs:", actions::on_service(ActionKind::ShowLogs, &["logs"], service))
+            ("Read its logs:", actions::show_logs(service))
         };
         let title = title!("tasks keep failing");
-        let finding = Finding::new(Id::ServiceFailures, Severity::Problem, title, what, advice);
+        let finding = Finding::problem(Id::ServiceFailures, title, what).advice(Risk::None, advice);
         Some(finding.actions([action]).objects([objects::service(service)]))
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()

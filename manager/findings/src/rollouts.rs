@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{ActionKind, Finding, Id, Risk, title};
 use skep_objects::{
     names,
     successor::REPLACES_LABEL,
@@ -29,20 +29,15 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
         } else {
             title!("the update is paused")
         };
-        let finding = Finding::new(
-            Id::ServiceUpdate,
-            Severity::Problem,
-            title,
-            what,
-            "Find out why, then update it again or roll it back:",
-        );
+        let finding = Finding::problem(Id::ServiceUpdate, title, what)
+            .advice(Risk::None, "Find out why, then update it again or roll it back:");
         // A second rollback would return to the spec that the first one has left.
         let next = if phase.is_rollback() {
-            actions::on_service(ActionKind::ShowService, &["history"], service)
+            actions::show_service("history", service)
         } else {
-            actions::on_service(ActionKind::RollBackService, &["rollback"], service)
+            actions::on_service(Risk::None, ActionKind::RollBackService, &["rollback"], service)
         };
-        let commands = [actions::on_service(ActionKind::ShowService, &["ps"], service), next];
+        let commands = [actions::show_service("ps", service), next];
         let version = service.spec_version.unwrap_or_default().index;
         let finding = finding.parts([format!("version {version} of {name}")]);
         Some(finding.actions(commands).objects([objects::service(service)]))
@@ -61,16 +56,11 @@ pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
             "service {name}: old tasks keep running, because a new one cannot start: {error}"
         );
         let advice = "Find out why, then update it again or roll it back:";
-        let finding = Finding::new(
-            Id::ServiceUpdate,
-            Severity::Warning,
-            title!("the new tasks of an update cannot start"),
-            what,
-            advice,
-        );
+        let title = title!("the new tasks of an update cannot start");
+        let finding = Finding::warning(Id::ServiceUpdate, title, what).advice(Risk::None, advice);
         Some(
             finding
-                .actions([actions::on_service(ActionKind::ShowService, &["explain"], service)])
+                .actions([actions::show_service("explain", service)])
                 .objects([objects::service(service)]),
         )
     };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_control::control::service_status;
-use skep_diagnosis::{Action, ActionKind, Extent, Finding, Id, Severity, title};
+use skep_diagnosis::{Action, ActionKind, Extent, Finding, Id, Risk, Severity, title};
 use skep_objects::{
     cron::is_scheduled,
     labels, names,
@@ -79,22 +79,18 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
             };
             // Each further tenth of the tasks that is missing is news.
             let missing = wanted.saturating_sub(*running) * u64::from(Extent::LEVEL_MAX);
-            Finding::new(ID, severity, title, what, advice)
+            Finding::new(ID, severity, title, what)
+                .quote(&advice)
                 .level(missing.div_ceil(*wanted.max(&1)) as u32)
-                .actions([actions::on_service(ActionKind::ShowService, &["explain"], service)])
+                .actions([actions::show_service("explain", service)])
                 .objects([objects::service(service)])
         });
     let rest = total.saturating_sub(LISTED_MAX);
     let rest = (rest > 0).then(|| {
         let what = format!("{rest} more services have fewer tasks than they should");
-        Finding::new(
-            ID,
-            Severity::Warning,
-            title!("more services are missing tasks"),
-            what,
-            "List them:",
-        )
-        .actions([Action::skep(ActionKind::ListServices, ["service", "ls"])])
+        Finding::warning(ID, title!("more services are missing tasks"), what)
+            .advice(Risk::None, "List them:")
+            .actions([Action::skep(Risk::None, ActionKind::ListServices, ["service", "ls"])])
     });
     listed.chain(rest).collect()
 }
@@ -112,7 +108,8 @@ fn on_frozen_engine(facts: &Facts<'_>, service: &Service) -> Option<Finding> {
     );
     let (title, advice) = (title!("the state of its tasks is unknown"), "Check that engine.");
     Some(
-        Finding::new(ID, Severity::Warning, title, what, advice)
+        Finding::warning(ID, title, what)
+            .advice(Risk::None, advice)
             .objects([objects::service(service)]),
     )
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_diagnosis::{ActionKind, Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Finding, Id, Risk, finding::shortened, title};
 use skep_https::{
     ports,
     site_checks::{Planned, planned},
@@ -91,7 +91,7 @@ fn finding(
     let failing = BTreeSet::from_iter(failures.iter().map(|(_, failure)| failure.name.as_str()));
     if first.fault().is_of_certificate() {
         let title = title!("visitors get a certificate warning");
-        let finding = Finding::new(Id::SiteCertificate, Severity::Problem, title, what, advice);
+        let finding = Finding::problem(Id::SiteCertificate, title, what).advice(Risk::None, advice);
         return Some(finding.parts(failing).objects([objects::service(service)]));
     }
     let checked = plan.checks.iter().filter(|check| check.service_id == service.id).count();
@@ -103,10 +103,10 @@ fn finding(
     };
     // Any other status is the program's own answer, so the route works.
     let may_be_route = first.fault() != Fault::Status || [502, 503, 504].contains(&first.status);
-    let explain = actions::on_service(ActionKind::ShowService, &["explain"], service);
-    let logs = actions::on_service(ActionKind::ShowLogs, &["logs"], service);
+    let explain = actions::show_service("explain", service);
+    let logs = actions::show_logs(service);
     let commands = may_be_route.then_some(explain).into_iter().chain([logs]);
-    let mut finding = Finding::new(Id::SiteDown, Severity::Problem, title, what, advice);
+    let mut finding = Finding::problem(Id::SiteDown, title, what).advice(Risk::None, advice);
     finding.extent.is_total = is_total;
     let fails_everywhere = |name: &&&str| {
         failures.iter().filter(|(_, failure)| failure.name == **name).count() >= plan.node_ids.len()

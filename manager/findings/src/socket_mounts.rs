@@ -1,6 +1,6 @@
 //! Containers on managers whose Docker socket does not answer swarm calls.
 
-use skep_diagnosis::{Finding, Severity, finding::counted, socket_mounts as rule, title};
+use skep_diagnosis::{Finding, Risk, Severity, finding::counted, socket_mounts as rule, title};
 
 use super::{Facts, name};
 
@@ -26,13 +26,10 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
                 "the sockets of the containers on {machine} are still being checked or replaced"
             );
             let advice = "Try again in a minute, and check that `docker info` answers there.";
-            found.push(Finding::new(
-                rule::ID,
-                Severity::Unchecked,
-                title!("the containers' sockets are not checked yet"),
-                what,
-                advice,
-            ));
+            let title = title!("the containers' sockets are not checked yet");
+            found.push(
+                Finding::new(rule::ID, Severity::Unchecked, title, what).advice(Risk::None, advice),
+            );
         }
     }
     if found.is_empty() && count > 0 {

@@ -4,7 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use skep_cron::Policy;
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, finding::shortened, title,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, finding::shortened, title,
 };
 use skep_objects::{
     autoscale::replicas,
@@ -96,17 +96,14 @@ fn split(copies: &[LocalVolume], users: &[&Service]) -> Option<Finding> {
     let (name, hosts) =
         (&copies.first()?.name, Vec::from_iter(with_data.iter().map(|copy| &copy.hostname)));
     let what = format!("volume {name} is on {}, so its data may be split", shortened(&hosts));
-    let advice = "A task that changes its node starts with the volume there. Find out which one has the right data, \
-                  pin that one with 'skep volume pin', and remove the others with 'skep volume rm':";
+    let advice = "A task that changes its node starts with the volume there.";
+    let last_resort = "Find out which one has the right data, pin that one with \
+                       'skep volume pin', and remove the others with 'skep volume rm':";
     Some(
-        Finding::new(
-            Id::VolumeSplit,
-            Severity::Warning,
-            title!("the data may be split across nodes"),
-            what,
-            advice,
-        )
-        .actions([Action::skep(ActionKind::ListVolumes, ["volume", "ls", name])]),
+        Finding::warning(Id::VolumeSplit, title!("the data may be split across nodes"), what)
+            .advice(Risk::None, advice)
+            .advice(Risk::LosesData, last_resort)
+            .actions([Action::skep(Risk::None, ActionKind::ListVolumes, ["volume", "ls", name])]),
     )
 }
 
@@ -121,20 +118,24 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
             "{} uses volume {name} on {hostname}, which is pinned on another node",
             names::service(user)
         );
-        Finding::new(
-            Id::VolumeSplit,
-            Severity::Warning,
-            title!("a task uses a copy that is not pinned"),
-            what,
-            "Restart it to follow the pin, or pin this copy too to keep it with this data:",
-        )
-        .actions([
-            actions::on_service(ActionKind::RestartService, &["update", "--force"], user),
-            Action::skep(
-                ActionKind::PinVolume,
-                ["volume", "pin", "--add", "--node", &volume.node_id, name],
-            ),
-        ])
+        Finding::warning(Id::VolumeSplit, title!("a task uses a copy that is not pinned"), what)
+            .advice(
+                Risk::LosesData,
+                "Restart it to follow the pin, or pin this copy too to keep it with this data:",
+            )
+            .actions([
+                actions::on_service(
+                    Risk::StopsTasks,
+                    ActionKind::RestartService,
+                    &["update", "--force"],
+                    user,
+                ),
+                Action::skep(
+                    Risk::LosesData,
+                    ActionKind::PinVolume,
+                    ["volume", "pin", "--add", "--node", &volume.node_id, name],
+                ),
+            ])
     })
 }
 
@@ -148,7 +149,9 @@ fn lost_data(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding>
         return Some(restores::of_removed_node(tables, volume));
     }
     if let Some(hint) = volume.pin.as_ref().and_then(|pin| restores::hint(tables, pin, now)) {
-        finding.remedy.text = format!("{}. {}", capitalized(&hint), finding.remedy.text);
+        let other = std::mem::take(&mut finding.remedy);
+        let text = format!("{}. {}", capitalized(&hint), other.text);
+        finding = finding.advice(Risk::LosesData, text).actions(other.actions);
     }
     Some(finding)
 }
@@ -176,9 +179,10 @@ fn wrong_data(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
         let task = names::task(task);
         what += &format!("; {task} has started before this was known, and runs without that data");
     }
-    let finding =
-        Finding::new(id, Severity::Problem, title, what, format!("To start its tasks, {advice}:"));
-    Some(finding.actions([Action::skep(ActionKind::Run, accept.iter().map(String::as_str))]))
+    let finding = Finding::problem(id, title, what)
+        .advice(Risk::LosesData, format!("To start its tasks, {advice}:"));
+    let args = accept.iter().map(String::as_str);
+    Some(finding.actions([Action::skep(Risk::LosesData, ActionKind::Run, args)]))
 }
 
 fn running_task<'t>(tables: &'t Tables, volume: &LocalVolume) -> Option<&'t Task> {
@@ -191,13 +195,9 @@ fn missing(volume: &LocalVolume) -> Option<Finding> {
     let LocalVolume { name, hostname, .. } = volume;
     (volume.state() == State::Missing && !volume.service_names.is_empty()).then(|| {
         let what = format!("volume {name} is pinned on {hostname}, but does not exist there");
-        Finding::new(
-            Id::VolumeMissing,
-            Severity::Warning,
-            title!("the pinned volume does not exist"),
-            what,
-            "The next task gets an empty volume. If it had data, restore that first.",
-        )
+        Finding::warning(Id::VolumeMissing, title!("the pinned volume does not exist"), what)
+            .advice(Risk::None, "The next task gets an empty volume.")
+            .advice(Risk::LosesData, "If it had data, restore that first.")
     })
 }
 
@@ -224,21 +224,16 @@ fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
     if jobs.iter().copied().filter_map(second_due_time).min().is_some_and(|due| due >= now) {
         return Some(Finding::fine(Id::VolumeBackup, what));
     }
-    let finding = Finding::new(
-        Id::VolumeBackup,
-        Severity::Problem,
-        title!("the backup is overdue"),
-        what,
-        "Its job fails, waits or is suspended:",
-    );
-    let runs = Action::skep(ActionKind::ShowService, ["service", "runs", first_job]);
+    let finding = Finding::problem(Id::VolumeBackup, title!("the backup is overdue"), what)
+        .advice(Risk::None, "Its job fails, waits or is suspended:");
+    let runs = Action::skep(Risk::None, ActionKind::ShowService, ["service", "runs", first_job]);
     Some(finding.actions([runs.on(Object::named(ObjectKind::Service, first_job))]))
 }
 
 fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
     let (operation, name) = (volume.operation.as_ref()?, &volume.name);
     let finding = |title, what: String, advice: String| {
-        Finding::new(Id::VolumeOperation, Severity::Warning, title, what, advice)
+        Finding::warning(Id::VolumeOperation, title, what).quote(&advice)
     };
     if let Some(lock) = &volume.pin.as_ref()?.lock {
         let what = format!("the tasks of volume {name} are stopped for {}", lock.purpose);
@@ -251,7 +246,11 @@ fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
                 what,
                 "They start again by themselves. To start them now:".into(),
             )
-            .actions([Action::skep(ActionKind::CancelVolumeOperation, ["volume", "cancel", name])]),
+            .actions([Action::skep(
+                Risk::None,
+                ActionKind::CancelVolumeOperation,
+                ["volume", "cancel", name],
+            )]),
         );
     }
     // The status of the backup has this failure, until the next success.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use skep_cron::Policy;
-use skep_diagnosis::{ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{ActionKind, Finding, Id, Risk, Severity, title};
 use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
@@ -48,17 +48,14 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |task: &Arc<Task>| {
         let hints = notes::data_hints(tables, task)?;
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
-        let advice = format!("Bring the node back; or {}.", hints.join("; or "));
+        let advice = format!("or {}.", hints.join("; or "));
         let what = format!("task {}: {why}", names::task(task));
+        let title = title!("a task waits for the node that has its data");
         Some(
-            Finding::new(
-                Id::StickySlots,
-                Severity::Warning,
-                title!("a task waits for the node that has its data"),
-                what,
-                advice,
-            )
-            .objects([objects::service_of(task)]),
+            Finding::warning(Id::StickySlots, title, what)
+                .advice(Risk::None, "Bring the node back;")
+                .advice(Risk::LosesData, advice)
+                .objects([objects::service_of(task)]),
         )
     };
     let has_no_client = |task: &&Arc<Task>| purpose_of_task(task) != Some(Purpose::Run);
@@ -75,17 +72,14 @@ pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
             Err(_) => return None,
         };
         let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
-        let finding = Finding::new(
-            Id::ServiceCanary,
-            Severity::Warning,
-            title!("the canary waits for a decision"),
-            format!("service {name}: {message}"),
-            "Continue, or go back:",
-        );
+        let title = title!("the canary waits for a decision");
+        let finding =
+            Finding::warning(Id::ServiceCanary, title, format!("service {name}: {message}"))
+                .advice(Risk::None, "Continue, or go back:");
         (!is_automatic).then(|| {
             finding.actions([
-                actions::on_service(ActionKind::PromoteCanary, &["promote"], service),
-                actions::on_service(ActionKind::AbortCanary, &["abort"], service),
+                actions::on_service(Risk::None, ActionKind::PromoteCanary, &["promote"], service),
+                actions::on_service(Risk::None, ActionKind::AbortCanary, &["abort"], service),
             ])
         })
     })
@@ -102,13 +96,10 @@ pub fn last_run(tables: &Tables, service: &Service) -> Option<Finding> {
         Err(error) => {
             let what = format!("job {} starts no runs", names::service(service));
             let why = format!("Its record {error}.");
-            return Some(Finding::new(
-                Id::ScheduledJobs,
-                Severity::Problem,
-                title!("the job starts no runs"),
-                what,
-                why,
-            ));
+            return Some(
+                Finding::problem(Id::ScheduledJobs, title!("the job starts no runs"), what)
+                    .quote(&why),
+            );
         }
     };
     let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
@@ -119,17 +110,10 @@ pub fn last_run(tables: &Tables, service: &Service) -> Option<Finding> {
     };
     let name = names::service(service);
     let what = format!("job {name}: {}", notes::describe_run(last));
-    let finding = Finding::new(
-        Id::ScheduledJobs,
-        severity,
-        title!("the last run did not succeed"),
-        what,
-        "See its runs and logs:",
-    );
-    Some(finding.actions([
-        actions::on_service(ActionKind::ShowService, &["runs"], service),
-        actions::on_service(ActionKind::ShowLogs, &["logs"], service),
-    ]))
+    let finding =
+        Finding::new(Id::ScheduledJobs, severity, title!("the last run did not succeed"), what)
+            .advice(Risk::None, "See its runs and logs:");
+    Some(finding.actions([actions::show_service("runs", service), actions::show_logs(service)]))
 }
 
 /// Jobs without a schedule that have stopped retrying.
@@ -152,14 +136,9 @@ pub fn failed_job(tables: &Tables, service: &Service) -> Option<Finding> {
     let last = tasks.iter().filter(|task| has_failed(task)).max_by_key(|task| created_at(task))?;
     let name = names::service(service);
     let what = format!("job {name} has failed: {}", last.status.as_ref()?.err);
-    let finding = Finding::new(
-        Id::JobFailed,
-        Severity::Warning,
-        title!("the job has failed"),
-        what,
-        "Read its logs:",
-    );
-    Some(finding.actions([actions::on_service(ActionKind::ShowLogs, &["logs"], service)]))
+    let finding = Finding::warning(Id::JobFailed, title!("the job has failed"), what)
+        .advice(Risk::None, "Read its logs:");
+    Some(finding.actions([actions::show_logs(service)]))
 }
 
 /// Autoscaled services without data.
@@ -168,13 +147,8 @@ pub fn autoscaling(facts: &Facts<'_>) -> Vec<Finding> {
         let what =
             format!("service {} is not autoscaled for lack of data", names::service(service));
         notes::autoscale_hold(tables, service).map(|why| {
-            Finding::new(
-                Id::AutoscaleHold,
-                Severity::Warning,
-                title!("autoscaling has no data"),
-                what,
-                capitalized(&why),
-            )
+            Finding::warning(Id::AutoscaleHold, title!("autoscaling has no data"), what)
+                .quote(&capitalized(&why))
         })
     })
 }
@@ -199,6 +173,7 @@ pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
         let finding = |warning: String| {
             let (title, action) = if warning == MAY_LOSE_DATA {
                 let sticky = actions::on_service(
+                    Risk::StopsTasks,
                     ActionKind::MakeSticky,
                     &["update", "--sticky=true"],
                     service,
@@ -209,7 +184,8 @@ pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
             };
             let (what, advice) = warning.split_once("; ").unwrap_or((&warning, ""));
             let what = format!("service {}: {what}", names::service(service));
-            Finding::new(Id::ServiceSpec, Severity::Warning, title, what, capitalized(advice))
+            Finding::warning(Id::ServiceSpec, title, what)
+                .quote(&capitalized(advice))
                 .actions(action)
         };
         warnings.into_iter().map(finding).collect()

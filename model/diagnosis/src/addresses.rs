@@ -2,7 +2,7 @@
 
 use skep_proto::skep::{LostAddress, lost_address::Cure};
 
-use crate::{Action, Remedy};
+use crate::{Action, Remedy, Risk};
 
 /// The cause, as the rest of a sentence that begins with the machine's name.
 pub fn cause(address: &LostAddress) -> String {
@@ -16,18 +16,21 @@ pub fn cause(address: &LostAddress) -> String {
 /// What to do on that machine.
 pub fn remedy(address: &LostAddress) -> Remedy {
     let present = if address.present.is_empty() { "ADDRESS" } else { &address.present };
-    let (text, actions) = match address.cure() {
-        Cure::Automatic => ("Wait a minute: skepd changes to the new address.", Vec::new()),
+    let (text, action) = match address.cure() {
+        Cure::Automatic => ("Wait a minute: skepd changes to the new address.", None),
         Cure::SetAddress => (
             "Give the machine its address back, or run this on it. It keeps all data, and restarts \
              Docker there:",
-            vec![Action::run(["skep", "swarm", "set-address", present])],
+            Some(Action::run(Risk::StopsTasks, ["skep", "swarm", "set-address", present])),
         ),
         Cure::ChangeOptions => (
             "Give the machine its address back, or correct SKEP_ADVERTISE and SKEP_LISTEN in its \
              /etc/default/skepd and run this on it. It keeps all data:",
-            vec![Action::run(["systemctl", "restart", "skepd"])],
+            Some(Action::run(Risk::StopsTasks, ["systemctl", "restart", "skepd"])),
         ),
     };
-    Remedy { text: text.to_owned(), actions }
+    let mut remedy = Remedy::default();
+    remedy.add_advice(action.as_ref().map_or(Risk::None, |action| action.risk), text);
+    remedy.actions.extend(action);
+    remedy
 }

@@ -9,7 +9,7 @@ use std::{
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::{Action, Finding, Id, Severity, title};
+use crate::{Action, Finding, Id, Risk, Severity, title};
 
 /// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when
 /// it cannot write.
@@ -46,30 +46,23 @@ pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> 
     let finding = match free_bytes {
         Err(error) => {
             let what = format!("cannot read the free space of {shown}: {error}");
-            Finding::new(
-                ID,
-                Severity::Unchecked,
-                title!("the free disk space is unknown"),
-                what,
-                "Make sure that 2 GiB are free.",
-            )
+            Finding::new(ID, Severity::Unchecked, title!("the free disk space is unknown"), what)
+                .advice(Risk::None, "Make sure that 2 GiB are free.")
         }
         Ok(free) if free < FREE_BYTES_ENOUGH => {
             let severity =
                 if free < FREE_BYTES_MIN { Severity::Problem } else { Severity::Warning };
             let what = format!("only {} MiB free for the state of skepd in {shown}", free >> 20);
-            Finding::new(
-                ID,
-                severity,
-                title!("the disk of the state folder is nearly full"),
-                what,
-                "Free disk space: 2 GiB are enough for a large swarm.",
-            )
-            .level(u32::from(free < FREE_BYTES_FULL))
+            Finding::new(ID, severity, title!("the disk of the state folder is nearly full"), what)
+                .advice(Risk::None, "Free disk space: 2 GiB are enough for a large swarm.")
+                .level(u32::from(free < FREE_BYTES_FULL))
         }
         Ok(_) => return None,
     };
-    Some(finding.actions([Action::run(["df", "-h", &existing(dir).display().to_string()])]))
+    Some(
+        finding
+            .actions([Action::run(Risk::None, ["df", "-h", &existing(dir).display().to_string()])]),
+    )
 }
 
 /// How long a small write takes until it is on the disk. The file has no name, so nothing is left

@@ -1,6 +1,6 @@
 //! One thing that a check found.
 
-use crate::{Action, Id, Object, Remedy, Title, title};
+use crate::{Action, Id, Object, Remedy, Risk, Title, split_at_command, title};
 
 /// Names in one sentence; more are counted.
 const NAMES_SHOWN_MAX: usize = 10;
@@ -57,22 +57,40 @@ impl Extent {
 }
 
 impl Finding {
-    /// A finding without actions and objects. `advice` is the text of its remedy.
-    pub fn new(
-        id: Id,
-        severity: Severity,
-        title: Title,
-        detail: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Finding {
-        let remedy = Remedy { text: advice.into(), actions: Vec::new() };
+    /// A finding without a remedy and objects.
+    pub fn new(id: Id, severity: Severity, title: Title, detail: impl Into<String>) -> Finding {
+        let remedy = Remedy::default();
         let extent = Extent::default();
         Finding { id, severity, title, detail: detail.into(), objects: Vec::new(), remedy, extent }
     }
 
+    /// Creates a problem.
+    pub fn problem(id: Id, title: Title, detail: impl Into<String>) -> Finding {
+        Finding::new(id, Severity::Problem, title, detail)
+    }
+
+    /// Creates a warning.
+    pub fn warning(id: Id, title: Title, detail: impl Into<String>) -> Finding {
+        Finding::new(id, Severity::Warning, title, detail)
+    }
+
     /// Creates the finding of a check that found nothing wrong.
     pub fn fine(id: Id, detail: impl Into<String>) -> Finding {
-        Finding::new(id, Severity::Fine, title!("nothing is wrong"), detail, "")
+        Finding::new(id, Severity::Fine, title!("nothing is wrong"), detail)
+    }
+
+    /// Adds a step to the text of the remedy. For text from elsewhere, use [`Finding::quote`].
+    #[must_use]
+    pub fn advice(mut self, risk: Risk, text: impl AsRef<str>) -> Finding {
+        self.remedy.add_advice(risk, text.as_ref());
+        self
+    }
+
+    /// Adds advice that contains an error or a hint. From its first command, the risk is unknown.
+    #[must_use]
+    pub fn quote(self, text: &str) -> Finding {
+        let (plain, rest) = split_at_command(text);
+        self.advice(Risk::None, plain).advice(Risk::Unknown, rest)
     }
 
     /// Adds actions to the remedy.

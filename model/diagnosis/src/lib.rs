@@ -25,5 +25,5 @@ mod wire;
 pub use finding::{Extent, Finding, Severity};
 pub use id::Id;
 pub use object::{Object, ObjectKind};
-pub use remedy::{Action, ActionKind, Command, Remedy};
+pub use remedy::{Action, ActionKind, Command, Remedy, Risk, split_at_command};
 pub use title::Title;

@@ -2,13 +2,57 @@
 
 use crate::{Object, finding::command, string_enum::string_enum};
 
+/// The words by which quoted text names a command without marking it as one.
+const PROGRAMS: [&str; 5] = ["docker", "reboot", "rm", "skep", "systemctl"];
+
+/// The worst that a step of a remedy can do. Notifications offer only steps without a risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Risk {
+    /// It does no harm, or only finishes or undoes an update that is in progress.
+    None,
+    /// It stops or restarts tasks, or takes a node or a manager out of the swarm.
+    StopsTasks,
+    /// It deletes or replaces data, or lets tasks run without theirs.
+    LosesData,
+    /// It comes from another program or from a message, which declare no risk.
+    Unknown,
+}
+
 /// What to do about a finding.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remedy {
-    /// In one sentence. Empty if there is nothing to do.
+    /// The advice. Empty if there is nothing to do.
     pub text: String,
+    /// The start of the text, up to the first step with a risk.
+    pub safe_text: String,
     /// In the order in which they are to be run.
     pub actions: Vec<Action>,
+}
+
+impl Remedy {
+    pub(crate) fn add_advice(&mut self, risk: Risk, text: &str) {
+        let is_safe = risk == Risk::None && self.safe_text == self.text;
+        let gap = if self.text.is_empty() || text.is_empty() { "" } else { " " };
+        self.text.extend([gap, text]);
+        if is_safe {
+            self.safe_text.clone_from(&self.text);
+        }
+    }
+}
+
+/// Splits an error or a status before its first clause that may have a command, however harmless:
+/// a program, an option, or several quoted words.
+pub fn split_at_command(text: &str) -> (&str, &str) {
+    const QUOTES: [char; 2] = ['`', '\''];
+    let is_command = |word: &str| {
+        let opens_quote = word.strip_prefix(QUOTES).is_some_and(|rest| !rest.contains(QUOTES));
+        let bare = word.trim_matches(|letter: char| !letter.is_alphanumeric() && letter != '-');
+        opens_quote || bare.starts_with("--") || PROGRAMS.contains(&bare)
+    };
+    let clauses = text.split_inclusive(". ").flat_map(|sentence| sentence.split_inclusive("; "));
+    let plain = clauses.take_while(|clause| !clause.split_whitespace().any(is_command));
+    let (plain, rest) = text.split_at(plain.map(str::len).sum());
+    (plain.trim_end(), rest)
 }
 
 string_enum! {
@@ -47,6 +91,8 @@ string_enum! {
 /// A command that helps with a finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Action {
+    /// The worst that it can do.
+    pub risk: Risk,
     /// What it does.
     pub kind: ActionKind,
     /// The service or node that it applies to.
@@ -66,23 +112,27 @@ pub enum Command {
 
 impl Action {
     /// A command of `skep` with these arguments.
-    pub fn skep<'a>(kind: ActionKind, args: impl IntoIterator<Item = &'a str>) -> Action {
+    pub fn skep<'a>(
+        risk: Risk,
+        kind: ActionKind,
+        args: impl IntoIterator<Item = &'a str>,
+    ) -> Action {
         let args = args.into_iter().map(str::to_owned).collect();
-        Action { kind, object: None, command: Command::Skep(args) }
+        Action { risk, kind, object: None, command: Command::Skep(args) }
     }
 
     /// A command that is only shown. The first word is the program, which may be `skep`.
-    pub fn run<'a>(words: impl IntoIterator<Item = &'a str>) -> Action {
+    pub fn run<'a>(risk: Risk, words: impl IntoIterator<Item = &'a str>) -> Action {
         let mut words = words.into_iter().peekable();
         match words.next_if_eq(&"skep") {
-            Some(_) => Action::skep(ActionKind::Run, words),
-            None => Action::shell(command(words)),
+            Some(_) => Action::skep(risk, ActionKind::Run, words),
+            None => Action::shell(risk, command(words)),
         }
     }
 
     /// A line for a shell, as it is. Names that users chose need the quoting of [`Action::run`].
-    pub fn shell(line: impl Into<String>) -> Action {
-        Action { kind: ActionKind::Run, object: None, command: Command::Shell(line.into()) }
+    pub fn shell(risk: Risk, line: impl Into<String>) -> Action {
+        Action { risk, kind: ActionKind::Run, object: None, command: Command::Shell(line.into()) }
     }
 
     /// Sets the object that it applies to.
@@ -126,10 +176,10 @@ mod tests {
 
     #[test]
     fn a_name_is_one_word_and_is_quoted_only_in_the_line() {
-        let remove = Action::run(["skep", "node", "rm", "a b"]);
+        let remove = Action::run(Risk::StopsTasks, ["skep", "node", "rm", "a b"]);
         assert_eq!(remove.command.skep_args().unwrap(), ["node", "rm", "a b"]);
         assert_eq!(remove.line(), "skep node rm 'a b'");
-        let restart = Action::run(["docker", "restart", "$(a)"]);
+        let restart = Action::run(Risk::StopsTasks, ["docker", "restart", "$(a)"]);
         assert_eq!(restart.command.shell_line(), Some("docker restart '$(a)'"));
     }
 }

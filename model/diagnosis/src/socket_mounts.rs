@@ -3,7 +3,8 @@
 use skep_proto::skep::SocketMount;
 
 use crate::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, Title, finding::shortened,
+    title,
 };
 
 /// The ID of the finding.
@@ -22,7 +23,12 @@ pub fn finding(title: Title, what: &str, advice: &str, mounts: &[&SocketMount]) 
     let tasks =
         tasks.map(|mount| Object::new(ObjectKind::Task, &mount.task_id, &mount.container_name));
     let what = format!("{what}: {}", shortened(&names));
-    Some(Finding::new(ID, Severity::Warning, title, what, advice).actions(restarts).objects(tasks))
+    Some(
+        Finding::warning(ID, title, what)
+            .advice(Risk::StopsTasks, advice)
+            .actions(restarts)
+            .objects(tasks),
+    )
 }
 
 /// Names the containers that still have a connection to the engine. The daemon closes no stream,
@@ -51,11 +57,13 @@ fn describe(mount: &SocketMount) -> String {
 
 fn restart(mount: &SocketMount) -> Action {
     match mount.service_name.as_str() {
-        "" => Action::run(["docker", "restart", &mount.container_name]),
-        service => {
-            Action::skep(ActionKind::RestartService, ["service", "update", "--force", service])
-                .on(Object::named(ObjectKind::Service, service))
-        }
+        "" => Action::run(Risk::StopsTasks, ["docker", "restart", &mount.container_name]),
+        service => Action::skep(
+            Risk::StopsTasks,
+            ActionKind::RestartService,
+            ["service", "update", "--force", service],
+        )
+        .on(Object::named(ObjectKind::Service, service)),
     }
 }
 

@@ -2,7 +2,9 @@
 
 use skep_proto::skep::{DiagnosisAction, DiagnosisFinding, DiagnosisObject, DiagnosisSeverity};
 
-use crate::{Action, Command, Extent, Finding, Id, Object, ObjectKind, Remedy, Severity, Title};
+use crate::{
+    Action, Command, Extent, Finding, Id, Object, ObjectKind, Remedy, Risk, Severity, Title,
+};
 
 impl From<Finding> for DiagnosisFinding {
     fn from(finding: Finding) -> DiagnosisFinding {
@@ -44,7 +46,7 @@ impl From<DiagnosisFinding> for Finding {
             (
                 Title::from_id(&id),
                 finding.object_ids.iter().map(object).collect(),
-                finding.commands.into_iter().map(Action::shell).collect(),
+                finding.commands.iter().map(|line| Action::shell(Risk::Unknown, line)).collect(),
             )
         } else {
             (
@@ -53,7 +55,7 @@ impl From<DiagnosisFinding> for Finding {
                 finding.actions.into_iter().map(Into::into).collect(),
             )
         };
-        let remedy = Remedy { text: finding.advice, actions };
+        let remedy = Remedy { text: finding.advice, safe_text: String::new(), actions };
         let extent = Extent::default();
         Finding { id, severity, title, detail: finding.what, objects, remedy, extent }
     }
@@ -72,7 +74,7 @@ impl From<DiagnosisObject> for Object {
 }
 
 impl From<Action> for DiagnosisAction {
-    fn from(Action { kind, object, command }: Action) -> DiagnosisAction {
+    fn from(Action { kind, object, command, .. }: Action) -> DiagnosisAction {
         let (skep_args, shell_line) = match command {
             Command::Skep(args) => (args, String::new()),
             Command::Shell(line) => (Vec::new(), line),
@@ -89,7 +91,8 @@ impl From<DiagnosisAction> for Action {
         } else {
             Command::Skep(skep_args)
         };
-        Action { kind: kind.as_str().into(), object: object.map(Into::into), command }
+        let object = object.map(Into::into);
+        Action { risk: Risk::Unknown, kind: kind.as_str().into(), object, command }
     }
 }
 
@@ -100,9 +103,11 @@ mod tests {
 
     fn node_down() -> Finding {
         let node = Object::new(ObjectKind::Node, "n1", "a");
-        let remove = Action::skep(ActionKind::RemoveNode, ["node", "rm", "n 1"]).on(node.clone());
-        Finding::new(Id::NodeDown, Severity::Warning, title!("down"), "a is down", "Start it.")
-            .actions([remove, Action::shell("free -m")])
+        let remove = Action::skep(Risk::Unknown, ActionKind::RemoveNode, ["node", "rm", "n 1"])
+            .on(node.clone());
+        Finding::warning(Id::NodeDown, title!("down"), "a is down")
+            .advice(Risk::Unknown, "Start it.")
+            .actions([remove, Action::shell(Risk::Unknown, "free -m")])
             .objects([Object::named(ObjectKind::Volume, "data"), node])
     }
 

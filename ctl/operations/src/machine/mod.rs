@@ -11,7 +11,7 @@ use std::{
 };
 
 use skep_ctl_base::connect::Connection;
-use skep_diagnosis::{Action, Finding, Id, Severity, disk, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, Severity, disk, title};
 use skep_proto::skep::GetStatusRequest;
 
 use self::engine::{Engine, EngineError};
@@ -136,14 +136,9 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
         let what = format!("cannot read the ports in use on this machine: {error}");
         let advice = "Make sure that the ports of skepd are free.";
         return vec![
-            Finding::new(
-                ID,
-                Severity::Unchecked,
-                title!("the ports in use are unknown"),
-                what,
-                advice,
-            )
-            .actions([Action::shell("ss -ltnp")]),
+            Finding::new(ID, Severity::Unchecked, title!("the ports in use are unknown"), what)
+                .advice(Risk::None, advice)
+                .actions([Action::shell(Risk::None, "ss -ltnp")]),
         ];
     }
     if !state.is_taken(port) {
@@ -156,19 +151,17 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
         let advice = format!(
             "Without --listen, skepd uses port {OTHER_PORT}. Open it in the firewall for all nodes."
         );
-        return vec![Finding::new(
-            ID,
-            Severity::Warning,
-            title!("the swarm port is in use"),
-            what,
-            advice,
-        )];
+        return vec![
+            Finding::warning(ID, title!("the swarm port is in use"), what)
+                .advice(Risk::None, advice),
+        ];
     }
     let advice = "Set another listen port for skepd, or run it on another machine.";
     let other = SocketAddr::new(state.listen.ip(), OTHER_PORT).to_string();
     vec![
-        Finding::new(ID, Severity::Warning, title!("the swarm port is in use"), what, advice)
-            .actions([Action::run(["skepd", "--listen", &other])]),
+        Finding::warning(ID, title!("the swarm port is in use"), what)
+            .advice(Risk::None, advice)
+            .actions([Action::run(Risk::None, ["skepd", "--listen", &other])]),
     ]
 }
 
@@ -184,16 +177,11 @@ fn gossip_port(state: &MachineState) -> Vec<Finding> {
         "another program uses TCP port {GOSSIP_PORT}, which Docker Engines need for discovery"
     );
     let advice = "Stop it, or run skepd on another machine.";
-    let who = Action::shell(format!("ss -ltnp 'sport = :{GOSSIP_PORT}'"));
+    let who = Action::shell(Risk::None, format!("ss -ltnp 'sport = :{GOSSIP_PORT}'"));
     vec![
-        Finding::new(
-            Id::GossipPort,
-            Severity::Warning,
-            title!("another program uses the gossip port"),
-            what,
-            advice,
-        )
-        .actions([who]),
+        Finding::warning(Id::GossipPort, title!("another program uses the gossip port"), what)
+            .advice(Risk::None, advice)
+            .actions([who]),
     ]
 }
 
@@ -212,13 +200,10 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
             format!("cannot read the firewall backend of the Docker Engine at {socket}: {error}");
         let advice =
             "Start Docker if it is stopped. Else run the check as root, or set --docker-socket.";
-        return vec![Finding::new(
-            ID,
-            Severity::Unchecked,
-            title!("the firewall backend is unknown"),
-            what,
-            advice,
-        )];
+        return vec![
+            Finding::new(ID, Severity::Unchecked, title!("the firewall backend is unknown"), what)
+                .advice(Risk::None, advice),
+        ];
     }
     // An engine that is in a swarm has that feature.
     let outside = state.engine().filter(|engine| engine.swarm.local_node_state != "active");
@@ -230,14 +215,9 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
     let advice =
         "Set \"firewall-backend\": \"iptables\" in /etc/docker/daemon.json and restart the engine.";
     vec![
-        Finding::new(
-            ID,
-            Severity::Warning,
-            title!("the engine uses the nftables firewall backend"),
-            what,
-            advice,
-        )
-        .actions([Action::shell("systemctl restart docker")]),
+        Finding::warning(ID, title!("the engine uses the nftables firewall backend"), what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([Action::shell(Risk::StopsTasks, "systemctl restart docker")]),
     ]
 }
 

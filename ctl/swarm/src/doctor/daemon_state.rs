@@ -1,7 +1,7 @@
 //! The state of a daemon that answers.
 
 use skep_ctl_base::errors::{advice, one_line};
-use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, Severity, title};
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 use skep_shapes::words::capitalized;
 
@@ -24,7 +24,10 @@ pub fn finding(status: &GetStatusResponse) -> Option<Finding> {
         "" => title.as_str().to_owned(),
         error => format!("{}: {}", title.as_str(), one_line(error)),
     };
-    Some(Finding::new(Id::DaemonState, severity, title, what, format!("{}.", capitalized(&advice))))
+    Some(
+        Finding::new(Id::DaemonState, severity, title, what)
+            .advice(Risk::Unknown, format!("{}.", capitalized(&advice))),
+    )
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use skep_ctl_base::{
     target::Target,
 };
 use skep_ctl_operations::machine::Machine;
-use skep_diagnosis::{Finding, Id, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, Severity, title};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse};
 use tonic::{Code, Status};
 
@@ -45,13 +45,14 @@ impl Diagnosis {
             Err(failure) if target.socket().is_err() => {
                 let advice = "Check the address and the token, or run skep doctor on a manager.";
                 Diagnosis {
-                    findings: vec![Finding::new(
-                        Id::NoDaemon,
-                        Severity::Problem,
-                        title!("no daemon answers"),
-                        failure.to_string(),
-                        advice,
-                    )],
+                    findings: vec![
+                        Finding::problem(
+                            Id::NoDaemon,
+                            title!("no daemon answers"),
+                            failure.to_string(),
+                        )
+                        .advice(Risk::None, advice),
+                    ],
                     ..Diagnosis::default()
                 }
             }
@@ -86,42 +87,26 @@ fn undiagnosed(refusal: &Status) -> Finding {
     const ID: Id = Id::Diagnosis;
     if refusal.code() == Code::Unimplemented {
         let what = "this skepd cannot diagnose its swarm: it is of an older release than skep";
-        return Finding::new(
-            ID,
-            Severity::Unchecked,
-            title!("skepd is too old for a diagnosis"),
-            what,
-            "Upgrade it.",
-        );
+        let title = title!("skepd is too old for a diagnosis");
+        return Finding::new(ID, Severity::Unchecked, title, what)
+            .advice(Risk::None, "Upgrade it.");
     }
     if matches!(refusal.code(), Code::PermissionDenied | Code::Unauthenticated) {
-        return Finding::new(
-            ID,
-            Severity::Problem,
-            title!("the diagnosis is not permitted"),
-            one_line(refusal.message()),
-            "Ask an administrator for that role.",
-        );
+        let title = title!("the diagnosis is not permitted");
+        return Finding::problem(ID, title, one_line(refusal.message()))
+            .advice(Risk::None, "Ask an administrator for that role.");
     }
     let what = format!("the daemon did not finish its diagnosis: {}", one_line(refusal.message()));
-    Finding::new(
-        ID,
-        Severity::Unchecked,
-        title!("the diagnosis did not finish"),
-        what,
-        "Try again with a longer --timeout.",
-    )
+    Finding::new(ID, Severity::Unchecked, title!("the diagnosis did not finish"), what)
+        .advice(Risk::None, "Try again with a longer --timeout.")
 }
 
 async fn without_daemon(failure: &Failure, machine: &Machine) -> Diagnosis {
     let advice = "Start skepd on this machine, or set --socket.";
-    let mut findings = vec![Finding::new(
-        Id::NoDaemon,
-        Severity::Problem,
-        title!("no daemon answers"),
-        failure.to_string(),
-        advice,
-    )];
+    let mut findings = vec![
+        Finding::problem(Id::NoDaemon, title!("no daemon answers"), failure.to_string())
+            .advice(Risk::None, advice),
+    ];
     findings.extend(unit::finding());
     findings.extend(machine.findings(None).await);
     Diagnosis { findings, ..Diagnosis::default() }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, process::Command};
 
-use skep_diagnosis::{Action, Finding, Id, Severity, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, Severity, title};
 
 /// Seconds that systemd may take. It answers from memory.
 const ANSWER_SECONDS_MAX: &str = "2";
@@ -27,8 +27,9 @@ fn check_properties(text: &str) -> Option<Finding> {
     let log = "journalctl -u skepd -n 50 --no-pager";
     let finding = |severity, what: String, advice: &str, todo: &[&str]| {
         Some(
-            Finding::new(ID, severity, title, what, advice)
-                .actions(todo.iter().copied().map(Action::shell)),
+            Finding::new(ID, severity, title, what)
+                .advice(Risk::None, advice)
+                .actions(todo.iter().map(|line| Action::shell(Risk::None, *line))),
         )
     };
     match (value("LoadState"), value("ActiveState")) {

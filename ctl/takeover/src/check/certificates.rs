@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use skep_ca::certificate::Certificate;
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
     finding::{counted, shortened},
     title,
@@ -23,22 +23,14 @@ pub fn root_rotation(inventory: &Inventory) -> Vec<Finding> {
     }
     let what = "the swarm's root certificate is being rotated";
     let advice = "Wait until the TLS status of all nodes is Ready. Remove nodes that are down, because the rotation waits for them.";
-    let show = Action::run([
-        inventory.program,
-        "node",
-        "ls",
-        "--format",
-        "{{.Hostname}} {{.Status}} {{.TLSStatus}}",
-    ]);
+    let show = Action::run(
+        Risk::None,
+        [inventory.program, "node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.TLSStatus}}"],
+    );
     vec![
-        Finding::new(
-            Id::RootRotation,
-            Severity::Problem,
-            title!("the root certificate is being rotated"),
-            what,
-            advice,
-        )
-        .actions([show]),
+        Finding::problem(Id::RootRotation, title!("the root certificate is being rotated"), what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([show]),
     ]
 }
 
@@ -50,19 +42,15 @@ pub fn root(inventory: &Inventory) -> Vec<Finding> {
         Err(error) => {
             let what = format!("cannot read the expiry of the root certificate: {error}");
             let advice = "Check it with openssl.";
-            let show = Action::shell(format!(
-                "{} swarm ca | openssl x509 -noout -dates",
-                inventory.program
-            ));
+            let show = Action::shell(
+                Risk::None,
+                format!("{} swarm ca | openssl x509 -noout -dates", inventory.program),
+            );
+            let title = title!("the root certificate is unreadable");
             return vec![
-                Finding::new(
-                    ID,
-                    Severity::Unchecked,
-                    title!("the root certificate is unreadable"),
-                    what,
-                    advice,
-                )
-                .actions([show]),
+                Finding::new(ID, Severity::Unchecked, title, what)
+                    .advice(Risk::None, advice)
+                    .actions([show]),
             ];
         }
     };
@@ -71,17 +59,9 @@ pub fn root(inventory: &Inventory) -> Vec<Finding> {
     };
     let what = format!("the root certificate expires at {}", shown(ends));
     let advice = "Rotate it before the takeover.";
-    let rotate = Action::run([inventory.program, "swarm", "ca", "--rotate"]);
-    vec![
-        Finding::new(
-            ID,
-            severity,
-            title!("the root certificate expires soon or has expired"),
-            what,
-            advice,
-        )
-        .actions([rotate]),
-    ]
+    let rotate = Action::run(Risk::None, [inventory.program, "swarm", "ca", "--rotate"]);
+    let title = title!("the root certificate expires soon or has expired");
+    vec![Finding::new(ID, severity, title, what).advice(Risk::None, advice).actions([rotate])]
 }
 
 /// A node whose certificate has ended is refused by every manager.
@@ -112,14 +92,9 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
         );
         let advice = "Check the log of these engines. A node whose certificate has expired has to leave and join again.";
         found.push(
-            Finding::new(
-                ID,
-                Severity::Warning,
-                title!("a node certificate was not renewed in time"),
-                what,
-                advice,
-            )
-            .objects(overdue.iter().map(|(node, _)| objects::node(node))),
+            Finding::warning(ID, title!("a node certificate was not renewed in time"), what)
+                .advice(Risk::StopsTasks, advice)
+                .objects(overdue.iter().map(|(node, _)| objects::node(node))),
         );
     }
     if !unknown.is_empty() {
@@ -133,15 +108,10 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
         let show =
             "openssl x509 -noout -dates -in /var/lib/docker/swarm/certificates/swarm-node.crt";
         found.push(
-            Finding::new(
-                ID,
-                Severity::Unchecked,
-                title!("a node certificate is unknown"),
-                what,
-                advice,
-            )
-            .actions([Action::shell(show)])
-            .objects(objects::nodes(&unknown)),
+            Finding::new(ID, Severity::Unchecked, title!("a node certificate is unknown"), what)
+                .advice(Risk::None, advice)
+                .actions([Action::shell(Risk::None, show)])
+                .objects(objects::nodes(&unknown)),
         );
     }
     found

@@ -13,7 +13,7 @@ use std::{
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity, clocks,
+    Action, Finding, Id, Risk, Severity, clocks,
     finding::{counted, shortened},
     title,
 };
@@ -28,8 +28,9 @@ use crate::inventory::{Inventory, is_skep, managers as members};
 const ID: Id = Id::ClockDifference;
 
 fn finding(severity: Severity, what: String) -> Finding {
-    Finding::new(ID, severity, title!("the clock differs from the leader's"), what, clocks::ADVICE)
-        .actions([Action::shell(clocks::COMMAND)])
+    Finding::new(ID, severity, title!("the clock differs from the leader's"), what)
+        .advice(Risk::None, clocks::ADVICE)
+        .actions([Action::shell(Risk::None, clocks::COMMAND)])
 }
 
 /// Managers whose clock is not that of the leader.
@@ -77,8 +78,9 @@ fn unchecked(nodes: &[&Node]) -> Finding {
         shortened(&names)
     );
     let advice = "Compare them manually.";
-    Finding::new(ID, Severity::Unchecked, title!("the clock cannot be compared"), what, advice)
-        .actions([Action::shell("date --utc")])
+    Finding::new(ID, Severity::Unchecked, title!("the clock cannot be compared"), what)
+        .advice(Risk::None, advice)
+        .actions([Action::shell(Risk::None, "date --utc")])
         .objects(objects::nodes(nodes))
 }
 

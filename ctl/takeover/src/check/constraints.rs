@@ -6,7 +6,7 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk, Severity,
     finding::{command, counted, shortened},
     title,
 };
@@ -44,13 +44,9 @@ pub fn managers_only(inventory: &Inventory) -> Vec<Finding> {
     };
     let count = counted(services.len(), "service");
     let what = format!("{count} constrained to managers {effect}: {}", names(&services));
-    let finding = Finding::new(
-        Id::ManagerConstraint,
-        severity,
-        title!("services are constrained to managers"),
-        what,
-        advice,
-    );
+    let title = title!("services are constrained to managers");
+    let finding =
+        Finding::new(Id::ManagerConstraint, severity, title, what).advice(Risk::StopsTasks, advice);
     vec![with_commands(finding, inventory, &services, "==")]
 }
 
@@ -67,13 +63,9 @@ pub fn workers_only(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice = "To prevent this, label the managers, then constrain the services to nodes without the label.";
     let severity = if inventory.is_dedicated { Severity::Warning } else { Severity::Note };
-    let finding = Finding::new(
-        Id::WorkerConstraint,
-        severity,
-        title!("services are constrained to workers"),
-        what,
-        advice,
-    );
+    let title = title!("services are constrained to workers");
+    let finding =
+        Finding::new(Id::WorkerConstraint, severity, title, what).advice(Risk::StopsTasks, advice);
     vec![with_commands(finding, inventory, &services, "!=")]
 }
 
@@ -127,14 +119,17 @@ fn with_commands(
     let label = format!("{LABEL}=true");
     let unlabelled = inventory.stock_managers().filter(|node| !has_label(node));
     let labels = unlabelled.map(|node| {
-        Action::run([inventory.program, "node", "update", "--label-add", &label, &node.id])
+        Action::run(
+            Risk::None,
+            [inventory.program, "node", "update", "--label-add", &label, &node.id],
+        )
     });
     let constraint = format!("node.labels.{LABEL}{operator}true");
     let updates = services.iter().map(|Constrained { service, constraints }| {
         let mut words = vec![inventory.program, "service", "update"];
         words.extend(constraints.iter().flat_map(|text| ["--constraint-rm", text]));
         words.extend(["--constraint-add", &constraint, service.name()]);
-        Action::run(words)
+        Action::run(Risk::StopsTasks, words)
     });
     finding
         .actions(labels.chain(updates))

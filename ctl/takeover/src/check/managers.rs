@@ -3,7 +3,7 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk, Severity,
     finding::{counted, shortened},
     quorum::quorum,
     title,
@@ -28,19 +28,17 @@ pub fn unreachable(inventory: &Inventory) -> Vec<Finding> {
     let what = format!("{} unreachable: {}", counted(lost.len(), "manager"), shortened(&names));
     let advice = "Restart them, or remove them from the swarm.";
     let remove = lost.iter().flat_map(|node| {
-        let demote = Action::run([inventory.program, "node", "demote", &node.id]);
-        [demote, Action::run([inventory.program, "node", "rm", "--force", &node.id])]
+        let demote = Action::run(Risk::StopsTasks, [inventory.program, "node", "demote", &node.id]);
+        [
+            demote,
+            Action::run(Risk::StopsTasks, [inventory.program, "node", "rm", "--force", &node.id]),
+        ]
     });
     vec![
-        Finding::new(
-            Id::ManagerUnreachable,
-            Severity::Problem,
-            title!("a manager is unreachable"),
-            what,
-            advice,
-        )
-        .actions(remove)
-        .objects(objects::nodes(&lost)),
+        Finding::problem(Id::ManagerUnreachable, title!("a manager is unreachable"), what)
+            .advice(Risk::StopsTasks, advice)
+            .actions(remove)
+            .objects(objects::nodes(&lost)),
     ]
 }
 
@@ -58,13 +56,10 @@ pub fn without_margin(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice = "Join the Skep managers before you demote a stock manager, and back up /var/lib/docker/swarm while its \
                   engine is stopped.";
-    vec![Finding::new(
-        Id::QuorumMargin,
-        Severity::Warning,
-        title!("no further manager may fail"),
-        what,
-        advice,
-    )]
+    vec![
+        Finding::warning(Id::QuorumMargin, title!("no further manager may fail"), what)
+            .advice(Risk::StopsTasks, advice),
+    ]
 }
 
 /// An even number of managers survives no more losses than one manager less.
@@ -77,13 +72,8 @@ pub fn even(inventory: &Inventory) -> Vec<Finding> {
         "the swarm has an even number of managers ({members}), which adds no fault tolerance"
     );
     let advice = "Use an odd number of Skep managers: 3 tolerate the loss of one, 5 of two.";
-    vec![Finding::new(
-        Id::EvenManagers,
-        Severity::Note,
-        title!("the number of managers is even"),
-        what,
-        advice,
-    )]
+    let title = title!("the number of managers is even");
+    vec![Finding::new(Id::EvenManagers, Severity::Note, title, what).advice(Risk::None, advice)]
 }
 
 #[cfg(test)]

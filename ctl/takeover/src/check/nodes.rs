@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk, Severity,
     finding::{counted, shortened},
     title,
 };
@@ -43,9 +43,12 @@ pub fn down(inventory: &Inventory) -> Vec<Finding> {
     );
     let advice =
         "Start them before the last stock manager is demoted, or remove them and join them again.";
-    let remove = down.iter().map(|node| Action::run([inventory.program, "node", "rm", &node.id]));
+    let remove = down
+        .iter()
+        .map(|node| Action::run(Risk::StopsTasks, [inventory.program, "node", "rm", &node.id]));
     vec![
-        Finding::new(Id::NodeDown, Severity::Warning, title!("a node is not ready"), what, advice)
+        Finding::warning(Id::NodeDown, title!("a node is not ready"), what)
+            .advice(Risk::StopsTasks, advice)
             .actions(remove)
             .objects(objects::nodes(&down)),
     ]
@@ -64,7 +67,7 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
     }
     let finding = |nodes: &[&Node], severity, title, what: &str, advice: &str| {
         let what = format!("{} {what}: {}", counted(nodes.len(), "node"), names(nodes));
-        let finding = Finding::new(ID, severity, title, what, advice);
+        let finding = Finding::new(ID, severity, title, what).advice(Risk::StopsTasks, advice);
         (!nodes.is_empty()).then(|| finding.objects(objects::nodes(nodes)))
     };
     let old = finding(
@@ -99,16 +102,15 @@ pub fn snapshot_crash(inventory: &Inventory) -> Vec<Finding> {
         names(&managers)
     );
     let advice = "Upgrade these engines first, unless the snapshots there are smaller:";
+    let title = title!("the engine can crash when a manager joins");
     vec![
-        Finding::new(
-            Id::SnapshotCrash,
-            Severity::Warning,
-            title!("the engine can crash when a manager joins"),
-            what,
-            advice,
-        )
-        .actions([Action::run(["ls", "-lh", "/var/lib/docker/swarm/raft/snap-v3-encrypted"])])
-        .objects(objects::nodes(&managers)),
+        Finding::warning(Id::SnapshotCrash, title, what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([Action::run(
+                Risk::None,
+                ["ls", "-lh", "/var/lib/docker/swarm/raft/snap-v3-encrypted"],
+            )])
+            .objects(objects::nodes(&managers)),
     ]
 }
 

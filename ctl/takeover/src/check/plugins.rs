@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use hyper::Method;
 use serde_json::Value;
-use skep_diagnosis::{Finding, Id, Severity, finding::shortened, socket_mounts, title};
+use skep_diagnosis::{Finding, Id, Risk, finding::shortened, socket_mounts, title};
 use skep_objects::{
     names::hostname,
     plugins::{PluginKind, in_use, managers_without},
@@ -30,8 +30,8 @@ pub fn missing(inventory: &Inventory) -> Vec<Finding> {
         };
         let what = format!("plugin {plugin} is in use, and not enabled on {hosts}");
         let advice = "Install it on every manager: new tasks wait while the leader lacks it.";
-        let finding =
-            Finding::new(id, Severity::Warning, title!("a plugin in use is missing"), what, advice);
+        let finding = Finding::warning(id, title!("a plugin in use is missing"), what)
+            .advice(Risk::None, advice);
         (!managers.is_empty()).then(|| finding.objects(objects::nodes(&managers)))
     });
     findings.collect()
@@ -62,7 +62,7 @@ fn socket_users(listed: &Value) -> Option<Finding> {
         stops. Turn that function off, or give the plugin /run/skep/docker.sock.";
     let title = title!("a plugin would get no swarm answers");
     (!names.is_empty())
-        .then(|| Finding::new(socket_mounts::ID, Severity::Warning, title, what, advice))
+        .then(|| Finding::warning(socket_mounts::ID, title, what).advice(Risk::None, advice))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk,
     finding::{counted, shortened},
     title,
 };
@@ -28,17 +28,14 @@ pub fn updates(inventory: &Inventory) -> Vec<Finding> {
         shortened(&names)
     );
     let advice = "Wait until the updates have finished.";
-    let show = names.iter().map(|name| Action::run([inventory.program, "service", "ps", name]));
+    let show = names
+        .iter()
+        .map(|name| Action::run(Risk::None, [inventory.program, "service", "ps", name]));
     vec![
-        Finding::new(
-            Id::ServiceUpdate,
-            Severity::Warning,
-            title!("an update is in progress"),
-            what,
-            advice,
-        )
-        .actions(show)
-        .objects(changing.iter().copied().map(objects::service)),
+        Finding::warning(Id::ServiceUpdate, title!("an update is in progress"), what)
+            .advice(Risk::None, advice)
+            .actions(show)
+            .objects(changing.iter().copied().map(objects::service)),
     ]
 }
 

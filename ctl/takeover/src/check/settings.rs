@@ -1,7 +1,7 @@
 //! Settings of the swarm that ask something of whoever runs the new managers.
 
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk,
     finding::{counted, shortened},
     title,
 };
@@ -22,16 +22,12 @@ pub fn external_cas(inventory: &Inventory) -> Vec<Finding> {
         shortened(&urls)
     );
     let advice = "Make sure that the machine of each Skep manager can connect to them.";
-    let reach = urls.iter().map(|url| Action::run(["curl", "--insecure", "--head", url]));
+    let reach =
+        urls.iter().map(|url| Action::run(Risk::None, ["curl", "--insecure", "--head", url]));
     vec![
-        Finding::new(
-            Id::ExternalCa,
-            Severity::Warning,
-            title!("an external CA signs node certificates"),
-            what,
-            advice,
-        )
-        .actions(reach),
+        Finding::warning(Id::ExternalCa, title!("an external CA signs node certificates"), what)
+            .advice(Risk::None, advice)
+            .actions(reach),
     ]
 }
 
@@ -44,9 +40,10 @@ pub fn autolock(inventory: &Inventory) -> Vec<Finding> {
     let what = "autolock is enabled: Skep managers require the unlock key after a restart";
     let advice =
         "Store the key for 'skep swarm unlock', or for the option --unlock-key-file of skepd.";
-    let show = Action::run([inventory.program, "swarm", "unlock-key"]);
+    let show = Action::run(Risk::None, [inventory.program, "swarm", "unlock-key"]);
     vec![
-        Finding::new(Id::Autolock, Severity::Warning, title!("autolock is enabled"), what, advice)
+        Finding::warning(Id::Autolock, title!("autolock is enabled"), what)
+            .advice(Risk::None, advice)
             .actions([show]),
     ]
 }

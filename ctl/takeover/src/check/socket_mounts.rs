@@ -1,7 +1,7 @@
 //! Containers that would keep the engine's socket, which answers no swarm calls after the takeover.
 
 use skep_ctl_base::connect::Connection;
-use skep_diagnosis::{Finding, Severity, socket_mounts as rule, title};
+use skep_diagnosis::{Finding, Risk, Severity, socket_mounts as rule, title};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager};
 
 const ADVICE: &str = "If they need swarm calls, remove the cause now, or restart them after the takeover. \
@@ -15,13 +15,11 @@ pub async fn obstacles(skepd: &Connection) -> Vec<Finding> {
         Err(status) => {
             let what =
                 format!("cannot check the Docker sockets of containers: {}", status.message());
-            vec![Finding::new(
-                rule::ID,
-                Severity::Unchecked,
-                title!("the containers' sockets cannot be checked"),
-                what,
-                "Run the check again.",
-            )]
+            let title = title!("the containers' sockets cannot be checked");
+            vec![
+                Finding::new(rule::ID, Severity::Unchecked, title, what)
+                    .advice(Risk::None, "Run the check again."),
+            ]
         }
     }
 }

@@ -3,7 +3,7 @@
 use skep_ca::JoinToken;
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
-    Action, Finding, Id, Severity,
+    Action, Finding, Id, Risk,
     finding::{counted, shortened},
     title,
 };
@@ -31,13 +31,10 @@ pub fn fips(inventory: &Inventory) -> Vec<Finding> {
     }
     let what = "the swarm requires FIPS mode, which skepd does not support";
     let advice = "Create a new swarm, and move the services to it.";
-    vec![Finding::new(
-        Id::Fips,
-        Severity::Problem,
-        title!("FIPS mode is not supported"),
-        what,
-        advice,
-    )]
+    vec![
+        Finding::problem(Id::Fips, title!("FIPS mode is not supported"), what)
+            .advice(Risk::StopsTasks, advice),
+    ]
 }
 
 /// Networks of plugins with global scope: new tasks on them would wait.
@@ -84,19 +81,14 @@ fn networks(
     let names: Vec<&str> = networks.iter().map(|network| network.name()).collect();
     let what = format!("{} {what}: {}", counted(networks.len(), "network"), shortened(&names));
     let advice = "Move the services to overlay networks, and remove these networks.";
-    let show = names
-        .iter()
-        .map(|name| Action::run([inventory.program, "network", "inspect", "--verbose", name]));
+    let show = names.iter().map(|name| {
+        Action::run(Risk::None, [inventory.program, "network", "inspect", "--verbose", name])
+    });
     vec![
-        Finding::new(
-            id,
-            Severity::Problem,
-            title!("the network's plugin is not supported"),
-            what,
-            advice,
-        )
-        .actions(show)
-        .objects(networks.iter().copied().map(objects::network)),
+        Finding::problem(id, title!("the network's plugin is not supported"), what)
+            .advice(Risk::StopsTasks, advice)
+            .actions(show)
+            .objects(networks.iter().copied().map(objects::network)),
     ]
 }
 

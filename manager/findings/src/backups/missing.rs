@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_diagnosis::{Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
     backups::{BackupPolicy, is_turned_off},
     containers::service,
@@ -37,11 +37,11 @@ fn no_longer_saved(tables: &Tables, volumes: &[&LocalVolume]) -> Option<Finding>
     if volumes.is_empty() {
         return None;
     }
-    let finding = Finding::new(
-        Id::BackupMissing,
-        Severity::Problem,
-        title!("the backups have ended"),
-        format!("these volumes had backups, but no longer get any: {}", listed_names(volumes)),
+    let title = title!("the backups have ended");
+    let what =
+        format!("these volumes had backups, but no longer get any: {}", listed_names(volumes));
+    let finding = Finding::problem(Id::BackupMissing, title, what).advice(
+        Risk::None,
         "An update may have removed the label skep.volume-backup from their services. Set it \
          again, with the value off if they need no backups.",
     );
@@ -53,21 +53,22 @@ fn never_saved(tables: &Tables, volumes: &[&LocalVolume]) -> Option<Finding> {
     if volumes.is_empty() {
         return None;
     }
-    let (severity, advice) = match repository(tables) {
-        Ok(None) => (
-            Severity::Note,
+    let what = format!("these volumes have data, but get no backups: {}", listed_names(volumes));
+    let title = title!("volumes get no backups");
+    let finding = match repository(tables) {
+        Ok(None) => Finding::new(Id::BackupMissing, Severity::Note, title, what).advice(
+            Risk::None,
             "Add a repository with 'skep backup repository add', and give their services the label \
              skep.volume-backup.",
         ),
-        _ => (
-            Severity::Warning,
-            "Give their services the label skep.volume-backup, with the value off if they need \
-             none. 'skep volume prune' removes the volumes of former services.",
-        ),
+        _ => Finding::warning(Id::BackupMissing, title, what)
+            .advice(
+                Risk::None,
+                "Give their services the label skep.volume-backup, with the value off if they need \
+                 none.",
+            )
+            .advice(Risk::LosesData, "'skep volume prune' removes the volumes of former services."),
     };
-    let what = format!("these volumes have data, but get no backups: {}", listed_names(volumes));
-    let finding =
-        Finding::new(Id::BackupMissing, severity, title!("volumes get no backups"), what, advice);
     Some(with_objects(tables, finding, volumes))
 }
 

@@ -8,7 +8,7 @@ mod tests;
 use std::{collections::BTreeMap, time::Duration};
 
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Object, ObjectKind, Severity, Title, finding::shortened, title,
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Title, finding::shortened, title,
 };
 use skep_input::{duration::duration_text, quantities::memory_text};
 use skep_objects::{backups::BackupPolicy, containers::service, names};
@@ -56,13 +56,9 @@ pub fn age(now: i64, then: i64) -> String {
 
 /// The leader starts no run without the record of the repository, or that of the run's schedule.
 fn unreadable(error: ReadError) -> Finding {
-    Finding::new(
-        Id::BackupRepository,
-        Severity::Problem,
-        title!("a record about backups cannot be read"),
-        format!("backups are not made, because {error}"),
-        "See docs/operations/troubleshooting.md.",
-    )
+    let title = title!("a record about backups cannot be read");
+    Finding::problem(Id::BackupRepository, title, format!("backups are not made, because {error}"))
+        .advice(Risk::None, "See docs/operations/troubleshooting.md.")
 }
 
 fn without_repository(tables: &Tables) -> Option<Finding> {
@@ -72,16 +68,13 @@ fn without_repository(tables: &Tables) -> Option<Finding> {
         return None;
     }
     let names = Vec::from_iter(labelled.iter().copied().map(names::service));
-    let finding = Finding::new(
-        Id::BackupRepository,
-        Severity::Problem,
-        title!("the swarm has no repository for backups"),
-        format!(
-            "the volumes of {} get no backups, because the swarm has no repository",
-            shortened(&names)
-        ),
-        "Add one with 'skep backup repository add'.",
+    let title = title!("the swarm has no repository for backups");
+    let what = format!(
+        "the volumes of {} get no backups, because the swarm has no repository",
+        shortened(&names)
     );
+    let finding = Finding::problem(Id::BackupRepository, title, what)
+        .advice(Risk::None, "Add one with 'skep backup repository add'.");
     Some(finding.objects(labelled.into_iter().map(objects::service)))
 }
 
@@ -102,6 +95,7 @@ struct SwarmWork {
     overdue: Title,
     /// The arguments of `skep` that start it.
     command: &'static [&'static str],
+    risk: Risk,
 }
 
 impl SwarmWork {
@@ -113,6 +107,7 @@ impl SwarmWork {
                 failed: title!("the backup of the swarm's state has failed"),
                 overdue: title!("the backup of the swarm's state is overdue"),
                 command: &["backup", "run", "--swarm"],
+                risk: Risk::None,
             }),
             Kind::Check => Some(SwarmWork {
                 id: Id::BackupCheck,
@@ -120,6 +115,7 @@ impl SwarmWork {
                 failed: title!("the check of the repository has failed"),
                 overdue: title!("the check of the repository is overdue"),
                 command: &["backup", "check"],
+                risk: Risk::None,
             }),
             Kind::Cleanup => Some(SwarmWork {
                 id: Id::BackupCleanup,
@@ -127,6 +123,7 @@ impl SwarmWork {
                 failed: title!("the cleanup of the repository has failed"),
                 overdue: title!("the cleanup of the repository is overdue"),
                 command: &["backup", "prune"],
+                risk: Risk::LosesData,
             }),
             Kind::Volumes | Kind::Restore => None,
         }
@@ -136,7 +133,8 @@ impl SwarmWork {
 impl Results<'_> {
     /// The result of the backup of the swarm's state, of the check, or of the cleanup.
     fn of_swarm(&self, status: &BackupStatus) -> Option<Finding> {
-        let SwarmWork { id, subject, failed, overdue, command } = SwarmWork::of(status.kind())?;
+        let SwarmWork { id, subject, failed, overdue, command, risk } =
+            SwarmWork::of(status.kind())?;
         if status.is_damaged {
             return Some(damage(status));
         }
@@ -150,9 +148,9 @@ impl Results<'_> {
         };
         let finding = if !status.error.is_empty() {
             let what = format!("the {subject} has failed; {last}");
-            Finding::new(id, Severity::Problem, failed, what, retry_advice(status))
+            Finding::problem(id, failed, what).quote(&retry_advice(status))
         } else if self.is_overdue(status) {
-            Finding::new(id, Severity::Problem, overdue, last, OVERDUE_ADVICE)
+            Finding::problem(id, overdue, last).advice(Risk::None, OVERDUE_ADVICE)
         } else {
             let what = match status.succeeded_at {
                 0 => format!("the first {subject} is due in {}", age(self.now, status.next_at)),
@@ -160,7 +158,7 @@ impl Results<'_> {
             };
             return (status.kind() != Kind::Cleanup).then(|| Finding::fine(id, what));
         };
-        let start = Action::skep(ActionKind::RunBackup, command.iter().copied());
+        let start = Action::skep(risk, ActionKind::RunBackup, command.iter().copied());
         Some(finding.actions([show_backups(), start]))
     }
 
@@ -171,13 +169,10 @@ impl Results<'_> {
             by_cause.entry(&status.error).or_default().push(status);
         }
         let finding = |failed: Vec<&BackupStatus>| {
-            let finding = Finding::new(
-                Id::BackupFailed,
-                Severity::Problem,
-                title!("the backup has failed"),
-                format!("the backup has failed for volume {}", self.with_ages(&failed)),
-                retry_advice(failed[0]),
-            );
+            let title = title!("the backup has failed");
+            let what = format!("the backup has failed for volume {}", self.with_ages(&failed));
+            let finding =
+                Finding::problem(Id::BackupFailed, title, what).quote(&retry_advice(failed[0]));
             self.with_objects(
                 finding.actions([show_backups()]).actions(run_again(&failed)),
                 &failed,
@@ -191,13 +186,10 @@ impl Results<'_> {
         if overdue.is_empty() {
             return None;
         }
-        let finding = Finding::new(
-            Id::VolumeBackup,
-            Severity::Problem,
-            title!("the backup is overdue"),
-            format!("the backup is overdue for volume {}", self.with_ages(&overdue)),
-            OVERDUE_ADVICE,
-        );
+        let title = title!("the backup is overdue");
+        let what = format!("the backup is overdue for volume {}", self.with_ages(&overdue));
+        let finding =
+            Finding::problem(Id::VolumeBackup, title, what).advice(Risk::None, OVERDUE_ADVICE);
         let finding = finding.actions([show_backups()]).actions(run_again(&overdue));
         Some(self.with_objects(finding, &overdue))
     }
@@ -206,17 +198,16 @@ impl Results<'_> {
         let last = status.last.as_ref().filter(|last| last.shrunk_from_bytes > 0)?;
         let [size, before] = [last.size_bytes, last.shrunk_from_bytes]
             .map(|bytes| memory_text(bytes.try_into().unwrap_or(i64::MAX)));
-        let finding = Finding::new(
-            Id::BackupShrunk,
-            Severity::Warning,
-            title!("the last backup is much smaller"),
-            format!(
-                "the last backup of volume {} has {size}, and the previous one had {before}",
-                volume_name(status)
-            ),
+        let title = title!("the last backup is much smaller");
+        let what = format!(
+            "the last backup of volume {} has {size}, and the previous one had {before}",
+            volume_name(status)
+        );
+        let finding = Finding::warning(Id::BackupShrunk, title, what).advice(
+            Risk::LosesData,
             "If data was lost, restore an earlier backup with 'skep volume restore'. List them:",
         );
-        let action = Action::skep(ActionKind::Run, ["backup", "ls", &status.volume]);
+        let action = Action::skep(Risk::None, ActionKind::Run, ["backup", "ls", &status.volume]);
         Some(self.with_objects(finding.actions([action]), &[status]))
     }
 
@@ -266,18 +257,16 @@ impl Results<'_> {
 }
 
 fn damage(check: &BackupStatus) -> Finding {
-    let finding = Finding::new(
-        Id::BackupDamage,
-        Severity::Problem,
-        title!("the repository has damaged data"),
-        "the last check has found damage in the repository, so a restore may fail, also of newer backups",
-        format!(
-            "Repair it with restic, or add another repository. Until a check succeeds, no backups \
-             are deleted. The result: {}. Check again:",
-            check.error.trim_end_matches('.')
-        ),
+    let what = "the last check has found damage in the repository, so a restore may fail, also of \
+                newer backups";
+    let advice = format!(
+        "Repair it with restic, or add another repository. Until a check succeeds, no backups are \
+         deleted. The result: {}. Check again:",
+        check.error.trim_end_matches('.')
     );
-    finding.actions([Action::skep(ActionKind::RunBackup, ["backup", "check"])])
+    let title = title!("the repository has damaged data");
+    let finding = Finding::problem(Id::BackupDamage, title, what).quote(&advice);
+    finding.actions([Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "check"])])
 }
 
 /// Only administrators see the advice of these findings, so the error must be nowhere else.
@@ -286,13 +275,13 @@ fn retry_advice(status: &BackupStatus) -> String {
 }
 
 fn show_backups() -> Action {
-    Action::skep(ActionKind::ShowBackups, ["backup", "status"])
+    Action::skep(Risk::None, ActionKind::ShowBackups, ["backup", "status"])
 }
 
 /// The command for a single volume.
 fn run_again(statuses: &[&BackupStatus]) -> Option<Action> {
     let [status] = statuses else { return None };
-    let action = Action::skep(ActionKind::RunBackup, ["backup", "run", &status.volume]);
+    let action = Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "run", &status.volume]);
     Some(action.on(Object::named(ObjectKind::Volume, &status.volume)))
 }
 

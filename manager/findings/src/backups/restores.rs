@@ -1,6 +1,6 @@
 //! What backups add to the findings about lost data.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Severity, title};
+use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, title};
 use skep_proto::skep::{BackupRun, LocalVolume, VolumePin, backup, backup_run::Kind};
 use skep_resources::backups::{repository, runs, status_of};
 use skep_store::Tables;
@@ -12,13 +12,14 @@ pub fn in_progress(tables: &Tables, name: &str) -> Option<Finding> {
     let restores =
         |run: &BackupRun| run.kind() == Kind::Restore && !run.has_ended() && run.concerns(name);
     let run = runs(tables).into_iter().find(restores)?;
+    let title = title!("a volume is being restored");
     let finding = Finding::new(
         Id::VolumeData,
         Severity::Note,
-        title!("a volume is being restored"),
+        title,
         format!("volume {name} is being restored on {} ({})", run.hostname, run.phase().word()),
-        "Its tasks start by themselves afterwards. See the progress:",
-    );
+    )
+    .advice(Risk::None, "Its tasks start by themselves afterwards. See the progress:");
     Some(finding.actions([show_backups()]))
 }
 
@@ -37,8 +38,8 @@ pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
         ),
     };
     let title = title!("a volume awaits its data");
-    let finding = Finding::new(Id::VolumeData, Severity::Problem, title, what, advice);
-    finding.actions([Action::skep(ActionKind::Run, words.iter().copied())])
+    let finding = Finding::problem(Id::VolumeData, title, what).advice(Risk::LosesData, advice);
+    finding.actions([Action::skep(Risk::LosesData, ActionKind::Run, words.iter().copied())])
 }
 
 /// How to restore the last backup of a pinned volume, if it has one.

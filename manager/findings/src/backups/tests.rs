@@ -1,3 +1,4 @@
+use skep_diagnosis::Severity;
 use skep_objects::labels::{BACKUP, LOCAL_DATA, VOLUME_BACKUP};
 use skep_proto::{
     prost_types::{self, Timestamp},

@@ -20,7 +20,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{Facts, LISTED_MAX, health_with_sites};
+use crate::{Facts, LISTED_MAX, health_with_sites, safe_advice};
 
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
@@ -252,7 +252,7 @@ fn failure(kind: &str, happened_at: i64, what: String, details: [&str; 4]) -> It
         kind: kind.to_owned(),
         object_ids: vec![format!("{name}/{happened_at}")],
         is_problem: true,
-        what,
+        what: safe_advice::without_commands(&what),
         advice: format!("For details: {}", command(details)),
         happened_at,
         subject: name.to_owned(),

@@ -104,7 +104,12 @@ fn item(tables: &Tables, finding: Finding) -> Item {
         title: finding.title.as_str().to_owned(),
         is_down: is_down(tables, &finding),
         advice: safe_advice::of(&finding),
-        what: finding.detail,
+        what: match finding.id {
+            Id::ServiceReplicas | Id::ServiceUpdate | Id::StickySlots => {
+                safe_advice::without_commands(&finding.detail)
+            }
+            _ => finding.detail,
+        },
         ..Default::default()
     }
 }

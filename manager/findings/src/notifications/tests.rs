@@ -326,7 +326,7 @@ async fn a_volume_is_a_part_of_the_service_that_mounts_it() {
     let swarm = Swarm::new(service("web", 1), vec![started(DAY)]).await;
     swarm.create(DAY, service("db", 1)).await;
     swarm.create(DAY, running(&service("db", 1), "a")).await;
-    let finding = Finding::new(Id::BackupFailed, Severity::Problem, title!("failed"), "", "")
+    let finding = Finding::problem(Id::BackupFailed, title!("failed"), "")
         .objects(["db_data", "web_data"].map(|name| Object::named(ObjectKind::Volume, name)))
         .objects(["db", "web"].map(|name| Object::new(ObjectKind::Service, &id(name), name)));
     let parts =
@@ -382,5 +382,14 @@ async fn a_reboot_is_no_past_outage_until_a_service_runs_again() {
         let mut swarm = Swarm::new(service("web", 1), tasks).await;
         swarm.set_gap(0, 600, 50, true);
         assert_eq!(swarm.past_outage().is_some(), is_over);
+    }
+}
+
+#[test]
+fn the_commands_in_the_status_of_a_task_are_not_sent() {
+    let cause = "task db.1: waiting for volume data; its node is down";
+    for status in [cause.to_owned(), format!("{cause}; 'skep volume unpin data' lets it start")] {
+        let finding = Finding::warning(Id::StickySlots, title!("waits"), status);
+        assert_eq!(item(&Tables::default(), finding).what, cause);
     }
 }

@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use skep_diagnosis::{Action, Finding, Id, Object, Severity, finding::shortened, title};
+use skep_diagnosis::{Action, Finding, Id, Object, Risk, Severity, finding::shortened, title};
 use skep_objects::{
     cluster::DEFAULT_DATA_PATH_PORT,
     names,
@@ -71,14 +71,15 @@ fn peers(failures: &[&Failure<'_>]) -> Option<Finding> {
         "tasks cannot reach each other over overlay networks, because the engines are not peers: {}",
         pairs(failures)?
     );
-    let advice = format!(
-        "Open port {GOSSIP_PORT} for TCP and UDP between these machines. If it is open, restart \
-         Docker on the one that is cut off. Its containers restart too:"
-    );
+    let advice = format!("Open port {GOSSIP_PORT} for TCP and UDP between these machines.");
+    let last_resort =
+        "If it is open, restart Docker on the one that is cut off. Its containers restart too:";
     let title = title!("the engine is cut off from overlay networks");
     Some(
-        Finding::new(Id::OverlayPeers, severity(failures), title, what, advice)
-            .actions([Action::run(["systemctl", "restart", "docker"])])
+        Finding::new(Id::OverlayPeers, severity(failures), title, what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions([Action::run(Risk::StopsTasks, ["systemctl", "restart", "docker"])])
             .objects(nodes(failures)),
     )
 }
@@ -97,7 +98,8 @@ fn traffic(facts: &Facts<'_>, failures: &[&Failure<'_>]) -> Option<Finding> {
     let what = format!("no packet passes through {networks} between {pairs}");
     let title = title!("overlay traffic is blocked");
     Some(
-        Finding::new(Id::OverlayTraffic, severity(failures), title, what, advice)
+        Finding::new(Id::OverlayTraffic, severity(failures), title, what)
+            .advice(Risk::None, advice)
             .objects(nodes(failures)),
     )
 }
@@ -135,7 +137,11 @@ fn mtu(overlays: &[Overlay<'_>], failures: &[&Failure<'_>]) -> Option<Finding> {
     let is_used = affected.iter().any(|overlay| overlay.has_tasks());
     let severity = if is_lost && is_used { Severity::Problem } else { Severity::Warning };
     let title = title!("large packets do not pass overlay networks");
-    Some(Finding::new(Id::OverlayMtu, severity, title, what, advice).objects(nodes(failures)))
+    Some(
+        Finding::new(Id::OverlayMtu, severity, title, what)
+            .advice(Risk::None, advice)
+            .objects(nodes(failures)),
+    )
 }
 
 impl<'a> Failure<'a> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_diagnosis::{Action, Finding, Id, Severity, finding::shortened, title};
+use skep_diagnosis::{Action, Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
     containers::{is_running, tasks_of},
     https::is_proxy,
@@ -125,19 +125,21 @@ impl Group<'_> {
         } else {
             return None;
         };
-        let (advice, action) = remedy(self.obstacle);
         let what = format!("{fault}, so {effect}");
-        let finding = Finding::new(Id::PublishedPorts, severity, title, what, advice);
+        let finding = Finding::new(Id::PublishedPorts, severity, title, what);
         let finding = finding.parts(self.services.keys().copied());
-        Some(finding.actions([action]).objects(objects::nodes(&self.nodes)))
+        Some(with_remedy(finding, self.obstacle).objects(objects::nodes(&self.nodes)))
     }
 }
 
-fn remedy(obstacle: &PortObstacle) -> (String, Action) {
+fn with_remedy(finding: Finding, obstacle: &PortObstacle) -> Finding {
     if obstacle.cause() != Cause::ForwardingOff {
-        let advice = "A firewall has probably flushed them; make it keep Docker's chains. To \
-                      restore the rules, restart Docker there, which stops its containers:";
-        return (advice.to_owned(), Action::run(["systemctl", "restart", "docker"]));
+        let advice = "A firewall has probably flushed them; make it keep Docker's chains.";
+        let last_resort = "To restore the rules, restart Docker there, which stops its containers:";
+        return finding
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions([Action::run(Risk::StopsTasks, ["systemctl", "restart", "docker"])]);
     }
     let sysctl = obstacle.sysctl.escape_debug();
     let advice = if obstacle.sysctl_file.is_empty() {
@@ -146,7 +148,9 @@ fn remedy(obstacle: &PortObstacle) -> (String, Action) {
         let file = obstacle.sysctl_file.escape_debug();
         format!("{file} sets {sysctl} to 0. Correct that file, and turn it on there:")
     };
-    (advice, Action::run(["sysctl", "-w", &format!("{sysctl}=1")]))
+    finding
+        .advice(Risk::None, advice)
+        .actions([Action::run(Risk::None, ["sysctl", "-w", &format!("{sysctl}=1")])])
 }
 
 /// The nodes come with the address that does not answer.
@@ -160,7 +164,7 @@ fn silent_proxies(silent: &[(&Node, &str)]) -> Option<Finding> {
     );
     let title = title!("visitors may not reach the sites");
     let advice = "Request a site from another machine, and check what has changed in the firewall.";
-    let finding = Finding::new(Id::PublishedPorts, Severity::Warning, title, what, advice);
+    let finding = Finding::warning(Id::PublishedPorts, title, what).advice(Risk::None, advice);
     Some(finding.objects(objects::nodes(&nodes)))
 }
 

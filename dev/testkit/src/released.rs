@@ -49,6 +49,19 @@ pub fn releases() -> Vec<Release> {
     states().into_iter().map(|state| Release::unpack(Path::new(&folder), state)).collect()
 }
 
+/// The releases that have recorded a real machine and its repository. Those contain an image, so
+/// only `SKEP_TEST_RELEASED` has them. Without it, says that the test is skipped.
+pub fn with_repository() -> Vec<ReleasedState> {
+    let Some(folder) = std::env::var_os(VARIABLE) else {
+        report_skipped(&format!("skipped: released repositories need {VARIABLE}"));
+        return Vec::new();
+    };
+    let mut states = states_in(Path::new(&folder));
+    states.retain(|state| state.folder.join("repository").is_dir());
+    assert!(!states.is_empty(), "no release in {VARIABLE} has a folder 'repository'");
+    states
+}
+
 fn states_in(folder: &Path) -> Vec<ReleasedState> {
     let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
     let folders = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
@@ -124,12 +137,23 @@ impl ReleasedState {
         self.file("open", "volumes.json").exists()
     }
 
+    /// Whether the release has `skep up`, and keeps the files of projects.
+    pub fn has_projects(&self) -> bool {
+        self.file("open", "stack-files.txt").exists()
+    }
+
     /// Replaces `state` by one of its state folders.
     pub fn unpack_state(&self, kind: &str, state: &Path) {
-        fs::remove_dir_all(state).unwrap();
-        fs::create_dir(state).unwrap();
-        let archive = self.folder.join(kind).join("state.tar.xz");
-        run(Command::new("tar").arg("-C").arg(state).arg("-xJf").arg(archive));
+        self.unpack(kind, "state.tar.xz", state);
+    }
+
+    /// Replaces or creates `folder`, with the content of a recorded archive.
+    pub fn unpack(&self, kind: &str, archive: &str, folder: &Path) {
+        if folder.exists() {
+            fs::remove_dir_all(folder).unwrap();
+        }
+        fs::create_dir(folder).unwrap();
+        run(Command::new("tar").arg("-C").arg(folder).arg("-xJf").arg(self.file(kind, archive)));
     }
 
     /// The path of a file that was recorded with one of its state folders.

@@ -48,6 +48,9 @@ async fn check_recorded(release: &ReleasedState, old_skep: &Path, manager: &Skep
     let (new, old) = (Operator::new(manager), Operator::with(old_skep, manager));
     assert!(old.run("swarm inspect").contains(r#""skep.lost-nodes.at-once": "17""#));
     assert_eq!(new.history("shop"), "2:complete 1:complete ");
+    if release.has_projects() {
+        assert_eq!(new.run("stack files blog"), release.recorded("open", "stack-files.txt"));
+    }
     let rolled_back = new.run("stack rollback --detach shop");
     assert_eq!(rolled_back, "Rolling back to deployment 1\nUpdating service shop_app\n");
     let file = release.file("open", "shop.yaml");

@@ -3,13 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
-use skep_proto::skep::DaemonState;
+use skep_proto::{
+    skep::{DaemonState, VolumePin, pinned_data::State},
+    swarmkit::ListResourcesRequest,
+};
 use skep_testkit::{
     described::{Described, differences},
-    skepd_process::{SETTLE_LIMIT, Skepd},
+    network::{self, Subnet},
+    skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions},
 };
 
-use super::released::{ReleasedState, json_values, releases, run_skep, states};
+use super::released::{ReleasedState, json_values, releases, run_skep, states, with_repository};
 use crate::managers::support::{create_surely, skepd, start};
 
 /// The recorded commands, and the fields that may differ: relative times, node states, which a new
@@ -200,5 +204,43 @@ async fn released_pins_certificates_and_receivers_are_kept() {
     for release in releases {
         // The manager may already have found something to tell the receiver, which is not there.
         check_rows(&release, &lists, &["Queued", "Error"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_machine_keeps_its_image_and_the_mark_in_its_pin() {
+    if network::skipped() {
+        return;
+    }
+    for release in with_repository() {
+        // The state names the address of that machine, so it runs in a network of its own.
+        let mut subnet = Subnet::claim().unwrap();
+        let options = SkepdOptions::new(skepd(), "m1").on(subnet.add_host().unwrap());
+        let mut manager = Skepd::start(options).await.unwrap();
+        manager.kill();
+        release.unpack("repository", "machine.tar.xz", &manager.state_dir());
+        manager.restart().await.unwrap();
+        manager.wait_until_active().await.unwrap();
+
+        let image = |text: &str| {
+            let row = json_values(text).remove(0);
+            ["Name", "Tags", "Digest", "Copies", "UsedBy"].map(|field| row[field].clone())
+        };
+        let recorded = image(&release.recorded("repository", "images.json"));
+        let has_copy = async |manager: &Skepd| {
+            let listed = Client::Current.run(manager, &["image", "ls", "--format", "json"], "");
+            if image(&listed) == recorded { Ok(()) } else { Err(listed) }
+        };
+        manager.wait_for("the copy of the image", SETTLE_LIMIT, has_copy).await.unwrap();
+
+        let listed = manager.control_client().list_resources(ListResourcesRequest::default()).await;
+        let resources = listed.unwrap().into_inner().resources;
+        let pin: VolumePin =
+            resources.iter().find_map(|resource| skep_resources::decode(resource).ok()).unwrap();
+        let data = pin.data.unwrap();
+        assert!(
+            data.state() == State::Matching && !data.id.is_empty() && data.generation > 0,
+            "{data:?}"
+        );
     }
 }

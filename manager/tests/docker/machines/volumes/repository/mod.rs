@@ -2,6 +2,7 @@
 
 mod faults;
 mod rebuild;
+mod released;
 
 use serde_json::{Value, json};
 use skep_testkit::{

@@ -22,6 +22,24 @@ impl NetworkHost {
         ])
     }
 
+    /// Holds a transfer in its middle: after 8 MB, drops the large incoming packets that match
+    /// these options of iptables.
+    pub fn stall_transfer(&self, which: &str) -> Result<(), NetworkError> {
+        for action in ["--match quota --quota 8000000 --jump ACCEPT", "--jump DROP"] {
+            let rule = format!("--append INPUT {which} --match length --length 1000: {action}");
+            self.iptables(&Vec::from_iter(rule.split(' ')))?;
+        }
+        Ok(())
+    }
+
+    /// Whether a packet was dropped since the last [`heal`](Self::heal).
+    pub fn has_dropped(&self) -> Result<bool, NetworkError> {
+        let list = ["--wait", "--list", "INPUT", "--verbose", "--numeric"];
+        let rules = run(self.command("iptables").args(list))?;
+        // Each rule begins with its number of packets.
+        Ok(rules.lines().any(|rule| rule.contains(" DROP ") && !rule.trim().starts_with("0 ")))
+    }
+
     /// Stops dropping packets.
     pub fn heal(&self) -> Result<(), NetworkError> {
         self.iptables(&["--flush", "INPUT"])

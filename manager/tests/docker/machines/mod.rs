@@ -12,6 +12,7 @@ mod curl;
 mod dashboard;
 mod debugging;
 mod draining;
+mod holds;
 mod https;
 mod images;
 mod machine;

@@ -3,8 +3,10 @@
 use skep_testkit::requirements::{missing_programs, skipped};
 
 use super::{form_swarm, make_leader, write_project};
-use crate::docker::machines::machine::Machine;
+use crate::docker::machines::{holds::FROM_OTHERS, machine::Machine};
 
+/// What the registry of a machine sends to its engine.
+const PULLS: &str = "--in-interface lo --protocol tcp --source-port 377";
 const UP: &str = "unset DOCKER_HOST; cd /var/lib/shop; skep up";
 const FIELDS: &str = "    deploy:
       mode: global
@@ -60,12 +62,9 @@ impl Scene<'_> {
         );
     }
 
-    /// A state that has passed too quickly is not waited for.
-    fn kill_during_upload_and_pull(&self, victim: &Machine) {
-        make_leader(&self.machines[0]);
-        let release = victim.host().name();
-        self.change(release);
-        let deployment = self.client.converse(&format!("{UP} --quiet; echo \"exit code $?.\""));
+    /// The client's upload uses a unix socket, and its engine has the layers. So neither transfer
+    /// can be held, and one that has passed is not waited for.
+    fn kill_client(&self, release: &str) {
         let has_release = format!(
             "docker exec $(docker ps -qf name=shop_web) /bin/busybox grep -q {release} /www/hostname"
         );
@@ -73,12 +72,36 @@ impl Scene<'_> {
             "find skep/images/temporary -size +1M | grep -q .",
             "ss -tnH 'sport = :377' | grep -q ESTAB",
         ] {
-            victim.sh(&format!(
+            self.client.sh(&format!(
                 "unset DOCKER_HOST; until {state}; do (( ++tries % 50 )) || ! {has_release} || break; \
                  [ $SECONDS -lt 150 ] || exit 1; sleep 0.02; done"
             ));
-            victim.kill_skepd();
-            victim.start_skepd(&[]);
+            self.client.kill_skepd();
+            self.client.start_skepd(&[]);
+        }
+    }
+
+    fn kill_during_upload_and_pull(&self, victim: &Machine) {
+        make_leader(&self.machines[0]);
+        let release = victim.host().name();
+        self.change(release);
+        let is_client = std::ptr::eq(victim, self.client);
+        if !is_client {
+            victim.stall(FROM_OTHERS);
+        }
+        let deployment = self.client.converse(&format!("{UP} --quiet; echo \"exit code $?.\""));
+        if is_client {
+            self.kill_client(release);
+        } else {
+            for next in [Some(PULLS), None] {
+                victim.wait_until_stalled();
+                victim.kill_skepd();
+                victim.release();
+                if let Some(transfers) = next {
+                    victim.stall(transfers);
+                }
+                victim.start_skepd(&[]);
+            }
         }
         let printed = deployment.expect("exit code ");
         let code = deployment.expect(".");

@@ -6,12 +6,13 @@ use skep_testkit::requirements::{missing_programs, skipped};
 
 use super::{form_swarm, host_paths, wait_for_cleanup, wait_for_reports};
 use crate::docker::machines::{
+    holds::FROM_OTHERS,
     machine::{IMAGE, Machine},
     shell::Conversation,
 };
 
-const PHASES: [&str; 5] = ["copying", "stopping", "stopped", "starting", "done"];
-/// The file that it writes at its stop makes the phases long enough for a fault.
+const PHASES: [&str; 4] = ["copying", "stopping", "stopped", "starting"];
+/// The file that it writes at its stop makes the last round of the copy large enough to stall.
 const SERVER: &str = r#"PATH=/bin:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1); cd /data
     test -d db || { initdb --no-sync -A trust db && echo host all all all trust >> db/pg_hba.conf; }
     trap "kill -INT \$!; wait; head -c 50000000 /dev/urandom > filler; exit" TERM
@@ -44,13 +45,14 @@ async fn a_database_moves_with_all_its_rows_through_kills_and_a_full_disk() {
 
     // By default each machine is killed in one phase.
     let kills_in_all_phases = std::env::var_os("SKEP_TEST_ALL_KILLS").is_some();
-    for phase in 0..PHASES.len() - 1 {
-        for victim in (0..3).filter(|victim| kills_in_all_phases || *victim == phase) {
+    for (number, phase) in PHASES.into_iter().enumerate() {
+        for victim in (0..3).filter(|victim| kills_in_all_phases || *victim == number) {
             let victim = [scene.source, scene.target, scene.leader][victim];
-            let moving = scene.start_move();
-            let reached = scene.wait_for_phase(phase);
+            let moving = scene.hold_move(phase);
             victim.kill_skepd();
-            println!("killed skepd on {} in the phase {reached}", victim.host().name());
+            println!("killed skepd on {} in the phase {phase}", victim.host().name());
+            scene.source.release();
+            scene.target.release();
             victim.start_skepd(&[]);
             scene.finish(moving);
         }
@@ -91,13 +93,29 @@ impl<'a> Scene<'a> {
         self.leader.converse(&format!("{} --replace; echo \"exit code $?.\"", self.move_command()))
     }
 
-    /// Returns the phase that the move has, which is a later one if this one was missed.
-    fn wait_for_phase(&self, phase: usize) -> String {
-        let (target, phases) = (self.target.host().name(), PHASES[phase..].join("|"));
-        self.leader.sh(&format!(
-            "until skep volume inspect -f '{{{{.LastOperation.To}}}} {{{{.LastOperation.Phase}}}}' pg > phase && \
-             grep -m1 -oP '{target} \\K({phases})' phase; do [ $SECONDS -lt 150 ] || exit 1; done"
-        ))
+    /// Starts a move, and holds it in this phase. `starting` lasts for 5 s by itself.
+    fn hold_move(&self, phase: &str) -> Conversation {
+        match phase {
+            "copying" => self.target.stall(FROM_OTHERS),
+            "stopping" | "stopped" => self.source.hold_container(),
+            _ => {}
+        }
+        let moving = self.start_move();
+        if phase == "stopped" {
+            self.wait_for_phase("stopping");
+            self.target.stall(FROM_OTHERS);
+            self.source.release_container();
+        }
+        if matches!(phase, "copying" | "stopped") {
+            self.target.wait_until_stalled();
+        }
+        self.wait_for_phase(phase);
+        moving
+    }
+
+    fn wait_for_phase(&self, phase: &str) {
+        let last = "skep volume inspect -f '{{.LastOperation.To}} {{.LastOperation.Phase}}' pg";
+        self.leader.sh_until(last, &format!("{} {phase}", self.target.host().name()));
     }
 
     fn finish(&mut self, moving: Conversation) {

@@ -7,6 +7,7 @@ use skep_proto::skep::DaemonState;
 use skep_testkit::{
     command::run,
     skepd_process::{Limited, SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
+    wait,
 };
 use tempfile::TempDir;
 
@@ -41,7 +42,7 @@ pub enum Step {
     DeleteLog(usize),
     /// Creates so many configs through a manager.
     Write(usize, usize),
-    /// Leaves the managers alone for so long that their raft group becomes quiet.
+    /// Waits until the disk of the last manager shows that the raft group is quiet.
     Rest,
     /// Waits until the leader says that so many managers may fail.
     MayFail(u32),
@@ -70,6 +71,16 @@ struct Disk {
 }
 
 impl Disk {
+    /// A member of a group that is awake writes its log every 10 s. Asking it would wake the group.
+    async fn wait_until_quiet(&self) {
+        let log = self.mount.path(&self.state_dir).join("raft/log");
+        let is_unwritten = async || {
+            let age = log.metadata().unwrap().modified().unwrap().elapsed().unwrap_or_default();
+            if age > Duration::from_secs(13) { Ok(()) } else { Err(format!("written {age:?} ago")) }
+        };
+        wait::until("the group to become quiet", 2 * SETTLE_LIMIT, is_unwritten).await.unwrap();
+    }
+
     fn command(&self, line: &str) -> Command {
         let mut words = line.split(' ');
         let mut command = Command::new(words.next().unwrap());
@@ -209,7 +220,7 @@ impl Swarm {
                     create_surely(&self.managers[at], &format!("config-{}", self.written)).await;
                 }
             }
-            Step::Rest => tokio::time::sleep(Duration::from_secs(8)).await,
+            Step::Rest => self.disk.as_ref().unwrap().wait_until_quiet().await,
             Step::MayFail(count) => {
                 wait_for_group(self.asked(), "the margin", |group| {
                     group.tolerated_failures == Some(count)

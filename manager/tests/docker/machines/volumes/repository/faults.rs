@@ -40,6 +40,11 @@ fn rounds() -> Vec<[Case; 2]> {
     [Fault::KillNode, Fault::KillLeader, Fault::Outage].into_iter().flat_map(with).collect()
 }
 
+/// Whether the phase stops the database. In the others, restic runs.
+fn stops_database(phase: &str) -> bool {
+    ["copying", "replacing"].contains(&phase)
+}
+
 struct Scene<'m> {
     leader: &'m Machine,
     node: &'m Machine,
@@ -80,7 +85,9 @@ impl<'m> Scene<'m> {
         let (leader, node) = (&machines[0], &machines[1]);
         let storage = start_storage(leader);
         form_swarm(machines);
-        let stack = json!({ "services": { "db": database_service() }, "volumes": { "data": {} } });
+        let mut service = database_service();
+        service["stop_grace_period"] = "2m".into();
+        let stack = json!({ "services": { "db": service }, "volumes": { "data": {} } });
         write(leader, "shop.yaml", &stack.to_string());
         leader.sh(&format!(
             "skep volume pin --force --node {} shop_data && \
@@ -101,39 +108,52 @@ impl<'m> Scene<'m> {
     /// Returns whether the command has succeeded. Only an outage may make it fail.
     fn run(&mut self, command: &str, (phase, fault): Case) -> bool {
         self.leader.sh("rm -f ended");
+        if stops_database(phase) {
+            self.node.hold_container();
+        } else {
+            self.node.hold_restic();
+        }
         let running =
             self.leader.converse(&format!("{command}; echo \"exit code $?.\"; touch ended"));
-        let reached = self.wait_for_phase(phase);
+        self.wait_for_phase(phase);
         match fault {
-            Fault::KillNode => restart(self.node),
-            Fault::KillLeader => restart(self.leader),
+            Fault::KillNode => self.restart(self.node),
+            Fault::KillLeader => self.restart(self.leader),
             Fault::Outage => self.outage(),
         }
         let printed = running.expect("exit code ");
         let has_succeeded = running.expect(".") == "0";
-        println!("{fault:?} in {phase}, at {reached}:\n{printed}");
+        println!("{fault:?} in {phase}:\n{printed}");
         assert!(has_succeeded || fault == Fault::Outage, "{fault:?} in {phase}: {printed}");
         self.leader.sh_until("test -e ended && echo ended", "ended");
         wait_for_reports(self.leader);
         has_succeeded
     }
 
-    /// Returns the phases of the run and of its operation. If it has missed the phase, it returns
-    /// when the command has ended. A copy matters most when it has stopped the database.
-    fn wait_for_phase(&self, phase: &str) -> String {
-        let operation = if phase == "copying" { "(stop|start)" } else { "" };
-        self.leader.sh(&format!(
-            "until skep backup repository inspect -f '{{{{range .Runs}}}}{{{{.Kind}}}}={{{{.Phase}}}} {{{{end}}}}' > run
-                 skep volume inspect -f '{{{{.LastOperation.Phase}}}}' shop_data > operation 2> /dev/null
-                 grep -qE '(volume|restore)={phase}' run && [[ $(< operation) =~ ^{operation} ]] || test -e ended
-             do [ $SECONDS -lt 150 ] || exit 1; done
-             cat run operation | xargs"
-        ))
+    /// Waits until the run is held in this phase.
+    fn wait_for_phase(&self, phase: &str) {
+        if stops_database(phase) {
+            let operation = "skep volume inspect -f '={{.LastOperation.Phase}}' shop_data";
+            self.leader.sh_until(operation, "=stopping");
+        } else {
+            self.node.wait_until_restic_is_held();
+        }
+        let format = "{{range .Runs}}{{.Kind}}={{.Phase}} {{end}}";
+        let runs = self.leader.sh(&format!("skep backup repository inspect -f '{format}'"));
+        let is_in_phase = |kind| runs.contains(&format!("{kind}={phase}"));
+        assert!(is_in_phase("volume") || is_in_phase("restore"), "the fault would miss: {runs}");
+    }
+
+    fn restart(&self, machine: &Machine) {
+        machine.kill_skepd();
+        self.node.release();
+        machine.start_skepd(&[]);
     }
 
     /// The database must not wait for the repository.
     fn outage(&mut self) {
         self.storage.kill();
+        self.node.release();
         self.leader.sh(&format!(
             "until test -e ended || [ $SECONDS -ge {OUTAGE_SECONDS} ]; do sleep 0.2; done"
         ));
@@ -180,9 +200,4 @@ impl<'m> Scene<'m> {
     fn container(&self) -> String {
         self.node.sh("docker ps --quiet --filter name=shop_db | grep .")
     }
-}
-
-fn restart(machine: &Machine) {
-    machine.kill_skepd();
-    machine.start_skepd(&[]);
 }

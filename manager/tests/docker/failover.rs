@@ -27,8 +27,9 @@ fn sessions(engine: &DockerHost) -> usize {
     String::from_utf8_lossy(&log).matches("agent: registered").count()
 }
 
-pub async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
-    let Some(mut scene) = Scene::new(1).await else { return };
+/// Returns how many new sessions the engine has needed; `None` if the test is skipped.
+pub async fn a_service_outlasts_its_leader() -> Option<usize> {
+    let mut scene = Scene::new(1).await?;
     let talk = |replicas| replicated("talk", replicas).script("echo hello; sleep 3600");
     let service = scene.create(&talk(1)).await;
     scene.wait_running(&service, 1).await;
@@ -47,11 +48,17 @@ pub async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed
     };
     scene.wait("the logs of all tasks", all_lines).await;
     assert!(scene.containers(scene.engine(0), &service).unwrap().contains(&first));
-    assert_eq!(sessions(scene.engine(0)), before);
+    Some(sessions(scene.engine(0)) - before)
 }
 
 mod timed {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
+        let Some(new_sessions) = a_service_outlasts_its_leader().await else { return };
+        assert_eq!(new_sessions, 0);
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn an_engine_of_the_leader_stays_ready_when_the_leader_is_killed() {

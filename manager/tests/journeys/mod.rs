@@ -26,7 +26,7 @@ async fn a_swarm_is_taken_over_and_given_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_is_killed_under_a_service() {
-    failover::an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed().await;
+    failover::a_service_outlasts_its_leader().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -130,27 +130,32 @@ async fn writes_without_a_quorum_are_refused_and_work_again_after() {
     assert_eq!(names(&cluster.managers[kept]).await.len(), 2);
 }
 
-/// The leader runs on the only thread of this test.
-#[tokio::test]
-async fn a_leader_that_is_busy_for_longer_than_an_election_timeout_stays() {
-    let others = cluster(2).await;
-    let other = &others.managers[0];
-    let leader = Member::start("busy", &Clock::system()).await;
-    let token = other.keys().await.unwrap().manager_join_token;
-    leader.join_at(other.addr().to_string(), &token).await.unwrap();
-    other.wait_until_ready(3, 3).await.unwrap();
-    let request = TransferLeadershipRequest { target: "busy".into() };
-    other.raft_client().transfer_leadership(request).await.unwrap();
-    let term = async |write| {
-        // Both followers know the leader after that.
-        for manager in &others.managers {
-            create_surely(manager, &format!("{write}-{}", manager.name())).await;
-        }
-        let status = other.raft_client().get_raft_status(GetRaftStatusRequest {}).await.unwrap();
-        assert!(!status.get_ref().swarmkit_compatible);
-        status.get_ref().term
-    };
-    let before = term("before").await;
-    std::thread::sleep(Duration::from_secs(4));
-    assert_eq!(term("after").await, before);
+mod timed {
+    use super::*;
+
+    /// The leader runs on the only thread of this test.
+    #[tokio::test]
+    async fn a_leader_that_is_busy_for_longer_than_an_election_timeout_stays() {
+        let others = cluster(2).await;
+        let other = &others.managers[0];
+        let leader = Member::start("busy", &Clock::system()).await;
+        let token = other.keys().await.unwrap().manager_join_token;
+        leader.join_at(other.addr().to_string(), &token).await.unwrap();
+        other.wait_until_ready(3, 3).await.unwrap();
+        let request = TransferLeadershipRequest { target: "busy".into() };
+        other.raft_client().transfer_leadership(request).await.unwrap();
+        let term = async |write| {
+            // Both followers know the leader after that.
+            for manager in &others.managers {
+                create_surely(manager, &format!("{write}-{}", manager.name())).await;
+            }
+            let status =
+                other.raft_client().get_raft_status(GetRaftStatusRequest {}).await.unwrap();
+            assert!(!status.get_ref().swarmkit_compatible);
+            status.get_ref().term
+        };
+        let before = term("before").await;
+        std::thread::sleep(Duration::from_secs(4));
+        assert_eq!(term("after").await, before);
+    }
 }

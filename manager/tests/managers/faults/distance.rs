@@ -33,21 +33,6 @@ async fn cluster(delay: RangeInclusive<Duration>) -> SkepdCluster {
     SkepdCluster::form_with(options).await.unwrap()
 }
 
-#[tokio::test]
-async fn a_long_network_delay_causes_no_lost_write_and_no_election() {
-    let cluster = cluster(DELAY_MIN..=DELAY_MAX).await;
-    let before = full_agreement(&cluster).await;
-    let clients = cluster.managers.iter().map(|manager| manager.control_client());
-    let writers = Writers::start(clients.collect(), "distance");
-    writers.acknowledged(WRITES).await.unwrap();
-    let written = writers.stop().await;
-    assert!(written.unknown.is_empty(), "these failed: {:?}", written.unknown);
-    assert_eq!(full_agreement(&cluster).await, before);
-    for manager in &cluster.managers {
-        written.check(&manager.control_client()).await.unwrap();
-    }
-}
-
 /// Reads at each manager, and gives the refusals.
 async fn refused_reads(cluster: &SkepdCluster) -> Vec<String> {
     let reads = cluster.managers.iter().map(|manager| async move {
@@ -81,4 +66,23 @@ async fn managers_that_are_far_apart_answer_reads_and_hand_over() {
         }
     }
     panic!("{failed:#?}");
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_network_delay_causes_no_lost_write_and_no_election() {
+        let cluster = cluster(DELAY_MIN..=DELAY_MAX).await;
+        let before = full_agreement(&cluster).await;
+        let clients = cluster.managers.iter().map(|manager| manager.control_client());
+        let writers = Writers::start(clients.collect(), "distance");
+        writers.acknowledged(WRITES).await.unwrap();
+        let written = writers.stop().await;
+        assert!(written.unknown.is_empty(), "these failed: {:?}", written.unknown);
+        assert_eq!(full_agreement(&cluster).await, before);
+        for manager in &cluster.managers {
+            written.check(&manager.control_client()).await.unwrap();
+        }
+    }
 }

@@ -21,40 +21,6 @@ const FLAPS: usize = 3;
 const NO_LEADER: &str = "The swarm does not have a leader";
 
 #[tokio::test]
-async fn a_disconnected_follower_returns_without_an_election() {
-    if network::skipped() {
-        return;
-    }
-    let split = SplitNetwork::form().await;
-    let writers = split.write("follower");
-    let before = full_agreement(&split.cluster).await;
-    let [away, other] = before.followers();
-
-    println!("it is cut off from the leader alone, and asks the third manager for its vote");
-    split.cut(before.leader, away);
-    split.wait_until_leader_known(away, false).await;
-    wait_until_no_leader_is_reported(&split.cluster.managers[away]).await;
-    writers.acknowledged(PROGRESS).await.unwrap();
-    assert_eq!(agreement(&split.cluster, &[before.leader, other]).await, before);
-
-    println!("it is cut off from both");
-    split.cut(other, away);
-    writers.acknowledged(PROGRESS).await.unwrap();
-    assert_eq!(split.heal().await, before);
-
-    println!("its link flaps");
-    for _ in 0..FLAPS {
-        split.hosts[away].unplug().unwrap();
-        split.wait_until_leader_known(away, false).await;
-        split.hosts[away].plug_in().unwrap();
-        split.wait_until_leader_known(away, true).await;
-    }
-    writers.acknowledged(PROGRESS).await.unwrap();
-    assert_eq!(full_agreement(&split.cluster).await, before);
-    split.check(writers).await;
-}
-
-#[tokio::test]
 async fn a_disconnected_leader_is_replaced_and_returns_no_stale_data() {
     if network::skipped() {
         return;
@@ -118,4 +84,42 @@ async fn wait_until_no_leader_is_reported(manager: &Skepd) {
         })
         .await
         .unwrap();
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_disconnected_follower_returns_without_an_election() {
+        if network::skipped() {
+            return;
+        }
+        let split = SplitNetwork::form().await;
+        let writers = split.write("follower");
+        let before = full_agreement(&split.cluster).await;
+        let [away, other] = before.followers();
+
+        println!("it is cut off from the leader alone, and asks the third manager for its vote");
+        split.cut(before.leader, away);
+        split.wait_until_leader_known(away, false).await;
+        wait_until_no_leader_is_reported(&split.cluster.managers[away]).await;
+        writers.acknowledged(PROGRESS).await.unwrap();
+        assert_eq!(agreement(&split.cluster, &[before.leader, other]).await, before);
+
+        println!("it is cut off from both");
+        split.cut(other, away);
+        writers.acknowledged(PROGRESS).await.unwrap();
+        assert_eq!(split.heal().await, before);
+
+        println!("its link flaps");
+        for _ in 0..FLAPS {
+            split.hosts[away].unplug().unwrap();
+            split.wait_until_leader_known(away, false).await;
+            split.hosts[away].plug_in().unwrap();
+            split.wait_until_leader_known(away, true).await;
+        }
+        writers.acknowledged(PROGRESS).await.unwrap();
+        assert_eq!(full_agreement(&split.cluster).await, before);
+        split.check(writers).await;
+    }
 }

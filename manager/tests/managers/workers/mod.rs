@@ -109,19 +109,23 @@ async fn the_tasks_of_a_worker_without_power_run_again() {
     assert_eq!(scene.take_stops().len(), 0, "what has failed is not stopped");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_the_workers_of_a_lost_manager_need_new_sessions() {
-    let mut scene = Scene::new(WORKERS, TASKS).await;
-    let before = scene.sessions();
-    for tasks in [60, 80] {
-        scene.transfer_leadership().await;
-        scene.scale(tasks).await;
-        scene.settle(tasks).await;
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_the_workers_of_a_lost_manager_need_new_sessions() {
+        let mut scene = Scene::new(WORKERS, TASKS).await;
+        let before = scene.sessions();
+        for tasks in [60, 80] {
+            scene.transfer_leadership().await;
+            scene.scale(tasks).await;
+            scene.settle(tasks).await;
+        }
+        assert_eq!(scene.sessions(), before);
+        scene.scale(MANY).await;
+        scene.kill_leader_at(0.0, |_| 0.0).await;
+        scene.settle(MANY).await;
+        assert!(scene.sessions() < before + WORKERS);
+        assert_eq!(scene.take_stops(), []);
     }
-    assert_eq!(scene.sessions(), before);
-    scene.scale(MANY).await;
-    scene.kill_leader_at(0.0, |_| 0.0).await;
-    scene.settle(MANY).await;
-    assert!(scene.sessions() < before + WORKERS);
-    assert_eq!(scene.take_stops(), []);
 }

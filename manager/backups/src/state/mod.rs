@@ -6,6 +6,8 @@ mod options;
 mod schedule;
 mod sealed;
 mod service;
+#[cfg(test)]
+mod tests;
 
 pub use self::{
     capture::{BackupSource, Capture},

@@ -147,9 +147,9 @@ impl Schedule {
         }
     }
 
-    /// `written` is when this process last wrote one, so that a clock that jumps cannot make it
-    /// write more often.
-    async fn write_if_due(
+    /// Writes a backup if one is due. `written` is when this process last wrote one, so that a
+    /// clock that jumps cannot make it write more often.
+    pub(super) async fn write_if_due(
         &self,
         manager: impl Fn() -> Option<LocalManager>,
         status: &ScheduleStatus,
@@ -284,7 +284,7 @@ fn is_due(newest: SystemTime, now: SystemTime, every: Duration) -> bool {
 }
 
 /// `skep-CLUSTER-2026-01-02T15-04-05Z.backup`: the names of a swarm sort by time.
-fn name(cluster: &str, time: SystemTime) -> String {
+pub(super) fn name(cluster: &str, time: SystemTime) -> String {
     let time = humantime::format_rfc3339_seconds(time).to_string().replace(':', "-");
     format!("{PREFIX}{cluster}-{time}{SUFFIX}")
 }

@@ -1,5 +1,7 @@
 //! Backups save only the right data, and restores change nothing until they have all of it.
 
+use std::collections::BTreeSet;
+
 use super::*;
 
 const FAULTS: [&str; 4] = ["leader", "node", "leader and node", "repository"];
@@ -53,11 +55,12 @@ async fn a_volume_without_its_data_is_never_saved() {
 #[tokio::test(start_paused = true)]
 async fn a_backup_survives_each_fault_in_each_phase_or_fails_with_the_database_running() {
     for fault in FAULTS {
+        let mut hit = BTreeSet::new();
         for seconds in (0..20).step_by(2) {
             let mut swarm = Swarm::with_repository(labelled("stop")).await;
             let number = swarm.start_run(Kind::Volumes).await;
             pass(seconds).await;
-            swarm.suffer(fault, "node1").await;
+            hit.insert(swarm.suffer(fault, "node1").await);
             let run = swarm.until_run(number, RunPhase::Done).await;
             let (is_done, saved) = (run.phase() == RunPhase::Done, swarm.saved().await);
             assert!(is_done || fault == "repository", "{fault} after {seconds} s: {run:?}");
@@ -69,17 +72,20 @@ async fn a_backup_survives_each_fault_in_each_phase_or_fails_with_the_database_r
                 ("node1".into(), &(0..starts.len() as u64).collect())
             );
         }
+        let phases = [RunPhase::Waiting, RunPhase::Copying, RunPhase::Uploading];
+        assert!(hit.is_superset(&phases.into()), "{hit:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_restore_survives_each_fault_in_each_phase_or_leaves_the_old_data() {
     for (fault, node) in FAULTS.into_iter().flat_map(|fault| [(fault, "node1"), (fault, "node2")]) {
+        let mut hit = BTreeSet::new();
         for millis in (0..12_000).step_by(900) {
             let mut swarm = Swarm::with_backup().await;
             let number = swarm.start_restore(node, true).await.unwrap();
             tokio::time::sleep(Duration::from_millis(millis)).await;
-            swarm.suffer(fault, node).await;
+            hit.insert(swarm.suffer(fault, node).await);
             let run = swarm.until_run(number, RunPhase::Done).await;
             pass(10).await;
             let found = (swarm.nodes_of("db"), *swarm.starts("db").last().unwrap());
@@ -93,6 +99,8 @@ async fn a_restore_survives_each_fault_in_each_phase_or_leaves_the_old_data() {
                 );
             }
         }
+        let phases = [RunPhase::Downloading, RunPhase::Replacing];
+        assert!(hit.is_superset(&phases.into()), "{hit:?}");
     }
 }
 

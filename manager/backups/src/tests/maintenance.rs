@@ -46,3 +46,56 @@ async fn a_check_reports_a_deleted_backup() {
     swarm.nodes.repository.content().snapshots.pop();
     assert_failed(swarm.finish(Kind::Check).await, "is the last one of data");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_check_that_cannot_reach_the_repository_says_nothing_about_damage() {
+    for (swarm, is_damaged) in [(Swarm::with_backup().await, false), (damaged().await, true)] {
+        swarm.nodes.repository.content().is_down = true;
+        assert_failed(swarm.finish(Kind::Check).await, "it is down");
+        assert_eq!(swarm.status(Kind::Check).is_damaged, is_damaged);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_of_all_data_is_not_replaced_by_a_waiting_one_of_a_part() {
+    let swarm = Swarm::with_backup().await;
+    swarm.nodes.repository.content().damaged_part = Some(4);
+    swarm.start_run(Kind::Volumes).await;
+    swarm.start_run(Kind::Check).await;
+    let request =
+        StartBackupRunsRequest { kind: Kind::Check.into(), read_all: true, volumes: vec![] };
+    let number = swarm.backups.start(&request, None).await.unwrap().runs[0].number;
+    assert_failed(swarm.end_of(number).await, "a pack");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cleanup_removes_nothing_of_other_swarms_or_of_volumes_without_the_label() {
+    let swarm =
+        Swarm::with_repository(labelled("files").label("skep.volume-backup.keep=last=1")).await;
+    swarm.finish(Kind::Volumes).await;
+    let old = Backup { number: 1, ..swarm.status(Kind::Volumes).last.unwrap() };
+    let own = swarm.add_backup(&old, "", 1);
+    let foreign = Backup { swarm: "other".into(), ..old.clone() };
+    let unlabelled = Backup { volume: "logs".into(), ..old };
+    let unconfirmed =
+        swarm.nodes.repository.content().add("skep-other", &catalog::tags(&foreign, 2), 0);
+    let kept = [
+        unconfirmed,
+        swarm.add_backup(&foreign, "", 3),
+        swarm.add_backup(&unlabelled, "", 4),
+        swarm.add_backup(&unlabelled, "", 5),
+    ];
+    swarm.finish(Kind::Cleanup).await;
+    let is_kept = |id: &String| swarm.nodes.repository.content().writes(id).is_some();
+    assert!(kept.iter().all(is_kept) && !is_kept(&own));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_date_has_not_settled_starts_backups_but_no_cleanup() {
+    let mut swarm = Swarm::with_backup().await;
+    swarm.clock.advance(Duration::from_secs(400 * 86_400));
+    swarm.change_leader();
+    pass(90).await;
+    assert_eq!(swarm.saved().await, [7, 1]);
+    assert!(runs(&swarm.store.view()).iter().all(|run| run.kind() != Kind::Cleanup));
+}

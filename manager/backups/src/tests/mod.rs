@@ -3,7 +3,10 @@
 mod backups;
 mod maintenance;
 mod repository;
+mod restores;
 mod rights;
+mod saves;
+mod settings;
 mod unreadable;
 
 use std::{ops::Deref, time::Duration};
@@ -17,7 +20,7 @@ use skep_proto::{
         volume_operation::Phase,
         *,
     },
-    swarmkit::{Cluster, node_spec::Availability},
+    swarmkit::{Cluster, mount, node_spec::Availability, node_status},
 };
 use skep_resources::backups::{runs, statuses};
 use skep_restic::catalog;
@@ -25,6 +28,7 @@ use skep_volumes::{
     Result,
     testing::{self, *},
 };
+use tonic::Status;
 
 use crate::Backups;
 
@@ -145,6 +149,24 @@ impl Swarm {
         (swarm, second)
     }
 
+    async fn end_of(&self, number: u64) -> BackupRun {
+        self.until_run(number, RunPhase::Done).await
+    }
+
+    async fn add_pin(&self, name: &str, node: &str) {
+        let pin = skep_resources::volumes::new_pin(&self.store.view(), name, node);
+        self.store.update(|tx| skep_resources::save(tx, &pin)).await.unwrap();
+    }
+
+    /// Adds a backup like this one that another swarm or stack has made, and returns its ID.
+    fn add_backup(&self, backup: &Backup, stack: &str, attempt: u64) -> String {
+        let (host, mut content) = (catalog::host(&backup.swarm), self.nodes.repository.content());
+        let mut receipt = catalog::receipt_tags(backup, attempt);
+        receipt.extend(catalog::stack_tag(stack));
+        content.add(&host, &receipt, 0);
+        content.add(&host, &catalog::tags(backup, attempt), 9)
+    }
+
     async fn restore_all(&self) -> BackupRuns {
         self.backups.restore(&RestoreBackupsRequest::default(), None).await.unwrap()
     }
@@ -164,8 +186,9 @@ impl Swarm {
         pass(30).await;
     }
 
-    /// Has a fault happen, and end after some seconds.
-    async fn suffer(&mut self, fault: &str, node: &str) {
+    /// Has a fault happen, and end after some seconds. Returns the phase of the run that it hit.
+    async fn suffer(&mut self, fault: &str, node: &str) -> RunPhase {
+        let phase = runs(&self.store.view()).pop().unwrap().phase();
         if fault.contains("leader") {
             self.change_leader();
         }
@@ -175,5 +198,6 @@ impl Swarm {
         pass(20).await;
         self.nodes.disk(node).is_silent = false;
         self.nodes.repository.content().is_down = false;
+        phase
     }
 }

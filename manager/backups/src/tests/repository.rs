@@ -12,6 +12,11 @@ use crate::{Repositories, SwarmState};
 
 type Done<T> = std::result::Result<T, ResticError>;
 
+fn call(repository: &FakeRepository, name: &str) -> Done<()> {
+    let fails = repository.content().failing == Some(name);
+    if fails { Err(ResticError::Failed(format!("{name} has failed"))) } else { Ok(()) }
+}
+
 #[async_trait::async_trait]
 impl Repositories for FakeRepository {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
@@ -22,6 +27,7 @@ impl Repositories for FakeRepository {
     }
 
     async fn remove_node_keys(&self, _: ResticAccess, current: &str, old: &str) -> Done<()> {
+        call(self, "remove keys")?;
         self.open()?.removed_keys.extend((old != current).then(|| old.to_owned()));
         Ok(())
     }
@@ -35,10 +41,11 @@ impl Repositories for FakeRepository {
         _: ResticAccess,
         host: &str,
         tags: &[String],
-        _: &str,
+        file_name: &str,
         _: Bytes,
     ) -> Done<String> {
         pass(1).await;
+        call(self, if file_name.starts_with("receipt") { "receipt" } else { "save" })?;
         Ok(self.open()?.add(host, tags, 0))
     }
 
@@ -47,6 +54,7 @@ impl Repositories for FakeRepository {
     }
 
     async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
+        call(self, "forget")?;
         self.open()?.snapshots.retain(|(snapshot, _)| !ids.contains(&snapshot.id));
         Ok(())
     }
@@ -69,6 +77,6 @@ impl SwarmState for FakeRepository {
     }
 
     async fn verify(&self, _: Vec<u8>, _: &str) -> Result<()> {
-        Ok(())
+        Ok(call(self, "verify")?)
     }
 }

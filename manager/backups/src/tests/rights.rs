@@ -1,5 +1,10 @@
 //! The leader applies the rights of a user to what a request would really read, save and move.
 
+use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
+
+use skep_store::Tables;
+use skep_volumes::{Rights, refuse};
+
 use super::*;
 
 fn of_stack(stack: &str) -> Spec {
@@ -25,15 +30,6 @@ impl Swarm {
         let request = ListBackupsRequest { volume: String::new(), all_swarms: true };
         let listed = self.backups.list(&request, Some(&Deployer(stack))).await?;
         Ok(listed.into_iter().map(|backup| backup.id).collect())
-    }
-
-    /// Adds a backup like this one that another swarm or stack has made, and returns its ID.
-    fn add_backup(&self, backup: &Backup, stack: &str, attempt: u64) -> String {
-        let (host, mut content) = (catalog::host(&backup.swarm), self.nodes.repository.content());
-        let mut receipt = catalog::receipt_tags(backup, attempt);
-        receipt.extend(catalog::stack_tag(stack));
-        content.add(&host, &receipt, 0);
-        content.add(&host, &catalog::tags(backup, attempt), 9)
     }
 }
 
@@ -78,9 +74,7 @@ async fn a_user_restores_no_volume_of_a_lost_node_that_takes_a_foreign_one_with_
     let swarm = Swarm::with_repository(of_stack("shop")).await;
     swarm.back_up().await;
     swarm.create(of_stack("shop").volume("media")).await;
-    let (name, node_id) = ("media".into(), "node1".into());
-    let pin = VolumePin { name, node_id, ..Default::default() };
-    swarm.store.update(|tx| skep_resources::save(tx, &pin)).await.unwrap();
+    swarm.add_pin("media", "node1").await;
     swarm.lose("node1").await;
     pass(20).await;
     let refused = swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await;
@@ -97,4 +91,65 @@ async fn the_retention_of_a_stack_deletes_no_backup_of_another() {
     swarm.finish(Kind::Cleanup).await;
     assert_eq!(swarm.ids_for("shop").await.unwrap(), [last.id]);
     assert_eq!(swarm.ids_for("blog").await.unwrap(), [foreign]);
+}
+
+/// A user whose rights end after this many checks of a change.
+struct Revoked(AtomicI32);
+
+impl Rights for Revoked {
+    fn may_use_backup(&self, _: &Tables, _: &str, _: &str) -> bool {
+        true
+    }
+
+    fn check_volume_change(&self, _: &Tables, _: &str) -> Result<()> {
+        if self.0.fetch_sub(1, Relaxed) > 0 { Ok(()) } else { refuse("revoked") }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rights_are_checked_in_a_dry_run_and_again_when_a_run_is_stored() {
+    let swarm = Swarm::with_backup().await;
+    for (dry_run, checks) in [(true, 0), (false, 1)] {
+        let request = RestoreBackupsRequest { dry_run, ..restore("") };
+        assert_refused(
+            swarm.backups.restore(&request, Some(&Revoked(checks.into()))).await,
+            "revoked",
+        );
+    }
+    let started = swarm.backups.start(&Default::default(), Some(&Revoked(1.into()))).await;
+    assert_refused(started, "revoked");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_request_starts_none_of_its_runs() {
+    let swarm = Swarm::with_backup().await;
+    let before = runs(&swarm.store.view());
+    let started = swarm.backups.start(&Default::default(), Some(&Revoked(0.into()))).await;
+    assert_refused(started, "revoked");
+    assert_eq!(runs(&swarm.store.view()), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_cancels_no_foreign_run() {
+    let swarm = Swarm::with_backup().await;
+    swarm.start_run(Kind::Volumes).await;
+    assert_refused(swarm.backups.cancel("data", Some(&Revoked(0.into()))).await, "revoked");
+    assert_eq!(swarm.backups.cancel("data", Some(&Revoked(1.into()))).await.unwrap().runs.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_user_finds_the_state_of_the_swarm() {
+    let swarm = Swarm::with_backup().await;
+    assert_eq!(swarm.ids_for("").await.unwrap(), [swarm.status(Kind::Volumes).last.unwrap().id]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_names_no_foreign_volume_of_the_run_in_its_way() {
+    let swarm = Swarm::with_repository(of_stack("shop")).await;
+    swarm.back_up().await;
+    swarm.create(of_stack("shop").volume("media")).await;
+    *swarm.nodes.fault.lock() = Some((Action::Identify, None));
+    swarm.start_run(Kind::Volumes).await;
+    let refused = swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await;
+    assert_refused(refused, "the backup of data has not ended");
 }

@@ -1,6 +1,10 @@
 //! A record that cannot be read loses no data, and gives no false success.
 
+use std::sync::Arc;
+
+use skep_images::{Images, ImagesConfig, Peers, Pieces};
 use skep_objects::pinned_data::is_just_restored;
+use skep_raft_group::testing::TestGroup;
 use skep_resources::{
     Typed,
     testing::{Flaw, store_unreadable},
@@ -158,4 +162,39 @@ async fn a_damaged_repository_record_can_be_removed() {
     assert_refused(swarm.backups.start(&Default::default(), None).await, "is damaged");
     swarm.backups.remove().await.unwrap();
     assert_refused(swarm.backups.summary(), "has no repository");
+}
+
+struct NoPeers;
+
+#[async_trait::async_trait]
+impl Peers for NoPeers {
+    async fn copy(&self, _: &str, _: CopyBlobRequest) -> std::result::Result<Pieces, Status> {
+        Err(Status::unavailable("no peer"))
+    }
+
+    async fn check(
+        &self,
+        _: &str,
+        _: CheckBlobsRequest,
+    ) -> std::result::Result<MissingBlobs, Status> {
+        Err(Status::unavailable("no peer"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_of_the_state_fails_without_its_images() {
+    let mut swarm = Swarm::with_backup().await;
+    let folder = tempfile::tempdir().unwrap();
+    swarm.backups.images = Some(Images::new(ImagesConfig {
+        store: swarm.store.clone(),
+        group: Arc::new(TestGroup::of(&["node1"])),
+        clock: swarm.clock.clone(),
+        peers: Arc::new(NoPeers),
+        folder: folder.path().join("images"),
+        restic_cache: folder.path().join("cache"),
+    }));
+    swarm.change_leader();
+    assert_eq!(swarm.finish(Kind::Swarm).await.phase(), RunPhase::Done);
+    swarm.spoil(&SwarmImage::default(), Flaw::Damaged).await;
+    assert_failed(swarm.finish(Kind::Swarm).await, "the state was saved, but not the images");
 }

@@ -155,6 +155,10 @@ impl FakeNodes {
             Action::Save if command.transfer_id != 0 && disk.is_transfer_lost => {
                 return Err(Status::unavailable("the transfer is lost"));
             }
+            Action::Save if command.transfer_id == 0 && command.expected_mark != disk.mark => {
+                return Err(Status::failed_precondition("it has another mark"));
+            }
+            Action::Save if content.failing == Some("snapshot") => None,
             Action::Save => {
                 let is_live = command.transfer_id == 0;
                 let writes = if is_live { disk.writes.unwrap_or(0) } else { disk.incoming };

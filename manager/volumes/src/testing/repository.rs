@@ -10,6 +10,8 @@ pub struct FakeRepository(Mutex<Content>);
 pub struct Content {
     pub snapshots: Vec<(Snapshot, u64)>,
     pub is_down: bool,
+    /// The one call that fails.
+    pub failing: Option<&'static str>,
     /// The part of the data that is damaged.
     pub damaged_part: Option<u32>,
     pub removed_keys: Vec<String>,

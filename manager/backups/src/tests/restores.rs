@@ -1,0 +1,235 @@
+//! A restore gives each volume its own backup, and replaces or stops nothing else.
+
+use skep_resources::volumes::pin;
+
+use super::*;
+
+fn of_data() -> RestoreBackupsRequest {
+    RestoreBackupsRequest { volumes: vec!["data".into()], stop: true, ..Default::default() }
+}
+
+impl Swarm {
+    async fn plan(&self, request: RestoreBackupsRequest) -> Result<BackupRuns> {
+        self.backups.restore(&RestoreBackupsRequest { dry_run: true, ..request }, None).await
+    }
+
+    async fn lose_first_node(&self) {
+        self.lose("node1").await;
+        pass(20).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_replica_gets_the_backup_of_its_slot() {
+    for writes in [1, 5] {
+        let (swarm, second) = Swarm::with_replicas().await;
+        swarm.lose(if writes == 1 { "node1" } else { &second }).await;
+        pass(20).await;
+        swarm.end_of(swarm.restore_all().await.runs[0].number).await;
+        assert_eq!(swarm.starts("db"), [0, 0, writes]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_named_slot_goes_to_its_node_unless_another_replica_is_named() {
+    let (swarm, second) = Swarm::with_replicas().await;
+    for (slot, node, expected) in [(1, "", "node1"), (2, "", &second), (2, "node1", "node1")] {
+        let request = RestoreBackupsRequest { slot, node_id: node.into(), ..of_data() };
+        let run = swarm.plan(request).await.unwrap().runs.remove(0);
+        assert_eq!((run.volumes[0].slot, &*run.node_id, &*run.from_node_id), (slot, expected, ""));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_with_two_pins_needs_its_node() {
+    let swarm = Swarm::with_backup().await;
+    swarm.add_pin("data", "node2").await;
+    assert_refused(swarm.plan(of_data()).await, "choose one with --node");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newer_backup_of_another_volume_or_swarm_is_not_chosen() {
+    let swarm = Swarm::with_backup().await;
+    let last = swarm.status(Kind::Volumes).last.unwrap();
+    let newer = Backup { number: last.number + 1, ..last.clone() };
+    swarm.add_backup(&Backup { volume: "logs".into(), ..newer.clone() }, "", 1);
+    swarm.add_backup(&Backup { swarm: "other".into(), ..newer }, "", 2);
+    assert_eq!(swarm.saved().await, [1]);
+    assert_eq!(swarm.plan(of_data()).await.unwrap().runs[0].volumes[0].backup, Some(last));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ambiguous_or_invalid_request_is_refused() {
+    let swarm = Swarm::with_backup().await;
+    let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
+    swarm.plan(RestoreBackupsRequest { backup_id: backup_id.clone(), ..of_data() }).await.unwrap();
+    for (request, reason) in [
+        (RestoreBackupsRequest { backup_id, ..Default::default() }, "a single volume"),
+        (RestoreBackupsRequest { slot: 1, ..Default::default() }, "a single volume"),
+        (
+            RestoreBackupsRequest { new_name: "copy".into(), ..Default::default() },
+            "a single volume",
+        ),
+        (RestoreBackupsRequest { new_name: "../copy".into(), ..of_data() }, "not a valid name"),
+    ] {
+        assert_refused(swarm.plan(request).await, reason);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dry_run_and_a_restore_under_another_name_leave_the_volume() {
+    let swarm = Swarm::with_backup().await;
+    swarm.plan(of_data()).await.unwrap();
+    // These nodes have no room for other volumes than `data`.
+    let last = swarm.status(Kind::Volumes).last.unwrap();
+    let backup_id = swarm.add_backup(&Backup { size_bytes: 0, ..last }, "", 1);
+    let request = RestoreBackupsRequest { backup_id, new_name: "copy".into(), ..of_data() };
+    swarm.end_of(swarm.backups.restore(&request, None).await.unwrap().runs[0].number).await;
+    let disk = swarm.nodes.disk("node1");
+    assert!(disk.writes == Some(7) && disk.others.contains_key("copy"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_fills_a_pruned_volume_on_its_own_node() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").replicas(0)).await;
+    swarm.nodes.disk("node1").prune();
+    swarm.create(labelled("files")).await;
+    let request = RestoreBackupsRequest { node_id: "node2".into(), ..Default::default() };
+    assert_eq!(swarm.plan(request).await.unwrap().runs[0].node_id, "node1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_reports_each_volume_that_it_leaves_out() {
+    for (spec, reason) in [
+        (database(), "has no backup"),
+        (service("db").label("skep.volume-backup.command=dump"), "is a dump"),
+        (labelled("files").on("node1"), "cannot be restored"),
+    ] {
+        let swarm = Swarm::with_repository(spec).await;
+        swarm.backups.start(&Default::default(), None).await.unwrap();
+        pass(20).await;
+        swarm.lose_first_node().await;
+        let plan = swarm.restore_all().await;
+        assert!(plan.skipped_volumes == ["data"] && plan.warnings[0].contains(reason), "{plan:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_may_only_be_away_keeps_its_volume() {
+    let swarm = Swarm::with_backup().await;
+    let unknown = node_status::State::Unknown;
+    swarm.change_node("node1", |node| node.status.as_mut().unwrap().set_state(unknown)).await;
+    for node in ["", "node2"] {
+        assert_refused(swarm.start_restore(node, true).await, "node node1 is not ready");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_volume_does_not_replace_one_that_is_pinned_during_the_download() {
+    let swarm = Swarm::with_backup().await;
+    swarm.lose_first_node().await;
+    let number = swarm.start_restore("node2", true).await.unwrap();
+    swarm.add_pin("data", "node2").await;
+    assert_failed(swarm.end_of(number).await, "already pinned on node2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_other_volume_of_a_lost_task_awaits_its_data() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").volume("media")).await;
+    swarm.lose_first_node().await;
+    let plan = swarm.restore_all().await;
+    assert!(plan.warnings.iter().any(|text| text.contains("media is pinned on node2 too")));
+    swarm.until_run(plan.runs[0].number, RunPhase::Replacing).await;
+    let media = pin(&swarm.store.view(), "media", "node2").unwrap().unwrap();
+    assert_eq!(media.data.unwrap().state(), pinned_data::State::Awaited);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_warns_of_a_backup_that_has_shrunk() {
+    let swarm = Swarm::with_backup().await;
+    for (writes, warnings) in [(9, 0), (2, 1)] {
+        swarm.nodes.disk("node1").writes = Some(writes);
+        swarm.finish(Kind::Volumes).await;
+        assert_eq!(swarm.plan(of_data()).await.unwrap().warnings.len(), warnings);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_starts_before_the_import_is_not_stopped_without_a_request() {
+    // The download ends after 1 s, and the last check of the node after 2 s.
+    for millis in [0, 1200] {
+        let swarm = Swarm::with_backup().await;
+        swarm.create(labelled("files").replicas(0)).await;
+        let number = swarm.start_restore("", false).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        swarm.write(labelled("files")).await;
+        assert_failed(swarm.end_of(number).await, "add --stop");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_is_no_task_keeps_its_volume() {
+    let swarm = Swarm::with_backup().await;
+    let number = swarm.start_restore("", true).await.unwrap();
+    swarm.nodes.disk("node1").inspection = Some(|facts| facts.other_containers.push("c".into()));
+    assert_failed(swarm.end_of(number).await, "is not a task");
+    assert_refused(swarm.plan(of_data()).await, "is not a task");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_download_or_commit_fails_the_restore() {
+    for action in [Action::Fetch, Action::Commit] {
+        let swarm = Swarm::with_backup().await;
+        *swarm.nodes.fault.lock() = Some((action, Some(Status::internal("no space"))));
+        let number = swarm.start_restore("", true).await.unwrap();
+        assert_failed(swarm.end_of(number).await, "no space");
+        assert!(swarm.nodes.disk("node1").writes >= Some(7));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_download_begins_beside_a_move() {
+    let swarm = Swarm::with_backup().await;
+    let mut run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+    swarm.start_move().await.unwrap();
+    swarm.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
+    let run = swarm.end_of(run.number).await;
+    assert_eq!(run.transfer_id, 0);
+    assert_failed(run, "is busy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_restores_at_once_only_one_starts() {
+    for nodes in [["node1", "node1"], ["node1", "node2"], ["node2", "node3"]] {
+        let swarm = Swarm::with_backup().await;
+        let started = futures::future::join_all(nodes.map(|node| swarm.start_restore(node, true)));
+        assert_eq!(started.await.iter().flatten().count(), 1, "{nodes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_backup_starts_during_a_restore() {
+    let swarm = Swarm::with_backup().await;
+    swarm.start_restore("node2", true).await.unwrap();
+    assert_refused(swarm.backups.start(&Default::default(), None).await, "restore of data has not");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_ends_neither_another_volumes_restore_nor_an_import() {
+    let swarm = Swarm::with_backup().await;
+    let number = swarm.start_restore("", true).await.unwrap();
+    assert_eq!(swarm.backups.cancel("logs", None).await.unwrap().runs, []);
+    swarm.until_run(number, RunPhase::Replacing).await;
+    assert_eq!(swarm.backups.cancel("", None).await.unwrap().runs, []);
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_swarm_does_not_continue_the_restores_of_its_original() {
+    let mut swarm = Swarm::with_backup().await;
+    let number = swarm.start_restore("", true).await.unwrap();
+    swarm.restore_state().await;
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Cancelled);
+}

@@ -1,0 +1,91 @@
+//! Changes of the repository, and who has its keys.
+
+use skep_proto::swarmkit::{Node, NodeRole};
+
+use super::*;
+use crate::keys::holders_after;
+
+fn replacement(url: &str, password: &str) -> AddRepositoryRequest {
+    let access = ResticAccess { url: url.into(), password: password.into(), ..Default::default() };
+    AddRepositoryRequest { access: Some(access), replace: true, settings: None }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repository_is_replaced_only_on_a_valid_request() {
+    let swarm = Swarm::with_backup().await;
+    let valid = || replacement("/other", "secret");
+    let settings = Some(RepositorySettings { schedule: "never".into(), ..Default::default() });
+    for (request, reason) in [
+        (AddRepositoryRequest { replace: false, ..valid() }, "--replace"),
+        (AddRepositoryRequest { settings, ..valid() }, "invalid --schedule"),
+        (replacement("/other", ""), "password"),
+    ] {
+        assert_refused(swarm.backups.add(request).await, reason);
+    }
+    swarm.backups.add(valid()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_keys_leave_the_retention_as_it_is() {
+    let swarm = Swarm::with_backup().await;
+    let settings = Some(RepositorySettings { keep: "yearly=9".into(), ..Default::default() });
+    let request = replacement("/backups", "new");
+    swarm.backups.add(AddRepositoryRequest { settings, ..request.clone() }).await.unwrap();
+    assert_eq!(swarm.backups.add(request).await.unwrap().settings.unwrap().keep, "yearly=9");
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_and_old_keys_count_only_in_their_repository() {
+    for (url, is_same) in [("/backups", true), ("/another", false)] {
+        let swarm = Swarm::with_backup().await;
+        swarm.backups.add(replacement(url, "new")).await.unwrap();
+        assert_eq!(swarm.status(Kind::Volumes).last.is_some(), is_same);
+        assert_eq!(swarm.nodes.repository.content().removed_keys.len(), usize::from(is_same));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repository_stays_while_a_run_uses_it() {
+    let swarm = Swarm::with_backup().await;
+    let number = swarm.start_run(Kind::Volumes).await;
+    assert_refused(swarm.backups.add(replacement("/other", "new")).await, "has not ended");
+    assert_refused(swarm.backups.remove().await, "has not ended");
+    swarm.end_of(number).await;
+    swarm.backups.remove().await.unwrap();
+    assert_refused(swarm.backups.summary(), "has no repository");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_key_that_cannot_be_removed_is_named() {
+    let swarm = Swarm::with_backup().await;
+    swarm.nodes.repository.content().failing = Some("remove keys");
+    for command in ["key remove nodes under secret", "key list"] {
+        let warnings = swarm.backups.add(replacement("/backups", "new")).await.unwrap().warnings;
+        assert!(warnings[0].contains(command), "{warnings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_manager_is_recorded_as_a_holder_of_the_keys() {
+    let swarm = Swarm::with_backup().await;
+    let promote = |node: &mut Node| node.spec.as_mut().unwrap().set_desired_role(NodeRole::Manager);
+    swarm.change_node("node3", promote).await;
+    pass(11).await;
+    assert_eq!(swarm.backups.summary().unwrap().key_holders.unwrap().node_ids, ["node1", "node3"]);
+}
+
+#[test]
+fn holders_count_until_both_the_password_and_the_keys_of_the_storage_have_changed() {
+    let access = |password: &str, key: &str| ResticAccess {
+        password: password.into(),
+        environment: [("KEY".into(), key.into())].into(),
+        ..Default::default()
+    };
+    let key_holders = Some(KeyHolders { node_ids: vec!["node1".into()] });
+    let old =
+        BackupRepository { access: Some(access("old", "old")), key_holders, ..Default::default() };
+    for (password, key, count) in [("old", "new", 1), ("new", "old", 1), ("new", "new", 0)] {
+        let holders = holders_after(Some(&old), &access(password, key)).unwrap();
+        assert_eq!(holders.node_ids.len(), count, "{password} {key}");
+    }
+}

@@ -83,17 +83,6 @@ impl Listeners {
             api_socket: self.sockets.first().map(|(_, file)| file.path().to_owned()),
         })
     }
-
-    /// Where clients on this machine connect without a certificate; sockets first.
-    pub fn local_addresses(&self) -> Vec<String> {
-        let sockets = self.sockets.iter().map(|(_, file)| {
-            let path = path::absolute(file.path()).unwrap_or_else(|_| file.path().to_owned());
-            format!("unix://{}", path.display())
-        });
-        let plain = self.ports.iter().filter(|(_, tls)| tls.is_none());
-        let ports = plain.filter_map(|(listener, _)| listener.local_addr().ok());
-        sockets.chain(ports.map(|addr| format!("tcp://{addr}"))).collect()
-    }
 }
 
 /// The default socket, beside the control socket.

@@ -31,6 +31,7 @@ pub mod moves;
 pub mod network;
 pub mod network_status;
 pub mod pairing;
+mod parts;
 mod redacted;
 pub mod role_constraint;
 pub mod roles;

@@ -1,8 +1,6 @@
 //! Data that a task keeps on its node, and that stays there when the task moves.
 
-use crate::swarmkit::{
-    Annotations, Mount, Service, ServiceSpec, TaskSpec, mount::Type, task_spec::Runtime,
-};
+use crate::swarmkit::{Annotations, Mount, Service, ServiceSpec, TaskSpec, mount::Type};
 
 /// Label of a service whose tasks may be rebalanced although they have local data. The only value
 /// is [`DISPOSABLE`].
@@ -15,7 +13,7 @@ const SHARED_TYPES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "gluster
 
 /// The local volumes and writable bind mounts of a task, each as words such as `volume data`.
 pub fn local_data(spec: &TaskSpec) -> Vec<String> {
-    let Some(Runtime::Container(container)) = &spec.runtime else { return Vec::new() };
+    let Some(container) = spec.container() else { return Vec::new() };
     container.mounts.iter().filter_map(described).collect()
 }
 

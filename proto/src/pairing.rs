@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use crate::swarmkit::{Mount, Node, NodeRole, NodeSpec, TaskSpec, mount::Type, task_spec::Runtime};
+use crate::swarmkit::{Mount, Node, NodeRole, NodeSpec, TaskSpec, mount::Type};
 
 /// Prefix of the labels that the leader maintains. Clients neither show nor change them.
 pub const PREFIX: &str = "skep.pair.";
@@ -122,8 +122,5 @@ pub fn is_docker_socket_mount(mount: &Mount) -> bool {
 
 /// Whether tasks of this spec mount that socket.
 pub fn mounts_docker_socket(spec: &TaskSpec) -> bool {
-    match &spec.runtime {
-        Some(Runtime::Container(container)) => container.mounts.iter().any(is_docker_socket_mount),
-        _ => false,
-    }
+    spec.container().is_some_and(|container| container.mounts.iter().any(is_docker_socket_mount))
 }

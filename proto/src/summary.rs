@@ -2,9 +2,7 @@
 
 use crate::{
     skep::TaskSummary,
-    swarmkit::{
-        Resources, Task, TaskSpec, TaskState, TaskStatus, WatchActionKind, task_spec::Runtime,
-    },
+    swarmkit::{Resources, Task, TaskSpec, TaskState, TaskStatus, WatchActionKind},
 };
 
 impl TaskSummary {
@@ -38,12 +36,9 @@ pub fn reservations(spec: &TaskSpec) -> Option<&Resources> {
 
 /// The image without the digest, which people do not read.
 pub fn image(spec: &TaskSpec) -> &str {
-    match &spec.runtime {
-        Some(Runtime::Container(container)) => {
-            container.image.split_once('@').map_or(&container.image, |(name, _)| name)
-        }
-        _ => "",
-    }
+    spec.container().map_or("", |container| {
+        container.image.split_once('@').map_or(&container.image, |(name, _)| name)
+    })
 }
 
 fn reason(status: &TaskStatus) -> &str {

@@ -120,11 +120,7 @@ impl State {
     }
 
     fn stop(&mut self, node: &SimulatedNode, id: TaskId, task: &Task) {
-        let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
-        let image = match runtime {
-            Some(skep_proto::swarmkit::task_spec::Runtime::Container(c)) => c.image.clone(),
-            _ => String::new(),
-        };
+        let image = task.container().map(|c| c.image.clone()).unwrap_or_default();
         self.stops.push(Stop {
             node_id: node.id().to_owned(),
             task: id,

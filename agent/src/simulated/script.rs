@@ -95,8 +95,7 @@ pub struct ScriptError {
 impl Script {
     /// Reads the script from a task's spec.
     pub fn of(spec: Option<&TaskSpec>) -> Result<Script, ScriptError> {
-        let Some(Runtime::Container(container)) = spec.and_then(|spec| spec.runtime.as_ref())
-        else {
+        let Some(container) = spec.and_then(TaskSpec::container) else {
             return Ok(Script::default());
         };
         if let Some(text) = container.labels.get(LABEL) {

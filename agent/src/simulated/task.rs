@@ -6,7 +6,7 @@ use skep_proto::{
     ids::TaskId,
     swarmkit::{
         ContainerSpec, ContainerStatus, PortStatus, ResourceType, Task, TaskState, TaskStatus,
-        port_config::PublishMode, task_spec::Runtime, task_status::RuntimeStatus,
+        port_config::PublishMode, task_status::RuntimeStatus,
     },
 };
 use tokio::time::Instant;
@@ -74,10 +74,7 @@ impl SimulatedTask {
     /// A task that is assigned to this node for the first time since its start.
     pub fn new(id: TaskId, task: &Task, seed: u64) -> SimulatedTask {
         let spec = task.spec.as_deref();
-        let container = match spec.and_then(|spec| spec.runtime.as_ref()) {
-            Some(Runtime::Container(container)) => Some(container),
-            _ => None,
-        };
+        let container = spec.and_then(|spec| spec.container());
         let service = task.service_annotations.as_ref();
         let info = TaskInfo {
             id,

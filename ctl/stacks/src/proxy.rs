@@ -21,7 +21,7 @@ use skep_objects::{
     proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, STACK},
     service::networks,
 };
-use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol, task_spec::Runtime};
+use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol};
 
 use crate::{
     sequence::Sequence,
@@ -180,7 +180,7 @@ async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
 fn has_additions(service: &Service) -> bool {
     let Some(spec) = &service.spec else { return false };
     let Some(task) = &spec.task else { return true };
-    let Some(Runtime::Container(container)) = &task.runtime else { return true };
+    let Some(container) = task.container() else { return true };
     let arguments = ProxySettings::of(spec).arguments();
     container.args.iter().any(|option| !arguments.contains(option))
         || task.log_driver.as_ref().is_some_and(|driver| driver.name != ACCESS_LOG_DRIVER)

@@ -11,7 +11,7 @@ use skep_ctl_operations::cluster::{cluster, has_fast_timing};
 use skep_proto::{
     pairing,
     skep::{DaemonState, GetRaftStatusRequest, GetRaftStatusResponse},
-    swarmkit::{self, ListNodesRequest, NodeRole, node_status, raft_member_status::Reachability},
+    swarmkit::{self, ListNodesRequest, NodeRole, raft_member_status::Reachability},
 };
 
 use crate::inventory::{engine_version, is_skep};
@@ -193,7 +193,7 @@ fn described(node: &swarmkit::Node, caught_up: &BTreeMap<&str, bool>) -> Node {
             && !pairing::is_placed_as_worker(node),
         has_role_label: pairing::label(node, pairing::IS_LABEL).is_some(),
         certified: node.certificate.as_ref().map_or(node.role(), |certificate| certificate.role()),
-        ready: node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Ready),
+        ready: node.is_ready(),
         member: node.manager_status.as_ref().map(|status| Member {
             leader: status.leader,
             reachable: status.reachability() == Reachability::Reachable,

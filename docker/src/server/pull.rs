@@ -1,7 +1,7 @@
 //! How nodes pull the image of a service: with which credentials, and which version of it.
 
 use http::HeaderMap;
-use skep_proto::swarmkit::{Service, TaskSpec, container_spec::PullOptions, task_spec::Runtime};
+use skep_proto::swarmkit::{Service, TaskSpec, container_spec::PullOptions};
 
 use super::{Context, distribution, error::ApiError, version::ApiVersion};
 
@@ -27,10 +27,7 @@ pub fn kept_options(service: &Service, from: &str) -> Result<Option<PullOptions>
         },
         _ => return Err(ApiError::unclassified("unsupported registryAuthFrom value")),
     };
-    match spec.and_then(|spec| spec.task.as_deref()).and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => Ok(container.pull_options.clone()),
-        _ => Ok(None),
-    }
+    Ok(spec.and_then(|spec| spec.container()?.pull_options.clone()))
 }
 
 /// Sets the credentials of a task, and for old clients the digest of its image. Returns a warning
@@ -41,7 +38,7 @@ pub async fn prepare(
     task: &mut TaskSpec,
     options: Option<PullOptions>,
 ) -> Option<[String; 1]> {
-    let Some(Runtime::Container(container)) = &mut task.runtime else { return None };
+    let container = task.container_mut()?;
     container.pull_options = options;
     if version >= DIGESTS_SINCE {
         return None;

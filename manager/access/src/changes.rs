@@ -12,7 +12,7 @@ use skep_store::Tables;
 
 use crate::{
     operate::{comparable, with_scale_of},
-    spec::{container_of, login, replicas},
+    spec::{login, replicas},
 };
 
 /// The changes from one spec to another, with commas.
@@ -26,7 +26,7 @@ pub fn of_service(mut old: ServiceSpec, new: &ServiceSpec) -> String {
     if restarts(&old) != restarts(new) {
         changes.push("restart".to_owned());
     }
-    let login = |spec| login(&container_of(spec)?.pull_options.as_ref()?.registry_auth);
+    let login = |spec: &ServiceSpec| login(&spec.container()?.pull_options.as_ref()?.registry_auth);
     if login(new).is_some() && login(new) != login(&old) {
         changes.push("registry login".to_owned());
     }

@@ -63,7 +63,7 @@ fn remove_credentials(spec: &mut Interned<TaskSpec>) {
     match &spec.runtime {
         Some(Runtime::Container(container)) if container.pull_options.is_none() => {}
         Some(Runtime::Container(_)) => {
-            if let Some(Runtime::Container(container)) = &mut spec.runtime {
+            if let Some(container) = spec.container_mut() {
                 container.pull_options = None;
             }
         }

@@ -7,7 +7,7 @@ use skep_proto::{
     roles::Permission::{self, Deploy, Logs, Operate, View},
     skep::{self, canary_selector, deployment_request::Source, explain_request::Subject},
     swarmkit::{
-        self, Annotations, Config, Network, Secret, Service, ServiceSpec, task_spec::Runtime,
+        self, Annotations, Config, Network, Secret, Service, ServiceSpec,
         update_service_request::Rollback,
     },
 };
@@ -18,7 +18,7 @@ use crate::{
     operate::scaled_or_restarted,
     redact,
     scope::{stack_in, stack_of},
-    spec::{Checker, container_of},
+    spec::Checker,
 };
 
 /// A request that a user who is no administrator may make, depending on what it names.
@@ -128,12 +128,10 @@ pub fn spec_to_store(
     let mut seen = stored.clone();
     redact::spec(&mut seen, may_deploy);
     let scaled = scaled_or_restarted(&stored, &seen, &sent);
-    if let Some(Runtime::Container(container)) =
-        sent.task.as_mut().and_then(|task| task.runtime.as_mut())
+    if let Some(container) = sent.container_mut()
         && container.pull_options.as_ref().is_none_or(|options| options.registry_auth.is_empty())
     {
-        container.pull_options =
-            container_of(&stored).and_then(|stored| stored.pull_options.clone());
+        container.pull_options = stored.container().and_then(|stored| stored.pull_options.clone());
     }
     let check = |spec: &ServiceSpec| {
         scope.require_for(Deploy, Kind::Service, stack_of(&service))?;
@@ -194,11 +192,9 @@ fn restored(scope: &Scope<'_>, request: &skep::RestoreRevisionRequest) -> Result
     if let Some(swarmkit::service_spec::Mode::Replicated(_)) = current.mode {
         spec.mode = current.mode;
     }
-    if let Some(Runtime::Container(container)) =
-        spec.task.as_mut().and_then(|task| task.runtime.as_mut())
-    {
+    if let Some(container) = spec.container_mut() {
         container.pull_options =
-            container_of(current).and_then(|current| current.pull_options.clone());
+            current.container().and_then(|current| current.pull_options.clone());
     }
     earlier_spec(scope, &service, current, &spec)
 }

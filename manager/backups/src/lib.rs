@@ -29,10 +29,11 @@ pub mod state;
 mod tests;
 mod worker;
 
-use std::{sync::Arc, time::UNIX_EPOCH};
+use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use skep_ca::Clock;
+use skep_objects::time::unix_seconds;
 use skep_placement::pinned_data::is_just_restored;
 use skep_proto::skep::BackupRepository;
 use skep_resources::backups;
@@ -73,17 +74,12 @@ impl Backups {
 
     /// The time in Unix seconds.
     fn now(&self) -> i64 {
-        seconds(&self.clock)
+        unix_seconds(self.clock.now())
     }
 
     fn repository(&self) -> Result<BackupRepository> {
         stored_repository(&self.volumes.store.view())
     }
-}
-
-fn seconds(clock: &Clock) -> i64 {
-    let since = clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since.as_secs().try_into().unwrap_or(i64::MAX)
 }
 
 fn stored_repository(tables: &Tables) -> Result<BackupRepository> {

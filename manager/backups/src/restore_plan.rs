@@ -31,7 +31,6 @@ use skep_resources::{
     volumes::hostname,
 };
 use skep_restic::catalog::Catalog;
-use skep_scheduler::placement::is_ready;
 use skep_store::{Tables, Tx};
 use skep_volumes::{Result, Rights, VolumeError, fit, kept, refuse, users, with_companions};
 
@@ -200,7 +199,7 @@ impl Backups {
         check_free(&view, run)?;
         let source = former_node(run).filter(|node_id| !is_down_or_removed(&view, node_id));
         for node_id in [run.node_id.as_str()].into_iter().chain(source) {
-            if let Some(node) = view.get_text::<Node>(node_id).filter(|node| !is_ready(node)) {
+            if let Some(node) = view.get_text::<Node>(node_id).filter(|node| !node.is_ready()) {
                 return refuse(format!(
                     "node {} is not ready; wait for it, or remove it with 'skep node rm --force' if it is gone",
                     names::hostname(node)
@@ -343,7 +342,7 @@ fn lacking(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group
     }
     pins.retain(|pin| {
         let node = tables.get_text::<Node>(&pin.node_id);
-        is_wrong(pin) || node.is_none_or(|node| !is_ready(node))
+        is_wrong(pin) || node.is_none_or(|node| !node.is_ready())
     });
     let mut groups: BTreeMap<(String, Vec<String>), Group> = BTreeMap::new();
     for pin in pins {

@@ -11,11 +11,11 @@ use skep_proto::{
     skep::{DetachVolumeRequest, VolumeChange},
     swarmkit::{Node, Task, TaskState, Volume, volume_publish_status::State},
 };
-use skep_resources::{RecordError, cluster_volumes as records};
+use skep_resources::{RecordError, cluster_volumes as records, volumes::hostname};
 use skep_store::{By, StoreError, Tx};
 use tonic::Status;
 
-use crate::{listing::hostname, transitions::enter};
+use crate::transitions::enter;
 
 /// Why a volume was not detached.
 #[derive(Debug, thiserror::Error)]

@@ -16,7 +16,7 @@ use skep_proto::{
         volume_spec::VolumeAvailability,
     },
 };
-use skep_resources::cluster_volumes as records;
+use skep_resources::{cluster_volumes as records, volumes::hostname};
 use skep_store::Tables;
 
 /// The most volumes in the notes of one service.
@@ -62,7 +62,7 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
 }
 
 fn sources_of(service: &Service) -> impl Iterator<Item = &str> {
-    let mounts = mounts(service.spec.as_ref().and_then(|spec| spec.task.as_deref()));
+    let mounts = mounts(service.task_spec());
     mounts.iter().filter(|mount| mount.r#type() == Type::Cluster).map(|mount| &*mount.source)
 }
 
@@ -104,9 +104,4 @@ fn problem_on(tables: &Tables, volume: &Volume, status: &VolumePublishStatus) ->
         let command = format!("skep volume detach --node {node_id} {}", name(volume));
         format!("{host} is down and still has it; if that machine is off, run '{command}'")
     })
-}
-
-/// A removed node has only its ID.
-pub(crate) fn hostname<'a>(tables: &'a Tables, node_id: &'a str) -> &'a str {
-    tables.get_text::<Node>(node_id).map_or(node_id, |node| names::hostname(node))
 }

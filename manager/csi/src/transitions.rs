@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skep_objects::{
     cluster_volumes::{availability, csi_info, name, users, users_on},
-    task::{id, is_wanted},
+    task::{id, is_wanted, status_error},
     volume_groups,
     volumes::{STOP_LABEL, must_stop},
 };
@@ -123,7 +123,7 @@ fn show_errors_in_tasks(tx: &mut Tx, volume: &Volume) -> Result<(), StoreError> 
         let is_failing = status.state() == State::PendingPublish && !status.message.is_empty();
         let text = if is_failing { format!("{prefix}{}", status.message) } else { String::new() };
         for task in users_on(tx, volume, &status.node_id).filter(|task| is_wanted(task)) {
-            let shown = task.status.as_ref().map_or("", |status| &status.err);
+            let shown = status_error(task);
             if shown != text && (shown.is_empty() || shown.starts_with(&prefix)) {
                 changes.extend(id(task).map(|id| (id, text.clone())));
             }

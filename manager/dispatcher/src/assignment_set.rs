@@ -19,7 +19,7 @@ use skep_proto::{
     swarmkit::{
         Assignment, AssignmentChange, AssignmentsMessage, Task, TaskState, Volume,
         VolumeAssignment, assignment::Item, assignment_change::AssignmentAction,
-        assignments_message::Type, task_spec::Runtime,
+        assignments_message::Type,
     },
 };
 use skep_secret_drivers::DriverSecrets;
@@ -234,8 +234,7 @@ fn as_assigned(tables: &Tables, task: &Task) -> Task {
 /// service keeps its login for a registry.
 fn add_pull_token(tables: &Tables, task: &mut Task) {
     if task.spec.as_deref().and_then(Name::of_task).is_some()
-        && let Some(Runtime::Container(container)) =
-            task.spec.as_mut().and_then(|spec| spec.runtime.as_mut())
+        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
     {
         container.pull_options = skep_resources::swarm_images::pull_options(tables, container);
     }

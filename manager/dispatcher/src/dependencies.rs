@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use skep_proto::{
     ids::{ConfigId, Id, SecretId},
-    swarmkit::{Config, ResourceType, Secret, Task, Volume, assignment::Item, task_spec::Runtime},
+    swarmkit::{Config, ResourceType, Secret, Task, Volume, assignment::Item},
 };
 use skep_store::Tables;
 
@@ -131,7 +131,7 @@ pub fn of_task(task: &Task) -> Vec<Dependency> {
             ResourceType::Task | ResourceType::Volume => {}
         }
     }
-    if let Some(Runtime::Container(container)) = &spec.runtime {
+    if let Some(container) = spec.container() {
         found.extend(container.secrets.iter().filter_map(|s| secret(&s.secret_id)));
         found.extend(container.configs.iter().filter_map(|c| config(&c.config_id)));
     }

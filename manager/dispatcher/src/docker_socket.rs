@@ -10,7 +10,7 @@ use skep_proto::{
     pairing::{
         SOCKET_LABEL, is_docker_socket_mount, is_managers_engine, label, mounts_docker_socket,
     },
-    swarmkit::{Node, Task, task_spec::Runtime},
+    swarmkit::{Node, Task},
 };
 use skep_store::Tables;
 
@@ -21,8 +21,7 @@ const DEFAULT_SOCKET: &str = "/run/skep/docker.sock";
 pub fn redirect(tables: &Tables, task: &mut Task) {
     if task.spec.as_deref().is_some_and(mounts_docker_socket)
         && let Some(socket) = socket_for(tables, task)
-        && let Some(Runtime::Container(container)) =
-            task.spec.as_mut().and_then(|spec| spec.runtime.as_mut())
+        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
     {
         for mount in container.mounts.iter_mut().filter(|mount| is_docker_socket_mount(mount)) {
             mount.source.clone_from(&socket);

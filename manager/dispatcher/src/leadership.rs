@@ -191,9 +191,8 @@ impl Leadership {
     /// Refuses a node that may work for a second swarm with the same ID. Assignments from here
     /// would stop its tasks.
     fn check_duplicate_swarm(&self, node: &Node) -> Result<(), Status> {
-        let is_ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
         let is_new = node.description.is_none() || node.id == self.own_node;
-        if self.has_duplicate_swarm.load(Ordering::Relaxed) && !is_ready && !is_new {
+        if self.has_duplicate_swarm.load(Ordering::Relaxed) && !node.is_ready() && !is_new {
             return Err(Status::unavailable(
                 "this swarm was restored from a backup, and the original one still runs",
             ));

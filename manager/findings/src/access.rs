@@ -48,9 +48,7 @@ pub fn admin_sockets(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn has_admin_socket(task: &Task) -> bool {
-    let Some(Runtime::Container(container)) =
-        task.spec.as_ref().and_then(|spec| spec.runtime.as_ref())
-    else {
+    let Some(container) = task.container() else {
         return false;
     };
     let has_socket = |mount: &Mount| {

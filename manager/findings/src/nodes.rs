@@ -7,10 +7,13 @@ use skep_diagnosis::{
     finding::{counted, shortened},
     title,
 };
-use skep_objects::{names, node::machines};
+use skep_objects::{
+    names,
+    node::{is_drained, machines},
+};
 use skep_proto::{
     lost_nodes::held_reason,
-    swarmkit::{Node, node_spec::Availability, node_status::State},
+    swarmkit::{Node, node_status::State},
 };
 
 use super::{
@@ -23,11 +26,11 @@ use super::{
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let managers: BTreeSet<&str> = facts.managers.iter().map(|m| m.node_id.as_str()).collect();
-    let is_ready = |node: &Node| node.status.as_ref().is_some_and(|s| s.state() == State::Ready);
+
     let (frozen, others): (Vec<&Node>, Vec<&Node>) =
         machines(tables).partition(|node| has_frozen_engine(facts, node));
     let lost =
-        others.into_iter().filter(|node| !is_ready(node) && !managers.contains(node.id.as_str()));
+        others.into_iter().filter(|node| !node.is_ready() && !managers.contains(node.id.as_str()));
     let (moved, lost): (Vec<&Node>, Vec<&Node>) =
         lost.partition(|node| addresses::of_node(facts, node).is_some());
     let (held, down): (Vec<&Node>, Vec<&Node>) =
@@ -136,7 +139,7 @@ fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
 /// A drained node is down for maintenance, and one that is unknown is probably about to register.
 fn severity(down: &[&Node]) -> Severity {
     let is_expected = |node: &&Node| {
-        node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
+        is_drained(node)
             || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)
     };
     if down.iter().all(is_expected) { Severity::Warning } else { Severity::Problem }

@@ -7,7 +7,6 @@ use skep_proto::{
     role_constraint::Form,
     swarmkit::{Node, NodeRole},
 };
-use skep_scheduler::placement::is_ready;
 use skep_services::pairing::{constraint_form, managers_without_pairs, worker_only_services};
 
 use super::{Facts, actions, name, nodes::shown, objects};
@@ -34,7 +33,7 @@ pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
 /// Whether the machine runs and its engine does not: the daemon reports that it cannot reach it.
 pub(super) fn has_stopped_engine(facts: &Facts<'_>, node: &Node) -> bool {
     let report = facts.samples.and_then(|samples| samples.of_node(node));
-    !is_ready(node) && report.is_some_and(|report| !report.problem.is_empty())
+    !node.is_ready() && report.is_some_and(|report| !report.problem.is_empty())
 }
 
 /// Whether the engine accepts connections and does not answer. One that still sends heartbeats may
@@ -42,7 +41,7 @@ pub(super) fn has_stopped_engine(facts: &Facts<'_>, node: &Node) -> bool {
 pub(super) fn has_frozen_engine(facts: &Facts<'_>, node: &Node) -> bool {
     let report = facts.samples.and_then(|samples| samples.of_node(node));
     let seconds = report.map_or(0, |report| report.engine_silent_seconds);
-    seconds >= BUSY_SECONDS_MAX || (seconds > 0 && !is_ready(node))
+    seconds >= BUSY_SECONDS_MAX || (seconds > 0 && !node.is_ready())
 }
 
 /// Engines that were demoted and still run their manager. They get no tasks in that state.
@@ -75,8 +74,8 @@ pub fn daemons(facts: &Facts<'_>) -> Vec<Finding> {
         let engine = partner_id(node).and_then(|id| tables.get_text::<Node>(id));
         is_paired_daemon(node)
             && node.role() == NodeRole::Worker
-            && !is_ready(node)
-            && engine.is_some_and(|engine| is_ready(engine))
+            && !node.is_ready()
+            && engine.is_some_and(|engine| engine.is_ready())
     };
     let stopped: Vec<&Node> = tables.all::<Node>().map(|node| &**node).filter(is_stopped).collect();
     if stopped.is_empty() {

@@ -1,7 +1,5 @@
 //! Volumes whose data is split, missing or not backed up, and operations on them.
 
-use std::time::UNIX_EPOCH;
-
 use skep_cron::Policy;
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, finding::shortened, title,
@@ -13,6 +11,7 @@ use skep_objects::{
     names,
     service::{is_global, is_job},
     task::is_of_job,
+    time::unix_seconds,
     volumes::mounts_any,
 };
 use skep_placement::{
@@ -44,7 +43,7 @@ const FAILURE_SECONDS: i64 = 24 * 60 * 60;
 
 pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
-    let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let now = unix_seconds(facts.now);
     let (mut found, listed) = (Vec::new(), listing::all(tables, samples));
     for copies in listed.chunk_by(|one, next| one.name == next.name) {
         let names = std::collections::BTreeSet::from_iter(

@@ -20,7 +20,7 @@ use skep_proto::{
     skep::JobRunState,
     swarmkit::{Service, Task},
 };
-use skep_resources::job_schedule;
+use skep_resources::{ReadResult as _, job_schedule};
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
@@ -64,11 +64,8 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);
-        let canary = match skep_resources::canary::get(tables, service) {
-            Ok(canary) => canary.filter(|canary| canary.is_holding)?,
-            // Without its record, it is unknown whether there is anything to decide.
-            Err(_) => return None,
-        };
+        let canary = skep_resources::canary::get(tables, service).unreadable_as_absent();
+        let canary = canary.filter(|canary| canary.is_holding)?;
         let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
         let title = title!("the canary waits for a decision");
         let finding =

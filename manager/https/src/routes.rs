@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_objects::{
-    containers::is_running,
+    containers::{is_running, tasks_of},
     htpasswd,
     https::{self, Site},
     https_route::{self, Claim, Redirect, RouteOptions},
@@ -20,7 +20,7 @@ use skep_proto::{
     swarmkit::{ContainerSpec, Service, ServiceSpec, Task},
 };
 
-use crate::sites::{Sites, container, tasks};
+use crate::sites::{Sites, container};
 
 /// Lower than the default of users' routers, which is the length of their rule, so that those keep
 /// their requests. They often give 1 to a fallback.
@@ -131,7 +131,7 @@ impl<'t> Sites<'t> {
 
     /// A task that is leaving, or whose node is silent, serves only while there is no other.
     pub fn serving_tasks(&self, service: &Service) -> Vec<&'t Task> {
-        let running = tasks(self.tables, service)
+        let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && (is_wanted(task) || is_leaving(task)));
         let (best, others): (Vec<_>, _) =
             running.partition(|task| is_wanted(task) && !is_on_lost_node(self.tables, task));

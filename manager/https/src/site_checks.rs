@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_objects::{
-    containers::is_running,
+    containers::{is_running, tasks_of},
     https,
     https_route::{Claim, is_protected},
     task::is_on_lost_node,
@@ -20,7 +20,7 @@ use skep_store::Tables;
 use crate::{
     requests::RECORDS_MAX,
     routers::{Matcher, Routers},
-    sites::{Sites, is_valid, tasks},
+    sites::{Sites, is_valid},
 };
 
 const HTTPS_PORT: u32 = 443;
@@ -131,7 +131,7 @@ impl Sites<'_> {
 
     /// A number that changes with the spec and the running tasks; `None` if none runs.
     fn revision(&self, service: &Service) -> Option<u64> {
-        let running = tasks(self.tables, service)
+        let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && !is_on_lost_node(self.tables, task));
         let ids = BTreeSet::from_iter(running.map(|task| &task.id));
         let mut hasher = DefaultHasher::new();

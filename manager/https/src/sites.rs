@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    containers::{is_running, reporter},
+    containers::{is_running, reporter, tasks_of},
     https::{self, is_proxy},
     https_route::{self, Claim},
     service::is_job,
@@ -12,10 +12,10 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{CertificateSource as Source, DashboardRoute, SiteCertificate},
-    swarmkit::{ContainerSpec, Node, Service, Task, TaskSpec, task_spec::Runtime},
+    swarmkit::{ContainerSpec, Node, Service, Task, TaskSpec},
 };
 use skep_resources::ReadError;
-use skep_store::{By, Tables};
+use skep_store::Tables;
 
 use crate::{adoption::Traefiks, obstacles::ProxyObstacles};
 
@@ -159,7 +159,7 @@ impl<'t> Sites<'t> {
 }
 
 pub fn is_serving(tables: &Tables, service: &Service) -> bool {
-    tasks(tables, service).any(|task| is_running(task) && is_wanted(task))
+    tasks_of(tables, service).any(|task| is_running(task) && is_wanted(task))
 }
 
 pub fn is_valid(record: &SiteCertificate, now: i64) -> bool {
@@ -184,24 +184,9 @@ fn proxy_tasks<'t>(
     tables: &'t Tables,
     service: &Service,
 ) -> impl Iterator<Item = &'t Task> + use<'t> {
-    tasks(tables, service).filter(|task| is_on_worker(task) && is_proxy(task.spec.as_deref()))
-}
-
-pub fn tasks<'t>(
-    tables: &'t Tables,
-    service: &Service,
-) -> impl Iterator<Item = &'t Task> + use<'t> {
-    service
-        .id
-        .parse()
-        .into_iter()
-        .flat_map(|id| tables.find::<Task>(By::Service(id)))
-        .map(|task| &**task)
+    tasks_of(tables, service).filter(|task| is_on_worker(task) && is_proxy(task.spec.as_deref()))
 }
 
 pub fn container(spec: Option<&TaskSpec>) -> Option<&ContainerSpec> {
-    match &spec?.runtime {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    }
+    spec?.container()
 }

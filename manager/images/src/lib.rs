@@ -25,9 +25,10 @@ mod tests;
 mod upkeep;
 mod upload;
 
-use std::{path::PathBuf, sync::Arc, time::UNIX_EPOCH};
+use std::{path::PathBuf, sync::Arc};
 
 use skep_ca::Clock;
+use skep_objects::time::unix_seconds;
 use skep_raft_group::{MemberState, RaftGroup};
 use skep_store::Store;
 use tokio::sync::{Mutex, Notify, RwLock, Semaphore};
@@ -106,8 +107,7 @@ impl Images {
 
     /// In Unix seconds.
     fn now(&self) -> i64 {
-        let since = self.0.config.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        since.as_secs().try_into().unwrap_or(i64::MAX)
+        unix_seconds(self.0.config.clock.now())
     }
 
     /// Runs work with the files on a thread that may block.

@@ -6,7 +6,7 @@ use skep_deployer::{Refused, history::History};
 use skep_objects::{labels, names, swarm_images::Name, task::has_ended};
 use skep_proto::{
     skep::{Blob, Deployment, ServiceRevision, SwarmImage},
-    swarmkit::{Service, ServiceSpec, Task, TaskSpec, task_spec::Runtime},
+    swarmkit::{Service, ServiceSpec, Task, TaskSpec},
 };
 use skep_store::Tables;
 
@@ -90,8 +90,5 @@ fn of_spec(spec: &ServiceSpec) -> Option<&str> {
 }
 
 fn of_task(task: &TaskSpec) -> Option<&str> {
-    match &task.runtime {
-        Some(Runtime::Container(container)) => Some(&container.image),
-        _ => None,
-    }
+    Some(&task.container()?.image)
 }

@@ -22,9 +22,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::ProvenSpec,
-    swarmkit::{
-        Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState, task_spec::Runtime,
-    },
+    swarmkit::{Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState},
 };
 use skep_resources::{ReadResult as _, proven_spec};
 use skep_store::{By, Tables};
@@ -250,14 +248,11 @@ pub(super) fn on_excluded_node<'a>(
 /// Whether everything that the task's spec refers to still exists, and is still allowed.
 fn can_run_again(tables: &Tables, task: &Task) -> bool {
     let Some(spec) = &task.spec else { return false };
-    let has_files = match &spec.runtime {
-        Some(Runtime::Container(container)) => {
-            container.secrets.iter().all(|one| tables.get_text::<Secret>(&one.secret_id).is_some())
-                && (container.configs.iter())
-                    .all(|one| tables.get_text::<Config>(&one.config_id).is_some())
-        }
-        _ => true,
-    };
+    let has_files = spec.container().is_none_or(|container| {
+        container.secrets.iter().all(|one| tables.get_text::<Secret>(&one.secret_id).is_some())
+            && (container.configs.iter())
+                .all(|one| tables.get_text::<Config>(&one.config_id).is_some())
+    });
     has_files
         && spec.networks.iter().all(|one| tables.get_text::<Network>(&one.target).is_some())
         && matches!(skep_resources::blocked::find(tables, task), Ok(None))

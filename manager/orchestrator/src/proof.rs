@@ -6,6 +6,7 @@
 use std::time::SystemTime;
 
 use skep_objects::{
+    containers::tasks_of,
     service::is_job,
     task::{is_alive, is_wanted, state},
     task_end::run_time,
@@ -17,7 +18,7 @@ use skep_proto::{
     swarmkit::{Service, Task, TaskSpec, TaskState},
 };
 use skep_resources::{ReadError, ReadResult as _, RecordError, proven_spec};
-use skep_store::{By, Tables, Tx};
+use skep_store::{Tables, Tx};
 
 use crate::{
     dirty::{has_same_containers, is_of_other_spec},
@@ -32,7 +33,7 @@ pub(crate) fn record_completed(tx: &mut Tx, service: &Service) -> Result<(), Rec
     let is_monitored = |task: &Task| {
         is_alive(task) && state(task) == TaskState::Running as i32 && has_spec_of(tx, service, task)
     };
-    if !tolerates_failures(service) && tasks(tx, service).any(is_monitored)
+    if !tolerates_failures(service) && tasks_of(tx, service).any(is_monitored)
         || has_working_task(tx, service)
     {
         record(tx, service)?;
@@ -51,7 +52,7 @@ pub(crate) fn record_replaced(
         // Scaling writes nothing. The next change of the containers does.
         UpdatePhase::None => {
             !has_same_containers(&task_spec(old), &task_spec(new))
-                && tasks(tx, old).all(|task| !is_wanted(task) || has_spec_of(tx, old, task))
+                && tasks_of(tx, old).all(|task| !is_wanted(task) || has_spec_of(tx, old, task))
         }
         UpdatePhase::Completed => !is_recorded(tx, old),
         // It must also exclude the spec that was given up.
@@ -70,7 +71,7 @@ pub(crate) fn is_recorded(tables: &Tables, service: &Service) -> bool {
         return false;
     };
     service.spec_version.unwrap_or_default().index < proven.later_version
-        && has_containers(&proven, service.spec.as_ref().and_then(|spec| spec.task.as_deref()))
+        && has_containers(&proven, service.task_spec())
 }
 
 /// Whether the spec has the containers that have proved themselves.
@@ -79,7 +80,7 @@ pub(crate) fn has_containers(proven: &ProvenSpec, spec: Option<&TaskSpec>) -> bo
 }
 
 fn record(tx: &mut Tx, service: &Service) -> Result<(), RecordError> {
-    let Some(spec) = service.spec.as_ref().and_then(|spec| spec.task.as_deref()) else {
+    let Some(spec) = service.task_spec() else {
         return Ok(());
     };
     let proven = ProvenSpec {
@@ -111,14 +112,9 @@ fn has_working_task(tx: &Tx, service: &Service) -> bool {
             && ran >= monitor
             && has_spec_of(tx, service, task)
     };
-    !is_job(service) && tasks(tx, service).any(works)
+    !is_job(service) && tasks_of(tx, service).any(works)
 }
 
 fn has_spec_of(tables: &Tables, service: &Service, task: &Task) -> bool {
     !is_of_other_spec(TaskSource::current(service), task, node_of(task, tables))
-}
-
-fn tasks<'t>(tables: &'t Tables, service: &Service) -> impl Iterator<Item = &'t Task> + use<'t> {
-    let id = service.id.parse().into_iter();
-    id.flat_map(|id| tables.find::<Task>(By::Service(id))).map(|task| &**task)
 }

@@ -17,10 +17,7 @@ use skep_objects::{
 use skep_proto::{
     leaving::is_leaving,
     sticky::pinned_node,
-    swarmkit::{
-        Node, RestartPolicy, Service, Task, TaskState, restart_policy::RestartCondition,
-        task_spec::Runtime,
-    },
+    swarmkit::{Node, RestartPolicy, Service, Task, TaskState, restart_policy::RestartCondition},
 };
 use skep_store::Tables;
 
@@ -264,10 +261,7 @@ pub(super) fn start(
 
 /// How long a task may take to stop. Until then it may still use its ports and volumes.
 fn stop_timeout(task: &Task) -> Duration {
-    let grace_period = match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => container.stop_grace_period,
-        _ => None,
-    };
+    let grace_period = task.container().and_then(|container| container.stop_grace_period);
     STOP_TIMEOUT.max(grace_period.map_or(Duration::ZERO, span).saturating_add(KILL_TIMEOUT))
 }
 

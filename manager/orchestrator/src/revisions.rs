@@ -15,7 +15,7 @@ use skep_proto::{
     skep::ServiceRevision,
     swarmkit::{
         Service, ServiceSpec, Task, TaskState, container_spec::PullOptions, service_spec::Mode,
-        task_spec::Runtime, update_config::FailureAction, update_status::UpdateState,
+        update_config::FailureAction, update_status::UpdateState,
     },
 };
 use skep_resources::{ReadError, ReadResult as _, RecordError, revision};
@@ -64,17 +64,12 @@ fn restored(mut spec: ServiceSpec, current: &ServiceSpec) -> ServiceSpec {
 
 /// Gives `spec` the registry credentials of `current`.
 pub fn keep_credentials(spec: &mut ServiceSpec, current: &ServiceSpec) {
-    let credentials = match current.task.as_ref().and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => container.pull_options.clone(),
-        _ => None,
-    };
+    let credentials = current.container().and_then(|container| container.pull_options.clone());
     set_credentials(spec, credentials);
 }
 
 fn set_credentials(spec: &mut ServiceSpec, credentials: Option<PullOptions>) {
-    if let Some(Runtime::Container(container)) =
-        spec.task.as_mut().and_then(|task| task.runtime.as_mut())
-    {
+    if let Some(container) = spec.container_mut() {
         container.pull_options = credentials;
     }
 }

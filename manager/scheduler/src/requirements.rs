@@ -9,7 +9,6 @@ use skep_proto::{
     swarmkit::{
         ContainerSpec, Mount, NetworkAttachment, Platform, PortConfig, ServiceSpec, Task, TaskSpec,
         mount::Type, placement_preference::Preference, port_config::PublishMode,
-        task_spec::Runtime,
     },
 };
 
@@ -146,10 +145,7 @@ impl Requirements {
 
     fn new(spec: Option<&TaskSpec>, ports: &[PortConfig], networks: &[NetworkAttachment]) -> Self {
         let placement = spec.and_then(|spec| spec.placement.as_ref());
-        let container = spec.and_then(|spec| match &spec.runtime {
-            Some(Runtime::Container(container)) => Some(container),
-            _ => None,
-        });
+        let container = spec.and_then(TaskSpec::container);
         Requirements {
             reservation: Reservation::of(spec),
             ports: host_ports(ports),

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_objects::{names, plugins::SECRET_BYTES};
 use skep_plugins::error_line;
-use skep_proto::swarmkit::{EndpointSpec, Secret, Task, task_spec::Runtime};
+use skep_proto::swarmkit::{EndpointSpec, Secret, Task};
 use skep_store::Object as _;
 use tonic::Status;
 use zeroize::Zeroizing;
@@ -35,10 +35,7 @@ impl From<Status> for DriverError {
 pub fn request(secret: &Secret, task: &Task) -> Bytes {
     let secret = secret.annotations().cloned().unwrap_or_default();
     let service = task.service_annotations.clone().unwrap_or_default();
-    let container = match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    };
+    let container = task.container();
     let endpoint = task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.as_ref());
     let mut fields = without_empty(json!({
         "SecretName": secret.name,

@@ -52,12 +52,8 @@ pub fn tasks_of<'t>(
     tables: &'t Tables,
     service: &Service,
 ) -> impl Iterator<Item = &'t Task> + use<'t> {
-    service
-        .id
-        .parse()
-        .into_iter()
-        .flat_map(|id| tables.find::<Task>(By::Service(id)))
-        .map(|task| &**task)
+    let id = service.id.parse().into_iter();
+    id.flat_map(|id| tables.find::<Task>(By::Service(id))).map(|task| &**task)
 }
 
 /// The tasks that `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` means, with that service: those that

@@ -8,7 +8,7 @@ use std::{
     rc::Rc,
 };
 
-use skep_proto::swarmkit::{NetworkAttachmentConfig, Service, ServiceSpec, task_spec::Runtime};
+use skep_proto::swarmkit::{NetworkAttachmentConfig, Service, ServiceSpec};
 use skep_store::{By, Tables};
 
 use crate::{labels, one_off, volumes::spec_name};
@@ -25,10 +25,7 @@ pub fn on_network(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
     if on_network.peek().is_none() {
         return BTreeSet::new();
     }
-    let hostname = match spec.task.as_ref().and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => container.hostname.as_str(),
-        _ => "",
-    };
+    let hostname = spec.container().map_or("", |container| container.hostname.as_str());
     let aliases = on_network.flat_map(|attachment| &attachment.aliases).map(String::as_str);
     let names = [spec_name(spec), hostname].into_iter().chain(aliases);
     names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase).collect()

@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{ServiceSpec, task_spec::Runtime};
+use skep_proto::swarmkit::ServiceSpec;
 
 use crate::{
     https::{self, NAMES_MAX, host_name, words},
@@ -136,10 +136,7 @@ fn check_traefik_labels(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
 
 /// Other unknown labels get a warning. Here the mistake would open the site to everybody.
 fn check_misplaced_protection(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
-    let container = match spec.task.as_ref().and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => Some(&container.labels),
-        _ => None,
-    };
+    let container = spec.container().map(|container| &container.labels);
     for label in PROTECTIONS.into_iter().filter(|label| labels::text(spec, label).is_none()) {
         let is_similar = |key: &&String| {
             key.starts_with(label)

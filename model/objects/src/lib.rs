@@ -42,6 +42,7 @@ pub mod swarm_images;
 pub mod task;
 pub mod task_end;
 pub mod task_source;
+pub mod time;
 pub mod traefik_options;
 pub mod traefik_rule;
 pub mod traefik_tls;

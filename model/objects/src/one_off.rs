@@ -7,7 +7,6 @@ use skep_proto::{
         Annotations, ContainerSpec, Driver, EndpointSpec, HealthConfig, ReplicatedJob,
         ReplicatedService, RestartPolicy, Service, ServiceSpec, Task, TaskSpec, TaskState,
         endpoint_spec::ResolutionMode, restart_policy::RestartCondition, service_spec::Mode,
-        task_spec::Runtime,
     },
 };
 use skep_store::{By, Tables};
@@ -60,7 +59,7 @@ pub fn job(
     if let Some(reserved) = task.resources.as_mut().and_then(|all| all.reservations.as_mut()) {
         (reserved.nano_cpus, reserved.memory_bytes) = (0, 0);
     }
-    if let Some(Runtime::Container(container)) = &mut task.runtime {
+    if let Some(container) = task.container_mut() {
         fill_templates(container, spec_name(service), slot);
         isolate(container);
         apply(container, options);

@@ -5,7 +5,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-use skep_proto::swarmkit::{Network, NetworkAttachment, Node, Task, node_status::State};
+use skep_proto::swarmkit::{Network, NetworkAttachment, Node, Task};
 use skep_store::Tables;
 
 use crate::{containers::is_running, network::is_ingress, node::is_ours, task::is_wanted};
@@ -124,7 +124,7 @@ fn network_id(attachment: &NetworkAttachment) -> &str {
 fn is_ready_engine(node: &Node) -> bool {
     let description = node.description.as_ref();
     let platform = description.and_then(|description| description.platform.as_ref());
-    node.status.as_ref().is_some_and(|status| status.state() == State::Ready)
+    node.is_ready()
         && !is_ours(description)
         && platform.is_none_or(|platform| platform.os != "windows")
 }

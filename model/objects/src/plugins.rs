@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use skep_proto::{
     pairing::is_managers_engine,
-    swarmkit::{Node, NodeRole, Secret, Task, Volume, task_spec::Runtime},
+    swarmkit::{Node, NodeRole, Secret, Task, Volume},
 };
 use skep_store::Tables;
 
@@ -73,8 +73,7 @@ pub fn secret_driver(secret: &Secret) -> Option<&str> {
 
 /// The secrets of a task that have a driver, each once.
 pub fn driver_secrets(tables: &Tables, task: &Task) -> Vec<Arc<Secret>> {
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
-    let Some(Runtime::Container(container)) = runtime else { return Vec::new() };
+    let Some(container) = task.container() else { return Vec::new() };
     let all = container
         .secrets
         .iter()

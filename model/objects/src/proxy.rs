@@ -133,7 +133,7 @@ fn networks(list: &str) -> Vec<IpNet> {
 }
 
 fn bridge_label(spec: &ServiceSpec) -> Option<bool> {
-    let Some(Runtime::Container(container)) = &spec.task.as_ref()?.runtime else { return None };
+    let container = spec.container()?;
     labels::boolean(container.labels.get(BRIDGE_LABEL)?).ok()
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_proto::swarmkit::{
     EndpointSpec, NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, UpdateConfig,
-    port_config::PublishMode, service_spec::Mode, task_spec::Runtime, update_config::UpdateOrder,
+    port_config::PublishMode, service_spec::Mode, update_config::UpdateOrder,
 };
 
 use crate::{settings::ServiceSettings, update_phase::UpdatePhase};
@@ -91,8 +91,7 @@ pub fn update_config(service: &Service) -> Option<&UpdateConfig> {
 /// grace period of the old one, and the start period of the new one. No deadline counts it.
 pub fn replacement_time(spec: &ServiceSpec) -> Duration {
     let leaving = ServiceSettings::of(spec).leaving_time().ok().flatten().unwrap_or_default();
-    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
-    let Some(Runtime::Container(container)) = runtime else { return leaving };
+    let Some(container) = spec.container() else { return leaving };
     let start_period = container.healthcheck.as_ref().and_then(|check| check.start_period);
     let periods = [container.stop_grace_period, start_period].into_iter().flatten();
     periods.filter_map(|period| period.try_into().ok()).fold(leaving, Duration::saturating_add)

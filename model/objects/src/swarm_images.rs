@@ -6,7 +6,7 @@ use skep_input::{InvalidValue, quantities::memory_bytes};
 use skep_proto::{
     pairing::{self, DAEMON_LABEL, IMAGES_LABEL},
     skep::SwarmImage,
-    swarmkit::{Node, Platform, TaskSpec, task_spec::Runtime},
+    swarmkit::{Node, Platform, TaskSpec},
 };
 use skep_store::Tables;
 
@@ -54,10 +54,7 @@ impl<'a> Name<'a> {
 
     /// The image of a task, if the managers keep it.
     pub fn of_task(task: &'a TaskSpec) -> Option<Name<'a>> {
-        match &task.runtime {
-            Some(Runtime::Container(container)) => Name::of(&container.image),
-            _ => None,
-        }
+        task.container().and_then(|container| Name::of(&container.image))
     }
 
     /// Whether it is an image of this stack.

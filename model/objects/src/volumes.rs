@@ -2,9 +2,7 @@
 
 use skep_proto::{
     local_data::is_local_data,
-    swarmkit::{
-        Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode, task_spec::Runtime,
-    },
+    swarmkit::{Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode},
 };
 
 /// Label of a task that must stop and release its volumes. The value says for what.
@@ -69,10 +67,7 @@ pub fn must_stop(task: &Task) -> bool {
 
 /// All mounts of a spec.
 pub fn mounts(spec: Option<&TaskSpec>) -> &[Mount] {
-    match spec.and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => &container.mounts,
-        _ => &[],
-    }
+    spec.and_then(TaskSpec::container).map_or(&[], |container| &container.mounts)
 }
 
 /// Whether each task gets a new, empty volume for this mount.

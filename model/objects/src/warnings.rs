@@ -94,7 +94,7 @@ fn without_effect(spec: &ServiceSpec, setting: &Setting) -> Option<String> {
             .is_none()
             .then(|| format!("label {label} has no effect without {main}"));
     }
-    let Some(Runtime::Container(container)) = &spec.task.as_ref()?.runtime else { return None };
+    let container = spec.container()?;
     container.labels.contains_key(label).then(|| {
         format!("label {label} has no effect on a container; set it on the service (deploy.labels in a Compose file)")
     })

@@ -4,7 +4,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message as _;
 use skep_proto::{
     skep::ProvenSpec,
-    swarmkit::{Placement, TaskSpec, task_spec::Runtime},
+    swarmkit::{Placement, TaskSpec},
 };
 use skep_store::Tables;
 
@@ -31,7 +31,7 @@ pub fn containers_digest(spec: &TaskSpec) -> Vec<u8> {
     let mut spec = spec.clone();
     spec.placement.iter_mut().for_each(|placement| placement.constraints.clear());
     spec.placement.take_if(|placement| *placement == Placement::default());
-    if let Some(Runtime::Container(container)) = &mut spec.runtime {
+    if let Some(container) = spec.container_mut() {
         container.pull_options = None;
     }
     digest(&SHA256, &spec.encode_to_vec()).as_ref().to_vec()

@@ -4,10 +4,7 @@
 use skep_proto::{
     interned::Interned,
     prost_types::Duration,
-    swarmkit::{
-        RestartPolicy, ServiceSpec, UpdateConfig, restart_policy::RestartCondition,
-        task_spec::Runtime,
-    },
+    swarmkit::{RestartPolicy, ServiceSpec, UpdateConfig, restart_policy::RestartCondition},
 };
 
 const STOP_GRACE_PERIOD: Duration = Duration { seconds: 10, nanos: 0 };
@@ -17,7 +14,7 @@ const UPDATE_MONITOR: Duration = Duration { seconds: 5, nanos: 0 };
 /// The spec with the defaults filled in.
 pub fn with_defaults(mut spec: ServiceSpec) -> ServiceSpec {
     let mut task = Interned::into_message(spec.task.unwrap_or_default());
-    if let Some(Runtime::Container(container)) = &mut task.runtime {
+    if let Some(container) = task.container_mut() {
         container.stop_grace_period.get_or_insert(STOP_GRACE_PERIOD);
         container.dns_config.get_or_insert_default();
     }

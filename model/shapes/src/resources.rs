@@ -106,10 +106,7 @@ impl<'a> From<&'a swarmkit::GenericResource> for GenericResource<'a> {
 impl<'a> ResourceRequirements<'a> {
     /// The limit of processes is stored with the container, and Docker has it among the limits.
     pub(super) fn of(task: &'a swarmkit::TaskSpec) -> Option<ResourceRequirements<'a>> {
-        let pids = match &task.runtime {
-            Some(swarmkit::task_spec::Runtime::Container(container)) => container.pids_limit,
-            _ => 0,
-        };
+        let pids = task.container().map_or(0, |container| container.pids_limit);
         let stored = task.resources.as_ref();
         if stored.is_none() && pids == 0 {
             return None;

@@ -108,7 +108,7 @@ pub fn is_working(swarm: Swarm<'_>, service: &Service) -> bool {
 pub fn take_credentials(spec: &mut ServiceSpec) -> Option<PullOptions> {
     // Changing a shared spec copies it.
     let task = spec.task.as_mut();
-    let task = task.filter(|task| container_of(task).is_some_and(|c| c.pull_options.is_some()))?;
+    let task = task.filter(|task| task.container().is_some_and(|c| c.pull_options.is_some()))?;
     container(task)?.pull_options.take()
 }
 
@@ -142,7 +142,7 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     autoscale::keep_replicas(spec, autoscale::replicas(live));
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };
     task.force_update = live_task.force_update;
-    let (Some(container), Some(live)) = (container(task), container_of(live_task)) else { return };
+    let (Some(container), Some(live)) = (container(task), live_task.container()) else { return };
     keep_stored_forms(container, live);
     if container.pull_options.is_none() {
         container.pull_options.clone_from(&live.pull_options);
@@ -179,13 +179,6 @@ fn keep_stored_forms(container: &mut ContainerSpec, live: &ContainerSpec) {
     }
 }
 
-fn container_of(task: &TaskSpec) -> Option<&ContainerSpec> {
-    match &task.runtime {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::Platform;
@@ -216,7 +209,7 @@ mod tests {
         }
         for other in ["nginx:2", "other:latest", &pinned("nginx:latest", "b")] {
             let task = completed(other).task.unwrap();
-            assert_eq!(container_of(&task).unwrap().image, other);
+            assert_eq!(task.container().unwrap().image, other);
             assert_eq!((task.force_update, &task.placement), (3, &None));
         }
     }

@@ -205,8 +205,7 @@ pub struct NamesUsed {
 
 /// The names of the secrets and of the configs that a service refers to.
 fn payload_names(spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
-    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
-    let Some(Runtime::Container(container)) = runtime else { return Default::default() };
+    let Some(container) = spec.container() else { return Default::default() };
     let secrets = container.secrets.iter().map(|secret| secret.secret_name.clone());
     let configs = container.configs.iter().map(|config| config.config_name.clone());
     (secrets.collect(), configs.collect())
@@ -214,10 +213,7 @@ fn payload_names(spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
 
 /// The container of a task, if it runs one.
 pub fn container(task: &mut TaskSpec) -> Option<&mut ContainerSpec> {
-    match &mut task.runtime {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    }
+    task.container_mut()
 }
 
 /// The config that holds a container's credential spec.

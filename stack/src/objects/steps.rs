@@ -6,7 +6,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{OneOffOptions, one_off_options::Entrypoint},
-    swarmkit::{ServiceSpec, task_spec::Runtime},
+    swarmkit::ServiceSpec,
 };
 
 use super::{
@@ -86,8 +86,7 @@ fn job(
     let mut spec = one_off::job(service, Purpose::Step, name, &options);
     let mut written = skep_objects::labels::text(service, IMAGE).unwrap_or_default();
     if let Some(entry) = &given_image
-        && let Some(Runtime::Container(container)) =
-            spec.task.as_mut().and_then(|task| task.runtime.as_mut())
+        && let Some(container) = spec.container_mut()
     {
         written = entry.text()?;
         container.image = image::with_tag(written).map_err(|cause| entry.refuse(cause))?;

@@ -22,19 +22,13 @@ pub(super) fn runtime_key(spec: Option<&TaskSpec>) -> Option<Key> {
 
 /// Ids of the secrets that the container uses.
 pub(super) fn secrets(spec: Option<&TaskSpec>) -> impl Iterator<Item = &str> {
-    let container = match spec.and_then(|s| s.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    };
+    let container = spec.and_then(TaskSpec::container);
     container.into_iter().flat_map(|c| &c.secrets).map(|s| s.secret_id.as_str())
 }
 
 /// Ids of the configs that the container uses.
 pub(super) fn configs(spec: Option<&TaskSpec>) -> impl Iterator<Item = &str> {
-    let container = match spec.and_then(|s| s.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    };
+    let container = spec.and_then(TaskSpec::container);
     container.into_iter().flat_map(|c| &c.configs).map(|c| c.config_id.as_str())
 }
 

@@ -12,10 +12,9 @@ use skep_proto::{
     sticky::pinned_node,
     swarmkit::{
         Annotations, Meta, Node, Service, Task, WatchActionKind, object::Object as Of,
-        service_spec::Mode, task_spec::Runtime, watch_message::Event,
+        service_spec::Mode, watch_message::Event,
     },
 };
-
 use skep_shapes::words;
 
 /// A change of any kind of object, in Docker's terms.
@@ -194,11 +193,8 @@ fn task_move(old: Option<&Task>, new: &Task) -> Option<String> {
 /// The attributes of a service that changed.
 fn service_changes(old: &Service, new: &Service) -> BTreeMap<String, String> {
     let image = |service: &Service| {
-        let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-        match task.and_then(|task| task.runtime.as_ref()) {
-            Some(Runtime::Container(container)) => container.image.clone(),
-            _ => String::new(),
-        }
+        let container = service.task_spec().and_then(|task| task.container());
+        container.map(|container| container.image.clone()).unwrap_or_default()
     };
     let replicas = |service: &Service| match service.spec.as_ref().and_then(|s| s.mode.as_ref()) {
         Some(Mode::Replicated(replicated)) => replicated.replicas.to_string(),

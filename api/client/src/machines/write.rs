@@ -3,9 +3,7 @@
 use skep_proto::{
     dead_managers::DEMOTED_LABEL,
     pairing::keep_pair_labels,
-    swarmkit::{
-        Node, NodeRole, NodeSpec, RemoveNodeRequest, UpdateNodeRequest, Version, node_status::State,
-    },
+    swarmkit::{Node, NodeRole, NodeSpec, RemoveNodeRequest, UpdateNodeRequest, Version},
 };
 use tonic::Status;
 
@@ -86,10 +84,9 @@ pub async fn remove(
         }
         // The leader refuses to remove a manager, and a ready node without force. Neither may leave
         // half of the pair.
-        let is_ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
         let is_manager = daemon.manager_status.is_some()
             && daemon.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager);
-        if force || !is_ready || is_manager {
+        if force || !node.is_ready() || is_manager {
             api.remove_stored(request(&daemon, true)).await.map_err(|status| {
                 Status::new(status.code(), status.message().replace(&daemon.id, &node.id))
             })?;

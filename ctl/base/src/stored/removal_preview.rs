@@ -1,7 +1,7 @@
 //! `rm --dry-run` for secrets, configs and networks.
 
 use skep_objects::{cluster_volumes, https_route::password_secret};
-use skep_proto::swarmkit::{ListVolumesRequest, Secret, Service, Volume, task_spec::Runtime};
+use skep_proto::swarmkit::{ListVolumesRequest, Secret, Service, Volume};
 
 use super::all_done;
 use crate::{
@@ -58,14 +58,11 @@ fn route_of(services: &[Service], secret_name: &str) -> Option<String> {
 }
 
 fn uses(service: &Service, id: &str) -> bool {
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-    let mounts_it = match task.and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => {
-            container.secrets.iter().any(|secret| secret.secret_id == id)
-                || container.configs.iter().any(|config| config.config_id == id)
-        }
-        _ => false,
-    };
+    let task = service.task_spec();
+    let mounts_it = task.and_then(|task| task.container()).is_some_and(|container| {
+        container.secrets.iter().any(|secret| secret.secret_id == id)
+            || container.configs.iter().any(|config| config.config_id == id)
+    });
     let mut addresses = service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips);
     mounts_it
         || addresses.any(|address| address.network_id == id)

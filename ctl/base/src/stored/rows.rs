@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_proto::swarmkit::{
-    Config, Network, Secret, Service, port_config::PublishMode, task_spec::Runtime,
-};
+use skep_proto::swarmkit::{Config, Network, Secret, Service, port_config::PublishMode};
 use skep_shapes::{self as shapes, time};
 
 use super::Shown;
@@ -27,10 +25,7 @@ impl Shown for Service {
 
     fn row(&self) -> Value {
         let spec = self.spec.clone().unwrap_or_default();
-        let image = match spec.task.as_deref().and_then(|t| t.runtime.clone()) {
-            Some(Runtime::Container(container)) => container.image,
-            _ => String::new(),
-        };
+        let image = spec.container().map(|container| container.image.clone()).unwrap_or_default();
         // What the managers chose, once they have, else what was asked for.
         let chosen = self.endpoint.as_ref().map(|e| e.ports.clone()).filter(|p| !p.is_empty());
         let ports = chosen.or(spec.endpoint.map(|e| e.ports)).unwrap_or_default();

@@ -206,10 +206,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
     static NOTHING: std::sync::LazyLock<TaskSpec> = std::sync::LazyLock::new(TaskSpec::default);
     let spec = service.spec.as_ref();
     let task: &TaskSpec = spec.and_then(|spec| spec.task.as_deref()).unwrap_or(&NOTHING);
-    let container = match &task.runtime {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
-    };
+    let container = task.container();
     let mode = spec.and_then(|spec| spec.mode.as_ref());
     let reserved = reservations(task).cloned().unwrap_or_default();
     let checks = container.and_then(|container| container.healthcheck.as_ref());

@@ -9,7 +9,7 @@ use skep_ctl_base::{
 };
 use skep_proto::{
     moves::TaskMove,
-    swarmkit::{Task, list_tasks_request::Filters, task_spec::Runtime},
+    swarmkit::{Task, list_tasks_request::Filters},
 };
 use skep_shapes::{time, words};
 
@@ -79,10 +79,7 @@ pub async fn print(asked: Filters, listing: Listing, mut session: Session) -> Re
 }
 
 fn row(task: &Task, names: &Names, is_table: bool, cut: bool) -> Row<{ COLUMNS.len() }> {
-    let image = match task.spec.as_ref().and_then(|s| s.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => container.image.as_str(),
-        _ => "",
-    };
+    let image = task.container().map_or("", |container| container.image.as_str());
     let status = task.status.clone().unwrap_or_default();
     let mut state = words::capitalized(words::task_state(status.state()));
     if let Some(since) = &status.timestamp {

@@ -9,9 +9,7 @@ use skep_ctl_operations::task::{
     without_digest,
 };
 use skep_objects::{task::state, update_phase::may_run_other_spec};
-use skep_proto::swarmkit::{
-    Service, TaskSpec, TaskState, list_tasks_request::Filters, task_spec::Runtime,
-};
+use skep_proto::swarmkit::{Service, TaskSpec, TaskState, list_tasks_request::Filters};
 
 /// The number of running tasks of one service for each such image.
 #[derive(Debug, Default)]
@@ -24,9 +22,9 @@ impl OldImages {
         services: &[Service],
     ) -> Result<BTreeMap<String, OldImages>, Failure> {
         let updated = services.iter().filter(|service| may_run_other_spec(service));
-        let images = BTreeMap::from_iter(updated.map(|service| {
-            (service.id.clone(), image(service.spec.as_ref().and_then(|spec| spec.task.as_deref())))
-        }));
+        let images = BTreeMap::from_iter(
+            updated.map(|service| (service.id.clone(), image(service.task_spec()))),
+        );
         let mut found = BTreeMap::<String, OldImages>::new();
         for ids in Vec::from_iter(images.keys().cloned()).chunks(FILTER_VALUES_MAX) {
             let filters = Filters {
@@ -65,10 +63,7 @@ impl OldImages {
 }
 
 fn image(spec: Option<&TaskSpec>) -> &str {
-    match spec.and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => &container.image,
-        _ => "",
-    }
+    spec.and_then(TaskSpec::container).map_or("", |container| &container.image)
 }
 
 /// The image without its digest, or with the beginning of it if nothing else differs from `wanted`.

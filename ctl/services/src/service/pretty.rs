@@ -9,7 +9,7 @@ use skep_proto::{
     swarmkit::{
         ContainerSpec, EndpointSpec, Mount, Placement, PortConfig, Resources, Service, TaskSpec,
         UpdateConfig, generic_resource::Resource, placement_preference::Preference,
-        service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+        service_spec::Mode, update_status::UpdateState,
     },
 };
 use skep_shapes::{time, words};
@@ -28,7 +28,7 @@ pub fn lines(service: &Service, networks: &BTreeMap<String, String>) -> Vec<Stri
     placement(&mut page, task.placement.as_ref());
     update(&mut page, "Update", spec.update.as_ref());
     update(&mut page, "Rollback", spec.rollback.as_ref());
-    if let Some(Runtime::Container(container)) = &task.runtime {
+    if let Some(container) = task.container() {
         self::container(&mut page, container);
     }
     restart(&mut page, &task);

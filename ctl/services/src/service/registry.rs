@@ -153,14 +153,11 @@ pub fn is_pinned_from(running: &str, name: &str) -> bool {
 
 /// The image of a task, if it runs a container.
 pub fn image_of(task: &TaskSpec) -> Option<&str> {
-    match &task.runtime {
-        Some(Runtime::Container(container)) => Some(&container.image),
-        _ => None,
-    }
+    Some(&task.container()?.image)
 }
 
 fn set_image(task: &mut TaskSpec, image: &str) {
-    if let Some(Runtime::Container(container)) = &mut task.runtime {
+    if let Some(container) = task.container_mut() {
         image.clone_into(&mut container.image);
     }
 }

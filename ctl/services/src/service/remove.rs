@@ -44,7 +44,7 @@ pub async fn preview(session: &mut Session, service: &Service) -> Result<(), Fai
     let filters = Filters { service_ids: vec![service.id.clone()], ..Filters::default() };
     let running =
         task::list(&session.connection, filters).await?.into_iter().filter(is_running).count();
-    let spec = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+    let spec = service.task_spec();
     let local = mounts(spec).iter().filter(|mount| is_local_data(mount));
     let fates = local.zip(spec.into_iter().flat_map(local_data)).map(|(mount, data)| {
         format!("; {data} {}", if is_anonymous(mount) { "is deleted" } else { "stays" })

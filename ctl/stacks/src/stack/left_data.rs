@@ -97,8 +97,7 @@ fn where_it_stays(name: &str, listed: &[LocalVolume]) -> String {
 }
 
 fn local_mounts(service: &Service) -> impl Iterator<Item = &Mount> {
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-    mounts(task).iter().filter(|mount| is_local_data(mount))
+    mounts(service.task_spec()).iter().filter(|mount| is_local_data(mount))
 }
 
 #[cfg(test)]

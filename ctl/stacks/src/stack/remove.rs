@@ -22,7 +22,7 @@ use skep_deployer::{history::is_copy, payload::Kind};
 use skep_input::duration::duration;
 use skep_proto::{
     roles::Permission,
-    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters, task_spec::Runtime},
+    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
 };
 use skep_shapes::words;
 use tokio::time::Instant;
@@ -209,13 +209,13 @@ async fn warn_of_other_users(
 ) -> Result<(), Failure> {
     let all = Service::list(connection, Selection::default()).await;
     for service in all.map_err(Failure::call("list services"))? {
-        let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+        let task = service.task_spec();
         let Some(task) = task.filter(|_| removed.iter().all(|removed| removed.id != service.id))
         else {
             continue;
         };
         let mut used = Vec::from_iter(task.networks.iter().map(|network| network.target.as_str()));
-        if let Some(Runtime::Container(container)) = &task.runtime {
+        if let Some(container) = task.container() {
             used.extend(container.secrets.iter().map(|secret| secret.secret_id.as_str()));
             used.extend(container.configs.iter().map(|config| config.config_id.as_str()));
         }

@@ -22,7 +22,7 @@ use skep_proto::{
         DeadlineAction, DrainRequest, ListMovesRequest, ListMovesResponse, MoveVolumesRequest,
         NodeData,
     },
-    swarmkit::{Node, node_spec::Availability, node_status::State},
+    swarmkit::{Node, node_spec::Availability},
 };
 
 use super::left_behind::{LeavingTask, leaving_tasks, warn_about_drain};
@@ -140,7 +140,7 @@ impl Drain {
                 let mut stopping = drained(session, nodes).await?;
                 stopping.retain(|node| has_tasks(&listing, node));
                 // A node that is not ready reports nothing.
-                if !stopping.iter().any(is_ready) {
+                if !stopping.iter().any(Node::is_ready) {
                     return Ok(Progress::Done(stopping));
                 }
             }
@@ -177,10 +177,6 @@ fn data_left(task: &LeavingTask, other: &[NodeData]) -> String {
 
 fn has_tasks(listing: &ListMovesResponse, node: &Node) -> bool {
     listing.nodes.iter().any(|drain| drain.node_id == node.id && drain.tasks_left > 0)
-}
-
-fn is_ready(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state() == State::Ready)
 }
 
 /// The nodes as they are now. Fails if one is not drained, although it is not being emptied any

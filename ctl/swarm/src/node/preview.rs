@@ -8,7 +8,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::task::{Names, name, query::list};
-use skep_objects::{constraint::Constraints, task::is_alive};
+use skep_objects::{constraint::Constraints, node::is_drained, task::is_alive};
 use skep_proto::swarmkit::{
     Node, NodeSpec, Service, Task, list_tasks_request::Filters, node_spec::Availability,
 };
@@ -51,7 +51,7 @@ pub async fn change(
         let stopped = stopped_tasks(connection, &node, stops).await?;
         output.line(summary(&stopped, &node))?;
         let leaving = leaving_tasks_if(connection, std::slice::from_ref(&node), stops).await?;
-        if node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain) {
+        if is_drained(node) {
             warn_about_drain(connection, std::slice::from_ref(&node), &leaving, &[]).await;
         } else {
             warn_about_data(&leaving);

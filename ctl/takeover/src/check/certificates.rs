@@ -1,6 +1,6 @@
 //! Certificates: the root's, whose private key the new managers need, and the nodes'.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use skep_ca::certificate::Certificate;
 use skep_ctl_base::objects::Stored as _;
@@ -10,6 +10,7 @@ use skep_diagnosis::{
     finding::{counted, shortened},
     title,
 };
+use skep_objects::time::unix_seconds;
 use skep_shapes::time::timestamp;
 
 use super::objects;
@@ -118,8 +119,7 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
 }
 
 fn shown(time: SystemTime) -> String {
-    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    timestamp(i64::try_from(seconds).unwrap_or(i64::MAX))
+    timestamp(unix_seconds(time))
 }
 
 #[cfg(test)]

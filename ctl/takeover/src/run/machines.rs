@@ -103,7 +103,7 @@ pub(super) fn port_conflict(inventory: &Inventory, engine_id: &str) -> Option<St
 }
 
 fn uses_socket(service: &Service) -> bool {
-    service.spec.as_ref().and_then(|spec| spec.task.as_deref()).is_some_and(mounts_docker_socket)
+    service.task_spec().is_some_and(mounts_docker_socket)
 }
 
 /// What a Skep manager beside a stock manager has not done yet.

@@ -18,7 +18,7 @@ use skep_proto::{
 use skep_store::{Store, solo::lead_alone};
 
 use super::*;
-use crate::{Request as _, replies::Reply as _, spec::container_of};
+use crate::{Request as _, replies::Reply as _};
 
 const COMMAND: &str = "cat /host/key";
 
@@ -127,7 +127,7 @@ async fn a_run_gets_the_container_of_the_service_and_not_that_of_its_task() {
         let scope = Scope { tables: &store.view(), principal: &user("ci") };
         assert_eq!(request.check(&scope).is_ok(), !has_bind);
         let job = one_off::run(&spec(has_bind, None), "key", &Default::default());
-        assert_eq!(container_of(&job).unwrap().mounts.len(), usize::from(has_bind));
+        assert_eq!(job.container().unwrap().mounts.len(), usize::from(has_bind));
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use skep_objects::{quote::bare, swarm_images::Name};
-use skep_proto::swarmkit::{ContainerSpec, Service};
+use skep_proto::swarmkit::{ContainerSpec, Service, ServiceSpec};
 use skep_shapes::image::{DOCKER_HUB, ImageReference};
 
-use super::{Checked, Checker, container_of, never};
+use super::{Checked, Checker, never};
 use crate::{policy::Exception, scope::stack_of};
 
 /// The beginning of the repositories of Docker's official images, which everybody can pull.
@@ -85,9 +85,9 @@ impl Checker<'_> {
             .tables
             .all::<Service>()
             .filter(|service| stack_of(&***service) != Some(self.stack));
-        if others
-            .any(|service| service.spec.as_ref().and_then(container_of).is_some_and(is_private))
-        {
+        if others.any(|service| {
+            service.spec.as_ref().and_then(ServiceSpec::container).is_some_and(is_private)
+        }) {
             self.needs(
                 exception,
                 &format!("image {shown}, which another stack pulls with credentials,"),

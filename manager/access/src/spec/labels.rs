@@ -11,7 +11,7 @@ use skep_objects::{
 use skep_proto::swarmkit::{Annotations, Service, ServiceSpec};
 use skep_store::By;
 
-use super::{Checked, Checker, container_of, never};
+use super::{Checked, Checker, never};
 use crate::{policy::Feature, scope::stack_of};
 
 fn is_reserved(key: &str) -> bool {
@@ -29,7 +29,7 @@ pub(super) fn no_new_reserved(old: Option<&Annotations>, new: Option<&Annotation
 impl Checker<'_> {
     pub(super) fn service_labels(&self, spec: &ServiceSpec) -> Checked {
         let of_service = spec.annotations.iter().flat_map(|annotations| &annotations.labels);
-        let of_container = container_of(spec).into_iter().flat_map(|container| &container.labels);
+        let of_container = spec.container().into_iter().flat_map(|container| &container.labels);
         for (key, value) in of_service.chain(of_container) {
             let what = format!("the label {}", bare(key));
             never(key == STACK && value != self.stack, "the label of another stack")?;

@@ -25,24 +25,22 @@ use std::cell::RefCell;
 use skep_objects::{labels::STACK, plugins, quote::bare};
 use skep_proto::{
     role_constraint::as_written,
-    swarmkit::{
-        Annotations, ContainerSpec, Driver, NetworkSpec, Secret, Service, ServiceSpec,
-        task_spec::Runtime,
-    },
+    swarmkit::{Annotations, ContainerSpec, Driver, NetworkSpec, Secret, Service, ServiceSpec},
 };
 use skep_resources::ReadError;
 use skep_store::{Kind, Object, Tables};
 
-pub(crate) use self::{
-    image::{login, repository},
-    names::stack_of_volume,
-    resources::replicas,
-};
 use crate::{
     Refusal, name_conflicts,
     policy::{ANY_NAME, Exception, Feature, Policy},
     refusal::shell_word,
     scope::{name_of, stack_in, stack_of},
+};
+
+pub(crate) use self::{
+    image::{login, repository},
+    names::stack_of_volume,
+    resources::replicas,
 };
 
 /// Why a spec is refused, whatever the exceptions of its stack.
@@ -230,7 +228,7 @@ impl<'c> Checker<'c> {
             self.ports(spec),
             self.attachments(old, spec),
         ];
-        match (spec.task.as_deref(), container_of(spec)) {
+        match (spec.task.as_deref(), spec.container()) {
             (None, _) => {}
             (Some(_), None) => results.push(never(true, "a runtime other than a container")),
             (Some(task), Some(container)) => results.extend([
@@ -240,7 +238,7 @@ impl<'c> Checker<'c> {
                 self.log_driver(task.log_driver.as_ref()),
                 self.container(container),
                 self.mounts(spec, container),
-                self.image(old.and_then(container_of), container),
+                self.image(old.and_then(ServiceSpec::container), container),
             ]),
         }
         results.into_iter().filter_map(Result::err).collect()
@@ -373,12 +371,5 @@ fn never(is_used: bool, what: &str) -> Checked {
         Err(Forbidden(format!("{what} is allowed only to administrators")))
     } else {
         Ok(())
-    }
-}
-
-pub(crate) fn container_of(spec: &ServiceSpec) -> Option<&ContainerSpec> {
-    match &spec.task.as_ref()?.runtime {
-        Some(Runtime::Container(container)) => Some(container),
-        _ => None,
     }
 }

@@ -14,7 +14,7 @@ use skep_proto::{
 };
 use skep_store::{By, Kind};
 
-use super::{Checked, Checker, container_of, never};
+use super::{Checked, Checker, never};
 use crate::{policy::Exception, scope::stack_of};
 
 /// The one template that is allowed: it becomes a number.
@@ -109,7 +109,7 @@ impl Checker<'_> {
             return Ok(());
         }
         let is_mounted = |spec: &ServiceSpec| {
-            container_of(spec)
+            spec.container()
                 .is_some_and(|container| container.mounts.iter().any(|mount| mount.source == name))
         };
         let mut others = self

@@ -12,7 +12,7 @@ use skep_proto::{
 };
 use skep_store::Kind;
 
-use super::{Checked, Checker, Forbidden, container_of};
+use super::{Checked, Checker, Forbidden};
 use crate::{Refusal, policy::Feature, scope::stack_of};
 
 impl Checker<'_> {
@@ -56,7 +56,7 @@ impl Checker<'_> {
             let annotations = spec.annotations.as_ref();
             let checked = self.ownership(None, annotations).and_then(|()| {
                 spec.task.as_deref().map_or(Ok(()), |task| self.placement(spec, task))?;
-                container_of(spec).map_or(Ok(()), |container| self.mounts(spec, container))
+                spec.container().map_or(Ok(()), |container| self.mounts(spec, container))
             });
             self.verdict(Kind::Service, annotations, checked)
         })

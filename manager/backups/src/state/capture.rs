@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use skep_ca::Clock;
-use skep_objects::{cluster, names};
+use skep_objects::{cluster, names, time::unix_seconds};
 use skep_proto::{
     skep::{BackupFacts, BackupManager},
     swarmkit::{
@@ -39,7 +39,7 @@ impl BackupSource {
     /// The swarm with every write that was acknowledged before the call.
     pub async fn capture(&self) -> Result<Capture, ReadError> {
         self.raft.read_barrier().await?;
-        let created_at = crate::seconds(&self.clock);
+        let created_at = unix_seconds(self.clock.now());
         let objects = self.store.snapshot();
         let raft = self.raft.status();
         Ok(Capture { objects, members: (self.membership_to_wire)(&raft.members), raft, created_at })

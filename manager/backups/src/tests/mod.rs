@@ -13,10 +13,21 @@ use std::{ops::Deref, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_placement::{pinned_data::RESTORED_LABEL, pins};
-use skep_proto::{skep::{*, backup_run::{Kind, Phase as RunPhase}, volume_command::Action, volume_operation::Phase}, swarmkit::{Cluster, mount, node_spec::Availability, node_status}};
+use skep_proto::{
+    skep::{
+        backup_run::{Kind, Phase as RunPhase},
+        volume_command::Action,
+        volume_operation::Phase,
+        *,
+    },
+    swarmkit::{Cluster, mount, node_spec::Availability, node_status},
+};
 use skep_resources::backups::{runs, statuses};
 use skep_restic::catalog;
-use skep_volumes::{Result, testing::{self, *}};
+use skep_volumes::{
+    Result,
+    testing::{self, *},
+};
 use tonic::Status;
 
 use crate::Backups;

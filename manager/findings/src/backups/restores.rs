@@ -2,7 +2,10 @@
 
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, title};
 use skep_proto::skep::{BackupRun, LocalVolume, VolumePin, backup, backup_run::Kind};
-use skep_resources::backups::{repository, runs, status_of};
+use skep_resources::{
+    ReadResult as _,
+    backups::{repository, runs, status_of},
+};
 use skep_store::Tables;
 
 use super::{age, show_backups};
@@ -44,11 +47,8 @@ pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
 
 /// How to restore the last backup of a pinned volume, if it has one.
 pub fn hint(tables: &Tables, pin: &VolumePin, now: i64) -> Option<String> {
-    match repository(tables) {
-        Ok(Some(_)) => {}
-        // An unreadable record has its own finding, and no restore works without it.
-        Ok(None) | Err(_) => return None,
-    }
+    // An unreadable record has its own finding, and no restore works without it.
+    repository(tables).unreadable_as_absent()?;
     let (name, last) = (&pin.name, status_of(tables, pin)?.last?);
     let age = age(now, last.created_at);
     Some(match last.kind() {

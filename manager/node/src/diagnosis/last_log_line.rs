@@ -43,8 +43,7 @@ pub async fn fetch(manager: &ManagerParts, task_id: &str) -> Option<String> {
 
 /// The lines of the task's secrets, and the values of its variables that look like secrets.
 fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
-    let Some(Runtime::Container(container)) = runtime else { return Vec::new() };
+    let Some(container) = task.container() else { return Vec::new() };
     let mut values = Vec::new();
     for reference in &container.secrets {
         let spec = tables.get_text::<Secret>(&reference.secret_id).and_then(|at| at.spec.as_ref());

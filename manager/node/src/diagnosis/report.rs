@@ -3,13 +3,14 @@
 use std::{
     path::PathBuf,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use skep_api::ChannelPool;
 use skep_backups::state::ScheduleStatus;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
+use skep_objects::time::unix_seconds;
 use skep_proto::skep::{
     BackupSchedule, DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest,
     GetRaftStatusResponse, ManagerPeer,
@@ -109,15 +110,15 @@ impl Reporter {
             failures: failures::current(),
             backups: Some(BackupSchedule {
                 every_seconds: backups.every.as_secs(),
-                newest_at: backups.newest.map_or(0, seconds),
+                newest_at: backups.newest.map_or(0, unix_seconds),
                 newest_bytes: backups.newest_bytes,
             }),
             ..Default::default()
         };
         if let Some((security, key_file)) = &self.node {
             let (not_before, not_after) = key_file.credentials().validity();
-            report.certificate_not_before = seconds(not_before);
-            report.certificate_not_after = seconds(not_after);
+            report.certificate_not_before = unix_seconds(not_before);
+            report.certificate_not_after = unix_seconds(not_after);
             report.root_digest = security.root().digest().to_string();
             report.key_encrypted = key_file.kek().key.is_some();
         }
@@ -171,9 +172,4 @@ impl Reporter {
             },
         }
     }
-}
-
-fn seconds(time: SystemTime) -> i64 {
-    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    i64::try_from(seconds).unwrap_or(i64::MAX)
 }

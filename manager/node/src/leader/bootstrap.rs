@@ -119,8 +119,7 @@ fn mark_lost_managers(tx: &mut Tx, context: &LeaderContext) -> Result<bool, Stor
     let own = context.node_id.to_string();
     let is_lost = |node: &&Arc<Node>| {
         let wanted = node.spec.as_ref().is_some_and(|s| s.desired_role() == NodeRole::Manager);
-        let ready = node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Ready);
-        node.id != own && wanted && ready && node.role() == NodeRole::Manager
+        node.id != own && wanted && node.is_ready() && node.role() == NodeRole::Manager
     };
     let lost: Vec<_> = tx.all::<Node>().filter(is_lost).map(|node| Node::clone(node)).collect();
     let any = !lost.is_empty();

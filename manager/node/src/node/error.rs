@@ -1,9 +1,9 @@
 //! Errors of a node, and their gRPC codes.
 
-use skep_api::removed::NODE_REMOVED;
-pub use skep_ca::error_text::chain;
 use skep_raft::{MembershipError, StartError, TransferError};
 use tonic::{Code, Status};
+
+pub use skep_ca::error_text::chain;
 
 /// Why a node did not start, or a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -92,14 +92,6 @@ pub enum NodeError {
     /// The cluster's objects are not here yet.
     #[error("this manager has not yet received the cluster's state: try again")]
     NotReady,
-}
-
-impl NodeError {
-    /// Whether another manager says that this node was removed from the cluster.
-    #[deprecated(note = "a node now continues after any refused join, and asks the CA")]
-    pub fn says_node_removed(&self) -> bool {
-        matches!(self, NodeError::Join { code: Code::PermissionDenied, message } if message.contains(NODE_REMOVED))
-    }
 }
 
 impl From<NodeError> for Status {

@@ -10,12 +10,13 @@ use std::{
     os::unix::fs::DirBuilderExt as _,
     path::PathBuf,
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey, key_file::KeyFileState};
+use skep_objects::time::unix_seconds;
 use skep_placement::pinned_data::RESTORED_LABEL;
 use skep_proto::{
     ids::ClusterId,
@@ -255,9 +256,7 @@ fn lifetime(cluster: &Cluster) -> Duration {
 }
 
 fn meta(index: u64, now: std::time::SystemTime) -> Meta {
-    let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
-    let now = Some(prost_types::Timestamp { seconds, nanos: 0 });
+    let now = Some(prost_types::Timestamp { seconds: unix_seconds(now), nanos: 0 });
     Meta { version: Some(Version { index }), created_at: now, updated_at: now }
 }
 

@@ -65,8 +65,7 @@ fn meets_constraints(tables: &Tables, task: &Task, node: &Node) -> bool {
     let Some(service) = tables.get_text::<Service>(&task.service_id) else {
         return meets(task.spec.as_deref());
     };
-    meets(service.spec.as_ref().and_then(|spec| spec.task.as_deref()))
-        || is_being_updated(service) && meets(task.spec.as_deref())
+    meets(service.task_spec()) || is_being_updated(service) && meets(task.spec.as_deref())
 }
 
 /// The free resources of a node while its tasks are counted.

@@ -97,7 +97,7 @@ fn availability(nodes: &[&NodeInfo]) -> String {
         nodes.iter().partition(|node| can_run_tasks(node.object()));
     let held_back = |node: &&&NodeInfo| {
         let spec = node.object().spec.as_ref();
-        crate::placement::is_ready(node.object())
+        node.object().is_ready()
             && spec.is_some_and(|spec| spec.availability() != node_spec::Availability::Active)
     };
     let up = nodes.iter().filter(held_back).count();

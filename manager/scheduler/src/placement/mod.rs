@@ -18,19 +18,13 @@ pub use skep_objects::constraint::{
 
 /// Whether the node accepts new tasks: it is READY and ACTIVE, and can run them.
 pub fn node_accepts_tasks(node: &Node) -> bool {
-    is_ready(node) && is_active(node) && can_run_tasks(node)
+    node.is_ready() && is_active(node) && can_run_tasks(node)
 }
 
 /// Whether the node can run tasks at all: the node of a Skep manager cannot, whatever its
 /// availability.
 pub fn can_run_tasks(node: &Node) -> bool {
     skep_objects::node::runs_tasks(node, node.description.as_ref())
-}
-
-/// Whether the node is up.
-pub fn is_ready(node: &Node) -> bool {
-    let state = node.status.as_ref().map(|status| status.state);
-    state == Some(node_status::State::Ready.into())
 }
 
 /// Whether the node's availability lets tasks in. A node without a spec is as one with an empty

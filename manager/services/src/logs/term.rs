@@ -9,11 +9,11 @@ use std::{
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use skep_ca::Clock;
+use skep_objects::node::is_down;
 use skep_proto::{
     ids::{Id, NodeId, ServiceId, TaskId},
     swarmkit::{
-        LogMessage, LogSelector, LogStream, LogSubscriptionOptions, Node, SubscriptionMessage,
-        Task, node_status::State,
+        LogMessage, LogSelector, LogStream, LogSubscriptionOptions, Node, SubscriptionMessage, Task,
     },
 };
 use skep_store::{Event, Kind, Selector, Store, View};
@@ -383,8 +383,7 @@ impl Term {
         match event {
             Event::Node(change) => {
                 let node = change.id.into();
-                let down =
-                    |node: &Node| node.status.as_ref().is_some_and(|s| s.state() == State::Down);
+
                 match (&change.old, &change.new) {
                     (_, None) => {
                         let mut registry = self.registry.lock();

@@ -10,6 +10,7 @@ use skep_control::{
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     names,
+    node::is_drained,
     service::{is_global, is_job},
 };
 use skep_orchestrator::{cancel, is_rebalanced, mark, rebalance};
@@ -172,10 +173,8 @@ fn later(now: Timestamp, after: Duration) -> Timestamp {
 /// Pauses the node and labels it. One that is drained already stays so.
 fn begin(tx: &mut Tx, id: &str, drain: &Drain) -> Result<(), ControlError> {
     let node = stored::<Node>(tx, id)?;
-    let drained = |node: &Node| {
-        node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
-    };
-    if !tx.get::<Node>(&node).is_some_and(|node| drained(node)) {
+
+    if !tx.get::<Node>(&node).is_some_and(|node| is_drained(node)) {
         tx.modify::<Node>(&node, |node| {
             let spec = node.spec.get_or_insert_default();
             spec.set_availability(Availability::Pause);

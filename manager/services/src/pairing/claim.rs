@@ -11,7 +11,7 @@ use skep_proto::{
     skep::PairRequest,
     swarmkit::{Node, NodeRole, Service, node_status::State},
 };
-use skep_scheduler::placement::{Constraints, is_ready};
+use skep_scheduler::placement::Constraints;
 use skep_store::{Tables, Tx};
 
 use super::labels::{self, partner};
@@ -83,7 +83,7 @@ fn authorize(
     if engine.id == daemon.id || is_paired_daemon(engine) {
         return Err(ControlError::argument(format!("node {} is not an engine", engine.id)));
     }
-    match partner(tables, engine).filter(|other| is_ready(other)) {
+    match partner(tables, engine).filter(|other| other.is_ready()) {
         Some(other) => Err(ControlError::Precondition(format!(
             "the engine is paired with another running skepd, node {}; stop that one",
             other.id

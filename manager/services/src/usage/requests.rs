@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use skep_objects::containers::reporter;
 use skep_proto::skep::NodeCommand;
-use skep_scheduler::placement::is_ready;
 use skep_store::{Event, Kind, Selector, Store};
 use skep_usage::Reports;
 use tokio::time::sleep;
@@ -35,7 +34,7 @@ pub async fn request_samples(store: Store, reports: Reports, links: Links) {
                     Event::Node(change) => change.new.as_deref(),
                     _ => None,
                 });
-                let lost = changed.filter(|node| !is_ready(node)).map(reporter);
+                let lost = changed.filter(|node| !node.is_ready()).map(reporter);
                 lost.filter(|daemon| reports.is_slow(daemon)).for_each(ask);
             }
         }

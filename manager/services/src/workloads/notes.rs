@@ -1,7 +1,7 @@
 //! Sentences about sticky slots, leaving tasks, canaries, revisions, schedules and autoscaling, for
 //! explanations and dry runs.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use skep_cron::Policy;
 use skep_diagnosis::finding::{counted, shortened};
@@ -12,6 +12,7 @@ use skep_objects::{
     node::is_lost,
     settings::ServiceSettings,
     sticky::is_sticky,
+    time::unix_seconds,
     volumes::of_task,
     warnings,
 };
@@ -151,8 +152,7 @@ pub fn autoscale_hold(tables: &Tables, service: &Service) -> Option<String> {
 }
 
 fn schedule(Policy { schedule, is_suspended, .. }: &Policy, now: SystemTime) -> String {
-    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    match schedule.next(now.try_into().unwrap_or(i64::MAX)).filter(|_| !is_suspended) {
+    match schedule.next(unix_seconds(now)).filter(|_| !is_suspended) {
         Some(next) => {
             format!("it runs on the schedule {schedule}, next at {}", schedule.local_time(next))
         }

@@ -10,13 +10,10 @@ use std::{
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, channel::mpsc};
 use rand::Rng as _;
 use skep_objects::service::is_job;
-use skep_proto::{
-    skep::{
-        VolumeCommand, VolumeFacts, VolumeOperation,
-        volume_command::Action,
-        volume_operation::{Kind, Phase},
-    },
-    swarmkit::task_spec::Runtime,
+use skep_proto::skep::{
+    VolumeCommand, VolumeFacts, VolumeOperation,
+    volume_command::Action,
+    volume_operation::{Kind, Phase},
 };
 use skep_resources::volumes::operations;
 use tokio::time::{Instant, sleep};
@@ -130,8 +127,7 @@ impl Runner {
         let mut images = BTreeSet::new();
         for user in users.iter().filter(|user| is_needed(user)) {
             let spec = user.service.spec.as_ref().and_then(|spec| spec.task.as_ref());
-            if let Some(Runtime::Container(container)) = spec.and_then(|spec| spec.runtime.as_ref())
-            {
+            if let Some(container) = spec.and_then(|spec| spec.container()) {
                 images.insert([
                     container.image.clone(),
                     skep_resources::swarm_images::pull_options(

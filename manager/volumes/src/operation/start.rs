@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::{
     containers::{is_running, service, tasks_of},
     names,
-    task::{ended_by_itself, id, is_of_job, is_wanted, state},
+    task::{ended_by_itself, id, is_of_job, is_wanted, state, status_error},
     volumes::{mounts_any, must_stop},
 };
 use skep_placement::{pinned_data::is_wrong, pins};
@@ -110,7 +110,8 @@ fn note_allowed(tables: &Tables, operation: &VolumeOperation, allowed: &mut BTre
 
 fn could_not_start(task: &Task) -> bool {
     ended_by_itself(task)
-        && (state(task) == TaskState::Rejected as i32 || error(task).starts_with(NOT_STARTED))
+        && (state(task) == TaskState::Rejected as i32
+            || status_error(task).starts_with(NOT_STARTED))
 }
 
 /// The obstacle with the shortest timeout.
@@ -154,8 +155,11 @@ fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
             _ if state(task) <= TaskState::Pending as i32 => ("is not scheduled", PENDING_TIMEOUT),
             _ => ("does not become healthy", START_TIMEOUT),
         };
-        let why =
-            if error(task).is_empty() { String::new() } else { format!(" ({:.500})", error(task)) };
+        let why = if status_error(task).is_empty() {
+            String::new()
+        } else {
+            format!(" ({:.500})", status_error(task))
+        };
         Obstacle { text: format!("{} {what} on {host}{why}", names::task(task)), timeout }
     });
     obstacles.min_by_key(|obstacle| obstacle.timeout)
@@ -173,8 +177,4 @@ fn undo_if_unused(
     let ids: Vec<TaskId> = new_tasks(tx, operation).filter_map(id).collect();
     transitions::replace_tasks(tx, &ids, &operation.purpose())?;
     transitions::move_pins(tx, operation, &operation.to_node_id, &operation.node_id)
-}
-
-fn error(task: &Task) -> &str {
-    task.status.as_ref().map_or("", |status| &status.err)
 }

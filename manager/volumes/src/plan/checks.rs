@@ -18,8 +18,7 @@ use skep_proto::{
 };
 use skep_resources::blocked;
 use skep_scheduler::{
-    GroupKey, GroupSpec, SchedulerState, explain_placement,
-    placement::{is_active, is_ready},
+    GroupKey, GroupSpec, SchedulerState, explain_placement, placement::is_active,
 };
 use skep_store::Tables;
 
@@ -176,7 +175,7 @@ pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<
 /// Applies the scheduler's filters to the users on the target node, all together.
 pub fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Result<()> {
     let VolumeOperation { to_node_id, to_hostname, .. } = operation;
-    if tables.get_text::<Node>(to_node_id).is_some_and(|node| !is_ready(node)) {
+    if tables.get_text::<Node>(to_node_id).is_some_and(|node| !node.is_ready()) {
         return Err(VolumeError::Interrupted(format!("node {to_hostname} is not ready")));
     }
     let mut state = SchedulerState::load(tables, UNIX_EPOCH);

@@ -5,9 +5,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use skep_proto::swarmkit::{
-    ContainerSpec, ServiceSpec, config_reference, secret_reference, task_spec::Runtime,
-};
+use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, config_reference, secret_reference};
 
 use crate::{https::PROXY_FOLDER, labels, quote::bare};
 
@@ -49,7 +47,7 @@ pub struct TraefikOptions {
 impl TraefikOptions {
     /// `None` unless the service runs containers.
     pub fn of(spec: &ServiceSpec) -> Option<TraefikOptions> {
-        let Some(Runtime::Container(container)) = &spec.task.as_ref()?.runtime else { return None };
+        let container = spec.container()?;
         let (arguments, variables) = (arguments(container), variables(container));
         let source = match file(container, &arguments) {
             Some(path) => Source::File(path),

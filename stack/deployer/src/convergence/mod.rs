@@ -14,7 +14,7 @@ use skep_objects::{
     one_off::is_only_attempt,
     service::is_global,
     slot_failures::failure_times,
-    task::ended_by_itself,
+    task::{created_at, ended_by_itself},
     task_end::has_completed,
     update_phase::{UpdatePhase, last_error},
 };
@@ -23,7 +23,7 @@ use skep_proto::{
     interned::Interned,
     swarmkit::{
         Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig,
-        node_status, service_spec::Mode, task_spec::Runtime,
+        node_status, service_spec::Mode,
     },
 };
 
@@ -185,7 +185,7 @@ fn by_slot<K: Ord>(
         let current = tasks
             .iter()
             .filter(|task| is_wanted(task) && is_current(task, service, spec))
-            .max_by_key(|task| (task.spec == spec.task, state_of(task), created(task)));
+            .max_by_key(|task| (task.spec == spec.task, state_of(task), created_at(task)));
         let there = tasks.iter().any(|task| is_wanted(task));
         let runs = current.is_some_and(|task| {
             state_of(task) == TaskState::Running && !is_down((observed.node)(&task.node_id))
@@ -198,7 +198,7 @@ fn by_slot<K: Ord>(
             let inherited = current.map_or(0, |task| failure_times(task).len());
             failures = failures.max(inherited).max(of_spec.filter(|task| has_failed(task)).count());
         }
-        let newest = tasks.iter().max_by_key(|task| created(task)).filter(|_| !there);
+        let newest = tasks.iter().max_by_key(|task| created_at(task)).filter(|_| !there);
         completed += u64::from(newest.is_some_and(|task| {
             has_completed(task)
                 && task.desired_state() != TaskState::Remove
@@ -438,11 +438,6 @@ fn state_of(task: &Task) -> TaskState {
     task.status.as_ref().map(|s| s.state()).unwrap_or_default()
 }
 
-fn created(task: &Task) -> (i64, i32) {
-    let at = task.meta.as_ref().and_then(|m| m.created_at).unwrap_or_default();
-    (at.seconds, at.nanos)
-}
-
 fn has_failed(task: &Task) -> bool {
     matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
 }
@@ -467,7 +462,7 @@ fn compared(spec: &Option<Interned<TaskSpec>>) -> Interned<TaskSpec> {
     if let Some(placement) = &mut spec.placement {
         placement.constraints.clear();
     }
-    if let Some(Runtime::Container(container)) = &mut spec.runtime {
+    if let Some(container) = spec.container_mut() {
         container.pull_options = None;
     }
     spec
@@ -476,7 +471,7 @@ fn compared(spec: &Option<Interned<TaskSpec>>) -> Interned<TaskSpec> {
 /// What went wrong last: what a task waits for, or how the last one that failed ended.
 fn trouble(tasks: &[&Task]) -> String {
     let text = |task: &&&Task| task.status.as_ref().is_some_and(|s| !s.err.is_empty());
-    let newest = tasks.iter().filter(text).max_by_key(|task| (is_wanted(task), created(task)));
+    let newest = tasks.iter().filter(text).max_by_key(|task| (is_wanted(task), created_at(task)));
     newest.and_then(|task| task.status.as_ref()).map(|s| s.err.clone()).unwrap_or_default()
 }
 

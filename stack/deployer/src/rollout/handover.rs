@@ -17,7 +17,7 @@ use skep_objects::{
     writers::{written_by_task, written_volumes},
 };
 use skep_placement::{copies, pins};
-use skep_proto::swarmkit::{Node, Service, ServiceSpec, Task, TaskSpec, task_spec::Runtime};
+use skep_proto::swarmkit::{Node, Service, ServiceSpec, Task, TaskSpec};
 use skep_store::Tables;
 
 use super::item::Item;
@@ -94,10 +94,8 @@ fn may_write(tables: &Tables, task: &Task) -> bool {
 }
 
 fn grace_period(spec: Option<&TaskSpec>) -> Duration {
-    let period = match spec.and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => container.stop_grace_period,
-        _ => None,
-    };
+    let period =
+        spec.and_then(TaskSpec::container).and_then(|container| container.stop_grace_period);
     period.and_then(|period| Duration::try_from(period).ok()).unwrap_or_default()
 }
 

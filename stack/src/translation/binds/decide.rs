@@ -7,7 +7,7 @@ use std::{
 };
 
 use skep_objects::volumes::mounts;
-use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference, task_spec::Runtime};
+use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference};
 
 use super::{
     Bind, Source, below,
@@ -162,7 +162,7 @@ fn must_exist(bind: &Bind) -> bool {
 /// Whether the running service has a file or a folder of files at the target of this mount.
 fn runs_with_files(bind: &Bind, context: &Context) -> bool {
     let task = context.translated(&bind.service_name).and_then(|spec| spec.task.as_deref());
-    let Some(Runtime::Container(container)) = task.and_then(|task| task.runtime.as_ref()) else {
+    let Some(container) = task.and_then(|task| task.container()) else {
         return false;
     };
     let is_here = |target: &str| Path::new(target) == bind.target;

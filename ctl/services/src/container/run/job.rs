@@ -8,7 +8,7 @@ use skep_ctl_base::{
     objects::Stored as _,
     wait::{Progress, Stop, Wait},
 };
-use skep_objects::task::{has_ended, is_wanted, state};
+use skep_objects::task::{has_ended, is_wanted, state, status_error};
 use skep_proto::{
     skep::{CreateOneOffRequest, OneOffOptions, StartOneOffRequest, WaitOneOffRequest},
     swarmkit::{Service, Task, TaskState},
@@ -120,7 +120,7 @@ impl<'c> Job<'c> {
             };
             let Some(task) = task else { return Ok(Progress::Streaming) };
             version = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
-            let error = task.status.as_ref().map_or("", |status| &status.err);
+            let error = status_error(task);
             let is_slow = began.elapsed() >= SLOW_START;
             Ok(if is_done(&task) {
                 Progress::Done(task)

@@ -8,7 +8,7 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{
         BlacklistedCertificate, Cluster, Node, NodeRole, RemoveNodeRequest, RemoveNodeResponse,
-        Task, TaskState, TaskStatus, node_status::State,
+        Task, TaskState, TaskStatus,
     },
 };
 use skep_raft_group::RaftGroup;
@@ -60,8 +60,7 @@ fn removable(
             node.id
         )));
     }
-    let ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
-    if ready && !request.force {
+    if node.is_ready() && !request.force {
         return Err(ControlError::Precondition(format!(
             "node {} is not down and can't be removed; stop it first, or use force",
             node.id

@@ -5,7 +5,7 @@ use skep_proto::{
     prost_types::Duration,
     swarmkit::{
         ResourceRequirements, RestartPolicy, ServiceSpec, UpdateConfig,
-        restart_policy::RestartCondition, task_spec::Runtime,
+        restart_policy::RestartCondition,
     },
 };
 
@@ -25,7 +25,7 @@ pub(super) fn with_defaults(mut spec: ServiceSpec) -> ServiceSpec {
         spec.rollback = Some(update_config(spec.rollback));
     }
     let Some(task) = &mut spec.task else { return spec };
-    if let Some(Runtime::Container(container)) = &mut task.runtime {
+    if let Some(container) = task.container_mut() {
         container.stop_grace_period.get_or_insert(seconds(STOP_GRACE_SECONDS));
         container.pull_options.get_or_insert_default();
         container.dns_config.get_or_insert_default();

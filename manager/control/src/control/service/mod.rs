@@ -76,7 +76,7 @@ pub(super) async fn find<R: Send + 'static>(
         let runtimes = request.filters.as_ref().map_or(&[][..], |filters| &filters.runtimes);
         bounded(runtimes.len(), "runtimes")?;
         let admits = |service: &Service| {
-            let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+            let task = service.task_spec();
             task::needs_runtime(task, runtimes)
         };
         Ok(filter.list_by(filter.by(), tables, own_labels, admits, take))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_proto::swarmkit::{ServiceSpec, task_spec::Runtime};
+use skep_proto::swarmkit::ServiceSpec;
 use skep_shapes::nameserver;
 
 use crate::control::errors::ControlError;
@@ -18,12 +18,8 @@ pub(super) fn check_new(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Result<
 }
 
 fn nameservers(spec: &ServiceSpec) -> &[String] {
-    match spec.task.as_ref().and_then(|task| task.runtime.as_ref()) {
-        Some(Runtime::Container(container)) => {
-            container.dns_config.as_ref().map_or(&[], |dns| &dns.nameservers)
-        }
-        _ => &[],
-    }
+    spec.container()
+        .map_or(&[], |container| container.dns_config.as_ref().map_or(&[], |dns| &dns.nameservers))
 }
 
 #[cfg(test)]

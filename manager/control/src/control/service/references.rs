@@ -3,7 +3,7 @@
 use prost::Message;
 use skep_objects::{htpasswd, https_route::password_secret, network::is_ingress, quote::shown};
 use skep_proto::swarmkit::{
-    Config, Network, Secret, ServiceSpec, privileges::credential_spec::Source, task_spec::Runtime,
+    Config, Network, Secret, ServiceSpec, privileges::credential_spec::Source,
 };
 use skep_store::{Kind, Object, PROPOSAL_BYTES_MAX, Tables};
 
@@ -46,7 +46,7 @@ pub(super) fn exist(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlEr
              networks, or networks with fewer labels and options"
         )));
     }
-    let Some(Runtime::Container(container)) = &task.runtime else { return Ok(()) };
+    let Some(container) = task.container() else { return Ok(()) };
     let secrets = container.secrets.iter().map(|s| (s.secret_id.as_str(), s.secret_name.as_str()));
     all_there::<Secret>(tables, secrets)?;
     let source =

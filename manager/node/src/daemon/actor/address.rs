@@ -11,7 +11,6 @@ use skep_proto::{
     skep::{LostAddress, lost_address::Cure},
     swarmkit,
 };
-use skep_scheduler::placement::is_ready;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -161,8 +160,8 @@ impl Actor {
         };
         if let Some(record) = record.as_mut().filter(|record| record.awaits_nodes && is_settled) {
             let manager = node.manager();
-            record.awaits_nodes =
-                manager.is_some_and(|manager| !machines(&manager.view()).all(is_ready));
+            record.awaits_nodes = manager
+                .is_some_and(|manager| !machines(&manager.view()).all(|node| node.is_ready()));
         }
         if record != stored {
             self.save_address(record.as_ref());
@@ -316,7 +315,7 @@ fn is_engine_lost_at(node: &Node, ip: IpAddr) -> bool {
     let engine = own.and_then(|daemon| view.get_text::<swarmkit::Node>(partner_id(daemon)?));
     engine.is_some_and(|engine| {
         let last_ip = engine.status.as_ref().and_then(|status| ip_of(&status.addr));
-        !is_ready(engine) && last_ip == Some(ip)
+        !engine.is_ready() && last_ip == Some(ip)
     })
 }
 

@@ -6,6 +6,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     cron::is_scheduled,
     names,
+    node::is_down,
     plugins::driver_secrets,
     settings::ServiceSettings,
     task::{self, is_wanted},
@@ -15,9 +16,7 @@ use skep_orchestrator::{NoRestartReason, Restart, crashes_before, empty_slot_rea
 use skep_proto::{
     leaving,
     lost_nodes::{LOST_AFTER_LABEL, held_reason},
-    swarmkit::{
-        Network, Node, Service, Task, TaskState, node_spec, node_status, task_spec::Runtime,
-    },
+    swarmkit::{Network, Node, Service, Task, TaskState, node_spec},
 };
 use skep_store::Tables;
 
@@ -155,7 +154,7 @@ fn lost_node(tables: &Tables, task: &Task, state: TaskState) -> Option<Reason> {
             task.node_id
         )));
     };
-    let up = node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Ready);
+    let up = node.is_ready();
     let drained =
         node.spec.as_ref().is_some_and(|s| s.availability() == node_spec::Availability::Drain);
     let name = node.description.as_ref().map_or(node.id.as_str(), |d| d.hostname.as_str());
@@ -187,7 +186,7 @@ fn lost_node(tables: &Tables, task: &Task, state: TaskState) -> Option<Reason> {
 
 /// How long the task's service waits for a node that is down.
 fn waited_for(tables: &Tables, task: &Task, node: &Node) -> Option<std::time::Duration> {
-    let down = node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Down);
+    let down = is_down(node);
     let service = tables.get_text::<Service>(&task.service_id).filter(|_| down)?;
     ServiceSettings::of_service(service).lost_after.get()
 }
@@ -270,8 +269,5 @@ pub fn restart_command(service: &Service) -> String {
 }
 
 fn image(task: &Task) -> Option<&str> {
-    match task.spec.as_ref()?.runtime.as_ref()? {
-        Runtime::Container(container) => Some(&container.image),
-        _ => None,
-    }
+    Some(&task.container()?.image)
 }

@@ -22,7 +22,9 @@ pub mod reference;
 pub mod released;
 pub mod replica;
 pub mod requirements;
+pub mod restic;
 pub mod skepd_process;
+pub mod small_disk;
 pub mod wait;
 pub mod writers;
 

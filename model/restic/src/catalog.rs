@@ -274,4 +274,60 @@ mod tests {
         }
         assert_eq!(restored_name("c1-9", 4), "c1-10");
     }
+
+    fn catalog(backups: &[Backup]) -> Catalog {
+        Catalog::new(&Vec::from_iter(backups.iter().flat_map(saved)))
+    }
+
+    #[test]
+    fn a_lineage_has_no_backup_of_another_swarm() {
+        let catalog = catalog(&["c1", "c2", "c2-3", "c3"].map(|swarm| state(swarm, 1)));
+        let swarms = ["c2-3".into(), "c2".into()];
+        assert_eq!(
+            Vec::from_iter(catalog.of_lineage(&swarms).map(|backup| &backup.id)),
+            ["c2-3@1", "c2@1"]
+        );
+    }
+
+    #[test]
+    fn an_ambiguous_id_finds_no_backup() {
+        let catalog = catalog(&[state("c1", 1), state("c2", 1)]);
+        for (id, expected) in [("C1", Some("c1@1")), ("c", None), ("d", None)] {
+            assert_eq!(catalog.find(id).map(|backup| &*backup.id), expected);
+        }
+    }
+
+    #[test]
+    fn a_backup_belongs_only_to_the_stack_of_its_receipt() {
+        let stacks = ["", "blog", "shop", "shop2"];
+        for stack in stacks {
+            let backup = state("c1", 1);
+            let [data, mut receipt] = saved(&backup);
+            receipt.tags.extend(stack_tag(stack));
+            let catalog = Catalog::new(&[data, receipt]);
+            for other in stacks {
+                assert_eq!(catalog.is_of_stack(&backup, other), other == stack, "{stack} {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_add_a_tag() {
+        assert_eq!(tag("node", "a-1.b,stack=shop"), "node=a-1.b_stack_shop");
+    }
+
+    #[test]
+    fn a_snapshot_without_an_attempt_is_not_up_for_cleanup() {
+        let [mut data, _] = saved(&state("c1", 1));
+        data.tags.retain(|tag| !tag.starts_with("attempt"));
+        assert_eq!(Catalog::new(&[data]).unconfirmed, []);
+    }
+
+    #[test]
+    fn a_dump_is_taken_neither_for_files_nor_for_a_state() {
+        let dump = Backup { kind: Kind::Dump.into(), ..state("c1", 2) };
+        let catalog = catalog(&[dump, state("c1", 1)]);
+        assert_eq!(catalog.backups[0].kind(), Kind::Dump);
+        assert_eq!(catalog.newest_states(), [&state("c1", 1)]);
+    }
 }

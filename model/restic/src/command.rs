@@ -82,3 +82,16 @@ impl PrivateFiles {
 pub fn cannot_start(why: impl std::fmt::Display) -> ResticError {
     ResticError::Failed(format!("cannot start restic: {why}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_of_a_private_file_cannot_add_an_option_of_ssh() {
+        for (prefix, is_valid) in [("a", true), ("a -v", false)] {
+            let mut files = PrivateFiles(Some(TempDir::with_prefix(prefix).unwrap()));
+            assert_eq!(files.add("key", "key").is_ok(), is_valid);
+        }
+    }
+}

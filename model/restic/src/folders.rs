@@ -128,3 +128,14 @@ fn times(folder: &Path) -> Option<[i64; 3]> {
     let found = folder.symlink_metadata().ok().filter(|found| found.is_dir())?;
     Some([found.mtime(), found.ctime(), found.ctime_nsec()])
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_link_does_not_count_as_the_restored_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let link = root.path().join("_data");
+        std::os::unix::fs::symlink(".", &link).unwrap();
+        assert!(super::times(root.path()).is_some() && super::times(&link).is_none());
+    }
+}

@@ -162,3 +162,33 @@ impl Lines {
         lines
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_vanished_file_fails_a_call_that_does_not_allow_it() {
+        let root = tempfile::tempdir().unwrap();
+        let Some(access) = skep_testkit::restic::repository(root.path()) else { return };
+        let restic = Restic::new(access);
+        for files_may_vanish in [false, true] {
+            let folder = Some(root.path().to_owned());
+            let call = Call {
+                folder,
+                files_may_vanish,
+                ..Call::new(&["list", "index", "--no-lock"], Duration::MAX)
+            };
+            let mut process = Process::start(&restic, &call).unwrap();
+            process.messages.add(r#"{"message_type":"error","error":{},"item":"a"}"#).unwrap();
+            assert_eq!(process.read().await.is_ok(), files_may_vanish);
+        }
+    }
+
+    #[test]
+    fn a_message_that_arrives_in_parts_is_one_line() {
+        let mut lines = Lines::default();
+        assert_eq!(lines.push(b"a\nignoring er"), ["a"]);
+        assert_eq!(lines.push(b"ror\n"), ["ignoring error"]);
+    }
+}

@@ -2,6 +2,8 @@
 //! removes one when a manager says so. It never uses force.
 
 mod record;
+#[cfg(test)]
+mod tests;
 
 use std::{
     path::PathBuf,

@@ -172,4 +172,31 @@ mod tests {
         record.set_in_registry("tagged".into(), "app:1");
         assert_eq!(offered(&record, true), ["unseen", "pinned", "tagged"]);
     }
+
+    #[test]
+    fn an_image_that_somebody_uses_by_hand_is_not_offered() {
+        let by_hand = Container { labels: Some(HashMap::new()), ..task("a", 1) };
+        for (container, tags, is_offered) in [
+            (task("a", 1), &["app:1"][..], true),
+            (by_hand, &["app:1"], false),
+            (task("a", 1), &["app:1", "mine:1"], false),
+        ] {
+            let mut record = Record::default();
+            record.add_tasks(&[container]);
+            tags.iter().for_each(|tag| record.set_in_registry("a".into(), tag));
+            let offered = record.removable(&[image("a", tags, true)], &[], false);
+            assert_eq!(!offered.is_empty(), is_offered, "{tags:?}");
+        }
+    }
+
+    #[test]
+    fn an_image_that_is_loaded_again_does_not_count_as_pulled() {
+        let images = [image("a", &[], false)];
+        let mut record = Record::default();
+        record.set_in_registry("a".into(), "app:1");
+        record.retain(&images);
+        assert_eq!(record.removable(&images, &[], false).len(), 1);
+        record.retain(&[]);
+        assert_eq!(record.removable(&images, &[], false), []);
+    }
 }

@@ -115,4 +115,52 @@ mod tests {
         assert_eq!(has_it, [false, false, true, true]);
         assert_eq!(file.path().metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
+
+    fn with_content(state: &Path, content: &[u8]) -> ProxyFile {
+        let file = ProxyFile::new(state);
+        assert!(file.update(digest(&SHA256, content).as_ref(), content).unwrap());
+        file
+    }
+
+    #[test]
+    fn a_file_with_other_routes_is_not_confirmed() {
+        let state = tempfile::tempdir().unwrap();
+        for (present, wanted) in [("open", "closed"), ("closed", "open"), ("open", "")] {
+            let file = with_content(state.path(), present.as_bytes());
+            assert!(!file.update(digest(&SHA256, wanted.as_bytes()).as_ref(), &[]).unwrap());
+        }
+    }
+
+    #[test]
+    fn a_failed_write_is_an_error_and_leaves_no_keys() {
+        let state = tempfile::tempdir().unwrap();
+        let file = ProxyFile::new(state.path());
+        fs::create_dir_all(file.path()).unwrap();
+        file.update(digest(&SHA256, b"keys").as_ref(), b"keys").unwrap_err();
+        assert_eq!(state.path().read_dir().unwrap().count(), 1);
+    }
+
+    #[test]
+    fn the_keys_are_copied_only_to_the_folder_that_the_proxy_has_mounted() {
+        for mounted in [0, 1] {
+            let root = tempfile::tempdir().unwrap();
+            let former = ["a", "b"].map(|name| with_content(&root.path().join(name), b"old"));
+            let file = with_content(&root.path().join("state"), b"new");
+            assert!(file.is_at(&file.folder()) && !file.is_at(&former[mounted].folder()));
+            assert!(!former[mounted].is_at(&file.folder()));
+            file.copy_to_former(&former[mounted].folder()).unwrap();
+            assert_eq!(fs::read(former[mounted].path()).unwrap(), b"new");
+            assert_eq!(fs::read(former[1 - mounted].path()).unwrap(), b"old");
+        }
+    }
+
+    #[test]
+    fn a_full_disk_leaves_the_old_file() {
+        let state = tempfile::tempdir().unwrap();
+        let Some(disk) = skep_testkit::small_disk::SmallDisk::mount(state.path()) else { return };
+        let file = with_content(state.path(), b"old");
+        disk.fill();
+        file.update(digest(&SHA256, b"new").as_ref(), b"new").unwrap_err();
+        assert_eq!(fs::read(file.path()).unwrap(), b"old");
+    }
 }

@@ -5,6 +5,8 @@ mod challenges;
 mod file;
 mod host_ipv6;
 mod site_checks;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::BTreeMap,

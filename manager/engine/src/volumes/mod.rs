@@ -16,6 +16,8 @@ mod kept;
 mod leftovers;
 mod marks;
 mod streams;
+#[cfg(test)]
+mod testing;
 mod transfers;
 
 use std::path::PathBuf;

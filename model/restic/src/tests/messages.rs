@@ -96,3 +96,43 @@ fn a_lock_that_another_machine_has_removed_is_no_cause() {
     let check = result(1, &format!("{retry}\nFatal: repository contains errors"), false);
     assert!(matches!(check, Err(ResticError::Damaged(_))), "{check:?}");
 }
+
+#[test]
+fn what_restic_has_left_out_is_an_error_despite_its_exit_code() {
+    let vanished = r#"{"message_type":"error","error":{"Err":2},"item":"a"}"#;
+    let unread = |item: &str| format!(r#"{{"message_type":"error","error":{{}},"item":"{item}"}}"#);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    assert_eq!(result(0, "a remark", true), Ok(()));
+    for (code, stderr) in [
+        (0, "ignoring error for /_data/a: operation not permitted"),
+        (0, "Ignoring \"58\": connection reset by peer"),
+        (0, "unable to remove <snapshot/58> from the repository"),
+        (1, vanished),
+        (3, &unread(path)),
+        (3, &unread(&format!("{path}/a"))),
+    ] {
+        assert!(result(code, stderr, true).is_err(), "{stderr}");
+    }
+}
+
+#[test]
+fn an_unknown_failure_does_not_mean_that_something_is_missing() {
+    for stderr in [
+        "Fatal: unable to open config file: Stat: 500",
+        "Fatal: failed to load snapshot 11: 500",
+        "Fatal: open /cache: no such file or directory",
+    ] {
+        assert!(matches!(result(1, stderr, false), Err(ResticError::Failed(_))), "{stderr}");
+    }
+}
+
+#[test]
+fn a_cause_has_no_secret() {
+    let url = "rest:https://me:hunter2@host/";
+    let access = skep_proto::skep::ResticAccess { url: url.into(), ..Default::default() };
+    let mut messages = Messages::new(Arc::new(access), None);
+    messages.add(&format!("Fatal: \x1b{url}")).unwrap();
+    let error = messages.result(ExitStatus::from_raw(1 << 8)).unwrap_err();
+    assert_eq!(error.to_string(), "restic has failed: rest:https://me:***@host/");
+}

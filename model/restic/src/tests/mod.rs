@@ -1,2 +1,4 @@
+mod command;
 mod messages;
+mod repository;
 mod slow;

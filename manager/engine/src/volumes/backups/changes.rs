@@ -32,7 +32,7 @@ fn is_hidden(found: &Metadata, since: i64) -> bool {
     found.ctime() >= since && !(since..=found.ctime()).contains(&found.mtime())
 }
 
-/// The folder is in use.
+/// Treats a missing file as `None`. Tasks may delete files during the walk.
 fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -61,5 +61,14 @@ mod tests {
             assert!(has_hidden_change(root.path(), since).unwrap());
             assert!(!has_hidden_change(root.path(), since + 3_600).unwrap());
         }
+    }
+
+    #[test]
+    fn only_a_missing_path_is_left_out_of_the_search() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("a/b");
+        assert!(!has_hidden_change(&path, 1).unwrap());
+        File::create(root.path().join("a")).unwrap();
+        has_hidden_change(&path, 1).unwrap_err();
     }
 }

@@ -20,7 +20,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(3);
 const MEASURE_PAUSE_FACTOR: u32 = 20;
 
 impl Volumes {
-    /// The transfer can be committed only after a success.
+    /// Downloads the snapshot. The transfer can be committed only after a success.
     pub(in crate::volumes) async fn fetch(
         &self,
         command: &VolumeCommand,
@@ -53,7 +53,7 @@ impl Volumes {
         Ok(ResticProgress { done_bytes: last.done_bytes.max(last.total_bytes), ..last })
     }
 
-    /// Kept data would be deleted in vain for a snapshot that cannot fit.
+    /// Refuses a snapshot that cannot fit, for which kept data would be deleted in vain.
     async fn check_fits(&self, bytes: u64, folder: &Path) -> Done {
         let folder = folder.to_owned();
         let kept = self.kept.measure(&self.kept.list().await?).await;

@@ -4,6 +4,8 @@ mod changes;
 mod dump;
 mod fetch;
 mod save;
+#[cfg(test)]
+mod tests;
 
 use std::{
     fs::File,

@@ -74,7 +74,7 @@ impl Volumes {
         if self.still_has(&transfer.temporary_name, &folder).await? { saved } else { Err(lost()) }
     }
 
-    /// If in doubt, restic reads all files.
+    /// Whether restic may skip files with an unchanged size and time. False after any error.
     async fn shows_all_changes(&self, command: &VolumeCommand) -> bool {
         let since = command.restic.as_ref().map_or(0, |details| details.previous_at);
         let Ok(folder) = self.folder(&command.name).await else { return false };

@@ -1,7 +1,5 @@
 //! Replacements, removals and restores of the volume `data`, whose content is one text.
 
-mod engine;
-
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -14,7 +12,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::{Description, description::now_millis, folders};
-use crate::volumes::Volumes;
+use crate::volumes::{Volumes, testing};
 
 const VOLUME: &str = "data";
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
@@ -36,7 +34,7 @@ fn content(folder: &Path) -> String {
 impl Node {
     fn with_data(text: &str) -> Node {
         let root = tempfile::tempdir().unwrap();
-        let engine = engine::start(root.path());
+        let engine = testing::start(root.path());
         let node = Node { volumes: start_daemon(&engine, root.path()), engine, root };
         node.write(VOLUME, text);
         node
@@ -47,11 +45,11 @@ impl Node {
     }
 
     fn folder(&self, name: &str) -> PathBuf {
-        engine::folder(self.root.path(), name)
+        testing::folder(self.root.path(), name)
     }
 
     fn names(&self) -> Vec<String> {
-        engine::names(self.root.path())
+        testing::names(self.root.path())
     }
 
     fn data(&self) -> String {
@@ -201,7 +199,7 @@ async fn a_removed_volume_can_be_restored_until_it_is_purged() {
 #[tokio::test]
 async fn a_removal_that_fails_leaves_the_data_in_the_volume() {
     let node = Node::with_data("rows");
-    fs::write(node.root.path().join(engine::REFUSE_REMOVALS), "").unwrap();
+    fs::write(node.root.path().join(testing::REFUSE_REMOVALS), "").unwrap();
     assert!(node.volumes.remove(VOLUME, false).await.is_err());
     assert_eq!(node.data(), "rows");
     assert!(node.kept().await.is_empty());

@@ -59,7 +59,7 @@ fn authorize(
     tables: &Tables,
     request: &PullBlobRequest,
 ) -> std::result::Result<SwarmImage, Status> {
-    let mut images = skep_resources::list::<SwarmImage>(tables, &[&request.repository]).flatten();
+    let mut images = skep_resources::list_readable::<SwarmImage>(tables, &[&request.repository]);
     let has_token = |image: &SwarmImage| image.token.as_bytes().ct_eq(request.token.as_bytes());
     let found = images.find(|image| !image.token.is_empty() && bool::from(has_token(image)));
     found.ok_or_else(|| Status::permission_denied("no image of this name has this token"))

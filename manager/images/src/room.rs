@@ -44,7 +44,7 @@ pub fn check(files: &Files, quota_bytes: Option<u64>) -> Result<()> {
 /// Adds the largest images to a refusal for lack of room: those of one stack, or of all.
 pub fn with_largest(error: ImageError, tables: &Tables, stack: Option<&str>) -> ImageError {
     let ImageError::NoRoom(why) = error else { return error };
-    let images = skep_resources::list::<SwarmImage>(tables, &[]).flatten();
+    let images = skep_resources::list_readable::<SwarmImage>(tables, &[]);
     let mut images = Vec::from_iter(images.filter(|image| stack.is_none_or(|s| s == image.stack)));
     images.sort_by_key(|image| Reverse(size_bytes(image)));
     let largest = images.iter().take(NAMED_MAX);

@@ -70,6 +70,11 @@ impl TestGroup {
         self.changed.send_modify(|n| *n += 1);
     }
 
+    /// Takes the vote from a member.
+    pub fn set_learner(&self, raft_id: u64) {
+        self.state.lock().members.entry(raft_id).and_modify(|member| member.learner = true);
+    }
+
     /// A member has been unreachable for this long.
     pub fn set_silent_for(&self, raft_id: u64, silent_for: Duration) {
         self.state.lock().silent_for.insert(raft_id, silent_for);

@@ -75,3 +75,33 @@ impl Config {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_configuration_names_layers_by_digest_and_stays_small() {
+        let layer = digest::of(b"layer");
+        let long = "a".repeat(NAME_BYTES_MAX);
+        for (layer, layers, volume, volumes, is_valid) in [
+            (&*layer, LAYERS_MAX, "/a", VOLUMES_MAX, true),
+            ("sha256:../a", 1, "/a", 1, false),
+            (&layer, 0, "/a", 1, false),
+            (&layer, LAYERS_MAX + 1, "/a", 1, false),
+            (&layer, 1, "/a", VOLUMES_MAX + 1, false),
+            (&layer, 1, &long, 1, false),
+        ] {
+            let volumes = (0..volumes).map(|number| (format!("{volume}{number}"), json!({})));
+            let config = json!({
+                "os": "linux",
+                "architecture": "amd64",
+                "config": { "Volumes": Value::from_iter(volumes) },
+                "rootfs": { "type": "layers", "diff_ids": vec![layer; layers] },
+            });
+            assert_eq!(Config::parse(config.to_string().as_bytes()).is_ok(), is_valid, "{config}");
+        }
+    }
+}

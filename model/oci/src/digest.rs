@@ -59,7 +59,9 @@ mod tests {
         let empty = of(b"");
         assert_eq!(short(&empty), "e3b0c44298fc");
         let path = format!("sha256:../{}", &empty[10..]);
-        for wrong in [&empty[1..], &empty[..70], &empty.replace('e', "E"), &path] {
+        for wrong in
+            [&empty[1..], &empty[..70], &empty.replace('e', "E"), &path, &format!("{empty}0")]
+        {
             assert_eq!(digits(wrong), None, "{wrong}");
         }
     }

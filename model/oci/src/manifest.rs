@@ -144,4 +144,20 @@ mod tests {
         assert_eq!(media_type(&texts[0]), "application/vnd.oci.image.manifest.v1+json");
         assert!(read(&index, &|_| Some(texts[1].clone())).is_err());
     }
+
+    #[test]
+    fn an_index_is_limited_in_depth_and_length() {
+        for (depth, length, is_valid) in
+            [(DEPTH_MAX, 2, true), (DEPTH_MAX + 1, 1, false), (1, LISTED_MAX + 1, false)]
+        {
+            let mut texts = vec![write(&blob(b"a"), &[]).unwrap()];
+            for level in 0..depth {
+                let listed = vec![(blob(&texts[level]), config("linux", "amd64")); length];
+                texts.push(write_index(&listed).unwrap());
+            }
+            let find = |name: &str| texts.iter().find(|text| digest::of(text) == name).cloned();
+            let count = read(&texts[depth], &find).ok().map(|all| all.len());
+            assert_eq!(count, is_valid.then_some(1), "{depth} {length}");
+        }
+    }
 }

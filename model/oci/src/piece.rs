@@ -53,4 +53,13 @@ mod tests {
             assert!(content(BlobPiece { plain_bytes, ..piece.clone() }).is_err());
         }
     }
+
+    #[test]
+    fn a_piece_of_a_wrong_size_is_damaged() {
+        assert!(content(plain(vec![0; PIECE_BYTES].into())).is_ok());
+        assert!(content(plain(vec![0; PIECE_BYTES + 1].into())).is_err());
+        assert!(
+            content(BlobPiece { plain_bytes: 101, ..compressed(vec![0; 100].into()) }).is_err()
+        );
+    }
 }

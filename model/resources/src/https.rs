@@ -69,3 +69,21 @@ pub fn account(tables: &Tables) -> Result<Option<AcmeAccount>, ReadError> {
 pub fn certificate(tables: &Tables, name: &str) -> Result<Option<SiteCertificate>, ReadError> {
     get(tables, &[name])
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::testing::{Flaw, store_unreadable};
+
+    #[tokio::test]
+    async fn a_dashboard_with_an_unreadable_route_keeps_its_name() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let route = DashboardRoute { name: "a.org".into(), ..Default::default() };
+        store.update(|tx| store_unreadable(tx, &route, Flaw::Damaged)).await.unwrap();
+        assert!(is_of_dashboard(&store.view(), "a.org"));
+        assert!(!is_of_dashboard(&store.view(), "b.org"));
+    }
+}

@@ -11,7 +11,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, get, list};
+use crate::{ReadError, Typed, check_versions, get, list, list_readable};
 
 /// The key of the only [`ImageBackup`].
 pub const BACKUP_KEY: [&str; 1] = ["newest"];
@@ -107,15 +107,120 @@ pub fn check(
 /// a registry, and are never sent to the loopback port.
 pub fn pull_options(tables: &Tables, container: &ContainerSpec) -> Option<PullOptions> {
     let Some(name) = Name::of(&container.image) else { return container.pull_options.clone() };
-    let token = find(tables, name).ok()??.token;
+    // Without a readable record there is no token, and the pull fails.
+    let Ok(Some(SwarmImage { token, .. })) = find(tables, name) else { return None };
     let login = format!(r#"{{"username":"skep","password":"{token}","serveraddress":"{HOST}"}}"#);
     Some(PullOptions { registry_auth: BASE64_URL_SAFE.encode(login) })
 }
 
-/// An image that only this manager has, among those that stay.
-pub fn only_on(tables: &Tables, node_id: &str, stays: impl Fn(&str) -> bool) -> Option<SwarmImage> {
-    list::<SwarmImage>(tables, &[]).flatten().find(|image| {
+/// An image that only this manager has, among those that stay. A damaged record does not count,
+/// because no node can pull its image.
+pub fn only_on(
+    tables: &Tables,
+    node_id: &str,
+    stays: impl Fn(&str) -> bool,
+) -> Result<Option<SwarmImage>, ReadError> {
+    check_versions::<SwarmImage>(tables, &[])?;
+    Ok(list_readable::<SwarmImage>(tables, &[]).find(|image| {
         image.holders.iter().any(|holder| holder == node_id)
             && !image.holders.iter().any(|holder| holder != node_id && stays(holder))
-    })
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::TaskSpec;
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::{
+        save,
+        testing::{Flaw, store_unreadable},
+    };
+
+    /// A store with the image `web:2`.
+    async fn store_with(holders: &[&str], flaw: Option<Flaw>) -> Store {
+        let image = SwarmImage {
+            repository: "web".into(),
+            digest: "sha256:1".into(),
+            tags: vec!["2".into()],
+            token: "token".into(),
+            holders: holders.iter().map(ToString::to_string).collect(),
+            ..Default::default()
+        };
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        match flaw {
+            Some(flaw) => store.update(|tx| store_unreadable(tx, &image, flaw)).await.unwrap(),
+            None => store.update(|tx| save(tx, &image)).await.unwrap(),
+        }
+        store
+    }
+
+    fn container(name: &str) -> ContainerSpec {
+        let pull_options = Some(PullOptions { registry_auth: BASE64_URL_SAFE.encode("login") });
+        ContainerSpec { image: format!("{HOST}/{name}"), pull_options, ..Default::default() }
+    }
+
+    fn spec(name: &str) -> ServiceSpec {
+        let task =
+            TaskSpec { runtime: Some(Runtime::Container(container(name))), ..Default::default() };
+        ServiceSpec { task: Some(task.into()), ..Default::default() }
+    }
+
+    #[tokio::test]
+    async fn the_last_copy_of_an_image_is_found_and_a_newer_record_is_an_error() {
+        for (holders, flaw, is_last) in [
+            (&["a"][..], None, Some(true)),
+            (&["a", "leaving"], None, Some(true)),
+            (&["a", "b"], None, Some(false)),
+            (&["leaving"], None, Some(false)),
+            (&["a"], Some(Flaw::Damaged), Some(false)),
+            (&["a"], Some(Flaw::Newer), None),
+        ] {
+            let found = only_on(&store_with(holders, flaw).await.view(), "a", |id| id != "leaving");
+            assert_eq!(found.ok().map(|image| image.is_some()), is_last, "{holders:?} {flaw:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_token_and_the_login_for_a_registry_each_go_only_to_their_own_server() {
+        let store = store_with(&["a"], None).await;
+        let sent = |store: &Store, container| {
+            let encoded = pull_options(&store.view(), &container)?.registry_auth;
+            String::from_utf8(BASE64_URL_SAFE.decode(encoded).unwrap()).ok()
+        };
+        assert!(sent(&store, container("web:2")).unwrap().contains("token"));
+        assert_eq!(
+            sent(&store, ContainerSpec { image: "web:2".into(), ..container("") }).unwrap(),
+            "login"
+        );
+        for other in ["web:1", "web:2@sha256:2", "db:2"] {
+            assert_eq!(sent(&store, container(other)), None, "{other}");
+        }
+        assert_eq!(sent(&store_with(&["a"], Some(Flaw::Damaged)).await, container("web:2")), None);
+    }
+
+    #[tokio::test]
+    async fn a_service_gets_a_new_image_only_if_a_manager_has_it() {
+        for (holders, flaw, current, is_allowed) in [
+            (&["a"][..], None, "web:1", true),
+            (&["a"], Some(Flaw::Damaged), "web:1", false),
+            (&[], None, "web:1", false),
+            (&[], None, "web:2", true),
+        ] {
+            let store = store_with(holders, flaw).await;
+            assert_eq!(
+                check(&store.view(), Some(&spec(current)), &spec("web:2")).is_ok(),
+                is_allowed
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pinned_spec_does_not_follow_its_tag() {
+        let mut spec = spec("web:2");
+        pin(&store_with(&["a"], None).await.view(), &mut spec);
+        assert_eq!(Name::of_task(&spec.task.unwrap()).unwrap().digest, Some("sha256:1"));
+    }
 }

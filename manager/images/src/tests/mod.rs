@@ -1,5 +1,9 @@
 //! Three managers with real folders and one store.
 
+mod backups;
+mod copies;
+mod removal;
+mod requests;
 mod world;
 
 use std::{fs, time::Duration};
@@ -28,7 +32,6 @@ async fn an_image_is_stored_once_a_majority_has_it_and_the_rest_catches_up() {
     let image = world.push(1, "shop", &["base", "one"]).await.unwrap();
     assert_eq!((image.holders.join(" "), &*image.token), ("a b".into(), ""));
     assert_eq!(world.push(0, "shop", &["base", "one"]).await.unwrap().digest, image.digest);
-    assert!(swarm_images::only_on(&world.store.view(), "a", |node| node != "b").is_some());
 
     world.set_down(&[]);
     let _loops = world.run();

@@ -1,4 +1,5 @@
 use std::{
+    path::PathBuf,
     sync::{Arc, OnceLock, Weak},
     time::{Duration, UNIX_EPOCH},
 };
@@ -21,6 +22,10 @@ use skep_proto::{
     },
 };
 use skep_raft_group::testing::TestGroup;
+use skep_resources::{
+    Typed,
+    testing::{Flaw, store_unreadable},
+};
 use skep_store::{Store, solo::lead_alone};
 use tokio::{
     task::JoinSet,
@@ -28,7 +33,7 @@ use tokio::{
 };
 use tonic::{Request, Status};
 
-use crate::{Images, ImagesConfig, Inner, Peers, Pieces, error::Result};
+use crate::{Images, ImagesConfig, Inner, Peers, Pieces, error::Result, files::Key};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -62,6 +67,7 @@ impl Peers for Network {
         addr: &str,
         request: CheckBlobsRequest,
     ) -> std::result::Result<MissingBlobs, Status> {
+        tokio::task::yield_now().await;
         Ok(self.at(addr)?.check(request).await?)
     }
 }
@@ -70,6 +76,10 @@ pub struct World {
     pub store: Store,
     /// The first one leads.
     pub managers: Vec<Images>,
+    /// The raft group, as each manager sees it.
+    pub groups: Vec<Arc<TestGroup>>,
+    /// How far the date is ahead.
+    pub date_offset: Arc<Mutex<Duration>>,
     network: Arc<Network>,
     _folder: tempfile::TempDir,
     _solo: Box<dyn Send>,
@@ -78,23 +88,48 @@ pub struct World {
 impl World {
     pub async fn new() -> World {
         let began = Instant::now();
-        let now = move || UNIX_EPOCH + Duration::from_secs(1000) + began.elapsed();
-        let store = Store::new(Arc::new(now), StdRng::seed_from_u64(1));
+        let date_offset = Arc::new(Mutex::new(Duration::ZERO));
+        let offset = date_offset.clone();
+        let now = move || UNIX_EPOCH + Duration::from_secs(1000) + began.elapsed() + *offset.lock();
+        let store = Store::new(Arc::new(now.clone()), StdRng::seed_from_u64(1));
         let (network, folder) = (Arc::<Network>::default(), tempfile::tempdir().unwrap());
+        let mut groups = Vec::new();
         let managers = Vec::from_iter((0..NODES.len()).map(|index| {
             let mut nodes = NODES;
             nodes.rotate_left(index);
+            groups.push(Arc::new(TestGroup::of(&nodes)));
             Images::new(ImagesConfig {
                 store: store.clone(),
-                group: Arc::new(TestGroup::of(&nodes)),
-                clock: Clock::from_fn(now),
+                group: groups[index].clone(),
+                clock: Clock::from_fn(now.clone()),
                 peers: network.clone(),
                 folder: folder.path().join(nodes[0]),
                 restic_cache: folder.path().join("cache"),
             })
         }));
         network.managers.get_or_init(|| managers.iter().map(|it| Arc::downgrade(&it.0)).collect());
-        World { _solo: Box::new(lead_alone(&store)), store, managers, network, _folder: folder }
+        World {
+            _solo: Box::new(lead_alone(&store)),
+            store,
+            managers,
+            groups,
+            date_offset,
+            network,
+            _folder: folder,
+        }
+    }
+
+    /// Another process with the folder of this manager.
+    pub fn restarted(&self, manager: usize) -> Images {
+        let config = &self.managers[manager].0.config;
+        Images::new(ImagesConfig {
+            store: config.store.clone(),
+            group: config.group.clone(),
+            clock: config.clock.clone(),
+            peers: config.peers.clone(),
+            folder: config.folder.clone(),
+            restic_cache: config.restic_cache.clone(),
+        })
     }
 
     pub fn set_down(&self, nodes: &[&'static str]) {
@@ -157,6 +192,21 @@ impl World {
     pub async fn create_service(&self, image: &SwarmImage) {
         let service = Service { id: "s1".into(), spec: Some(spec(image)), ..Default::default() };
         self.store.update(|tx| tx.create(service).map(drop)).await.unwrap();
+    }
+
+    pub async fn save(&self, record: &impl Typed) {
+        self.store.update(|tx| skep_resources::save(tx, record)).await.unwrap();
+    }
+
+    pub async fn save_unreadable(&self, record: &impl Typed) {
+        self.store.update(|tx| store_unreadable(tx, record, Flaw::Newer)).await.unwrap();
+    }
+
+    /// The file of a layer of the stack `shop`.
+    pub fn path(&self, manager: usize, layer: &str) -> PathBuf {
+        self.managers[manager]
+            .files()
+            .path(&Key::new("shop", &digest::of(layer.as_bytes())).unwrap())
     }
 
     pub async fn set_quota(&self, quota: &str) {

@@ -130,8 +130,8 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
     let stays = |node: &str| {
         tx.get_text::<Node>(node).is_some_and(|node| desired_role(node) == NodeRole::Manager)
     };
-    if let Some(image) =
-        skep_resources::swarm_images::only_on(tx, id, stays).filter(|_| member.reachable)
+    if member.reachable
+        && let Some(image) = skep_resources::swarm_images::only_on(tx, id, stays)?
     {
         return Err(ControlError::Precondition(format!(
             "only this manager has the image {}; try again when 'skep image ls' shows another copy",

@@ -1,0 +1,110 @@
+//! Which managers count as holders of an image.
+
+use std::fs;
+
+use skep_oci::digest;
+use skep_proto::skep::{Blob, SwarmImage};
+use skep_testkit::small_disk::SmallDisk;
+
+use super::world::World;
+
+#[tokio::test(start_paused = true)]
+async fn a_manager_that_cannot_keep_the_files_is_no_part_of_the_majority() {
+    for fault in ["none", "learner", "disk", "rename", "store is behind", "not the leader"] {
+        let world = World::new().await;
+        world.set_down(&["c"]);
+        match fault {
+            "learner" => world.groups[0].set_learner(2),
+            "disk" => fs::write(&world.managers[1].files().folder, "").unwrap(),
+            "rename" => {
+                fs::create_dir(&world.managers[1].files().folder).unwrap();
+                fs::write(world.managers[1].files().folder.join("blobs"), "").unwrap();
+            }
+            "store is behind" => world.groups[1].set_leads(false),
+            "not the leader" => {
+                world.set_down(&[]);
+                world.groups[0].set_leads(false);
+            }
+            _ => {}
+        }
+        assert_eq!(world.push(0, "shop", &["layer"]).await.is_ok(), fault == "none", "{fault}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_of_another_size_is_removed_only_if_it_is_damaged() {
+    for (content, size_bytes, is_lacking, stays) in [
+        ("layer", 5, false, true),
+        ("layer", 4, true, true),
+        ("layers", 5, true, false),
+        ("lay", 5, true, false),
+    ] {
+        let world = World::new().await;
+        world.upload(0, "shop", b"layer").await;
+        fs::write(world.path(0, "layer"), content).unwrap();
+        let blobs = vec![Blob { digest: digest::of(b"layer"), size_bytes }];
+        let lacking = world.managers[0].lacking("shop", blobs).await.unwrap();
+        assert_eq!((!lacking.is_empty(), world.path(0, "layer").exists()), (is_lacking, stays));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scrub_removes_only_damaged_files() {
+    let world = World::new().await;
+    let good = "a".repeat(skep_oci::piece::PIECE_BYTES + 1);
+    world.upload(0, "shop", good.as_bytes()).await;
+    world.upload(0, "shop", b"bad").await;
+    fs::write(world.path(0, "bad"), "bAd").unwrap();
+    world.managers[0].scrub().await.unwrap();
+    assert!(world.path(0, &good).exists() && !world.path(0, "bad").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_manager_counts_as_a_holder_only_if_it_was_one() {
+    let world = World::new().await;
+    world.set_down(&["c"]);
+    world.push(0, "shop", &["layer"]).await.unwrap();
+    world.set_down(&["b", "c"]);
+    fs::remove_file(world.path(0, "layer")).unwrap();
+    tokio::spawn(world.managers[0].clone().lead());
+    world.until(|| world.records()[0].holders != ["a", "b"]).await;
+    assert_eq!(world.records()[0].holders, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_of_the_holders_does_not_undo_a_later_push() {
+    let world = World::new().await;
+    world.set_down(&["c"]);
+    let image = world.push(0, "shop", &["layer"]).await.unwrap();
+    fs::remove_file(world.path(0, "layer")).unwrap();
+    // The leader has read the record, and waits for the other managers.
+    let mut lead = Box::pin(world.managers[0].clone().lead());
+    assert!(futures::poll!(&mut lead).is_pending());
+    world.save(&SwarmImage { tags: vec!["2".into()], ..image }).await;
+    tokio::spawn(lead);
+    world.until(|| world.records()[0].holders == ["b"]).await;
+    assert_eq!(world.records()[0].tags, ["2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_write_or_rename_is_an_error() {
+    let world = World::new().await;
+    let files = world.managers[0].files();
+    let Some(disk) = SmallDisk::mount(&files.temporary()) else { return };
+    let mut writer = files.create().unwrap();
+    writer.write(b"layer").unwrap();
+    // No rename leads to another disk.
+    files.finish(writer, "shop", "", tokio::time::Instant::now()).unwrap_err();
+    disk.fill();
+    files.create().unwrap().write(b"layer").unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_that_cannot_be_listed_is_not_an_empty_one() {
+    let world = World::new().await;
+    let files = world.managers[0].files();
+    fs::create_dir(&files.folder).unwrap();
+    assert_eq!(files.list().unwrap(), []);
+    std::os::unix::fs::symlink("blobs", files.folder.join("blobs")).unwrap();
+    files.list().unwrap_err();
+}

@@ -212,7 +212,7 @@ impl<'r> Walk<'r> {
             SKIPPED.iter().all(|skipped| name != skipped)
                 && !self.request.skipped.contains(&below.join(name))
         });
-        // Alone, it too is only there to keep the folder in Git.
+        // A folder that has only a `.gitignore` counts as empty.
         if names == [".gitignore"] {
             names.clear();
         }
@@ -238,4 +238,44 @@ impl<'r> Walk<'r> {
 /// Unlike `Path::join`, it adds no slash for an empty `below`.
 pub fn joined(path: &Path, below: &Path) -> PathBuf {
     if below.as_os_str().is_empty() { path.to_owned() } else { path.join(below) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_cannot_lead_into_a_folder_whose_name_begins_like_the_project() {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("shop");
+        let read_link_into = |folder: &str| {
+            fs::create_dir(parent.path().join(folder)).unwrap();
+            fs::write(parent.path().join(folder).join("key"), "key").unwrap();
+            let path = root.join(format!("link-to-{folder}"));
+            std::os::unix::fs::symlink(format!("../{folder}/key"), &path).unwrap();
+            Request { path: &path, shown: &path, root: &root, skipped: &[] }.read()
+        };
+        assert_eq!(read_link_into("shop").unwrap().unwrap().files[0].data, "key");
+        assert!(matches!(read_link_into("shop-private"), Err(Unreadable::LinkOut(_))));
+    }
+
+    #[test]
+    fn a_path_that_cannot_be_read_is_not_a_missing_one() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("a/b");
+        let request = Request { path: &path, shown: &path, root: root.path(), skipped: &[] };
+        assert_eq!(request.is_file().unwrap(), None);
+        fs::write(root.path().join("a"), "").unwrap();
+        assert!(matches!(request.is_file(), Err(Unreadable::Io(..))));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_opened_is_not_an_empty_one() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("gone");
+        let request = Request { path: &path, shown: &path, root: root.path(), skipped: &[] };
+        let read =
+            Walk::new(&request).unwrap().read_file(&path, &path, &root.path().metadata().unwrap());
+        assert!(matches!(read, Err(Unreadable::Io(..))));
+    }
 }

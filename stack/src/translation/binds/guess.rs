@@ -77,9 +77,11 @@ const KEY_MARKS: [&[u8]; 4] =
 /// The purpose of the content of `source`, which services may write at `targets`.
 pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
     let files = || content.files.iter();
-    let is_written = files().all(|file| file.data.is_empty() || extension(&file.name) == "log")
-        || targets.iter().any(|target| is_written_place(source, target))
-            && !files().all(|file| CODE_EXTENSIONS.contains(&extension(&file.name).as_str()));
+    let has_only_placeholders =
+        files().all(|file| file.data.is_empty() || extension(&file.name) == "log");
+    let has_only_code = files().all(|file| CODE_EXTENSIONS.contains(&&*extension(&file.name)));
+    let is_at_data_path = targets.iter().any(|target| is_written_place(source, target));
+    let is_written = has_only_placeholders || (is_at_data_path && !has_only_code);
     let is_data = |file: &&File| {
         let is_asset = !is_written && ASSET_EXTENSIONS.contains(&extension(&file.name).as_str());
         is_database(file) || is_binary(file) && !is_asset && !is_key(source, file)
@@ -150,4 +152,58 @@ pub fn is_file_name(path: &Path) -> bool {
 /// In lower case. That of `.env` is `env`.
 fn extension(name: &str) -> String {
     name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(path: &str, data: &'static str) -> File {
+        let name = path.rsplit('/').next().unwrap().into();
+        File {
+            path: path.into(),
+            name,
+            data: data.into(),
+            uid: 0,
+            gid: 0,
+            mode: 0o644,
+            was_secret: false,
+            is_reused: false,
+        }
+    }
+
+    #[test]
+    fn each_sign_of_a_key_makes_a_secret() {
+        let is_hidden = |path, data| is_secret("conf".as_ref(), &file(path, data));
+        for path in ["tls.KEY", "db-password", ".env.prod", "id_rsa", "acme.json", "secrets/a"] {
+            assert!(is_hidden(path, "a"), "{path}");
+        }
+        assert!(is_hidden("a.conf", "PrivateKey = a"));
+        assert!(!is_hidden("a.conf", "listen on port 80") && !is_hidden("id_rsa.pub", "a"));
+    }
+
+    #[test]
+    fn data_and_written_paths_are_not_sent_as_files() {
+        let data = |name: &str| Purpose::Data(name.into());
+        for (source, target, name, text, expected) in [
+            ("a", "/a", "PG_VERSION", "17", data("PG_VERSION")),
+            ("a", "/a", "secrets", "SQLite format 3\0", data("secrets")),
+            ("a", "/a", "secrets.db", "\0", data("secrets.db")),
+            ("a", "/a", "a.rdb", "REDIS", data("a.rdb")),
+            ("a", "/a", "a.aof", "*2", data("a.aof")),
+            ("a", "/a", "a.bin", "\0", data("a.bin")),
+            ("a", "/a", "zone.db", "$TTL", Purpose::Read),
+            ("a", "/a", "a.p12", "\0", Purpose::Read),
+            ("a", "/a", "a.log", "a", Purpose::Written),
+            ("a", "/a/uploads", "a", "a", Purpose::Written),
+            ("uploads", "/a", "a", "a", Purpose::Written),
+            ("a", "/etc/letsencrypt", "a", "a", Purpose::Written),
+            ("a", "/etc/db", "a", "a", Purpose::Read),
+            ("a", "/run/secrets", "a", "a", Purpose::Read),
+        ] {
+            let content = Content { files: vec![file(name, text)], ..Default::default() };
+            let found = purpose(&content, source.as_ref(), &[target.as_ref()]);
+            assert_eq!(found, expected, "{source}:{target} {name}");
+        }
+    }
 }

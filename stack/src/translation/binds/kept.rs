@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{kept::Edit, objects::Stack, source::FileSystem};
 
-/// Notes what an edit needs to know about a path. A volume with content shows itself.
+/// Notes what an edit needs to know about a path. Volumes with data need no note, because the
+/// leader lists them.
 pub fn note(stack: &Stack, source: &Source, decision: &Decision) {
     let mut bound = BoundPath { path: source.relative.display().to_string(), ..Default::default() };
     match decision {

@@ -15,18 +15,18 @@ use super::assert_lines;
 use crate::Files;
 
 /// The service `web` with these mounts in line 4, and files that everybody can read.
-fn project(mounts: &str, files: &[(&str, &str)]) -> Files {
+pub fn project(mounts: &str, files: &[(&str, &str)]) -> Files {
     let compose = format!("services:\n  web:\n    image: nginx\n    volumes: [{mounts}]\n");
     let project = Files::new(&[&[("compose.yaml", compose.as_str())], files].concat());
     files.iter().for_each(|(name, _)| set_mode(&project, name, 0o644));
     project
 }
 
-fn set_mode(project: &Files, name: &str, mode: u32) {
+pub fn set_mode(project: &Files, name: &str, mode: u32) {
     fs::set_permissions(project.path(name), Permissions::from_mode(mode)).unwrap();
 }
 
-fn seeding(path: &str) -> Context {
+pub fn seeding(path: &str) -> Context {
     Context { seeded: vec![path.into()], ..Context::default() }
 }
 

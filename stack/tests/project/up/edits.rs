@@ -2,6 +2,7 @@
 
 use skep_stack::{Context, Edited, load_project};
 
+use super::binds::project;
 use crate::{Files, edits::edit};
 
 const COMPOSE: &str = "
@@ -46,4 +47,37 @@ fn mounted_paths_stay_what_they_were_and_no_new_one_is_read() {
     assert!(other.contains("the swarm does not have ./other.conf"), "{other}");
     let without_volume = refusal(COMPOSE, &Context::default());
     assert!(without_volume.contains("the swarm does not have ./data"), "{without_volume}");
+}
+
+/// Translates an edit that changes no file.
+fn unchanged(files: &Files, context: &Context) -> Option<skep_stack::Objects> {
+    let project = load_project(&files.search()).unwrap();
+    project.translate(&Context::default()).unwrap();
+    let Edited::Compose(edited) = edit(&project.files().kept_files(), &[], "").unwrap() else {
+        panic!("a stack")
+    };
+    edited.translate(context).ok().map(|translation| translation.objects)
+}
+
+#[test]
+fn an_edit_does_not_send_an_empty_file_in_place_of_a_key() {
+    let files = project("./a.key:/a:ro", &[("a.key", "a")]);
+    let objects = unchanged(&files, &files.up().deployed()).unwrap();
+    assert!(objects.secrets[0].data.is_empty() && objects.secrets[0].templating.is_none());
+}
+
+#[test]
+fn an_edit_keeps_the_volume_of_a_path_with_or_without_data() {
+    let files = project("./d:/d", &[]);
+    let up = files.up();
+    for context in [Context::default(), up.deployed()] {
+        assert!(unchanged(&files, &context).unwrap().services == up.objects.services);
+    }
+}
+
+#[test]
+fn an_edit_copies_no_local_folder_into_a_volume() {
+    let files = project("./d:/d, ./d/a.conf:/d/a.conf:ro", &[("d/a.conf", "a")]);
+    assert!(unchanged(&files, &Context::default()).is_none());
+    assert!(unchanged(&files, &files.up().deployed()).is_some());
 }

@@ -83,7 +83,7 @@ pub fn set(tx: &mut Tx, route: &DashboardRoute) -> Result<CertificateChange> {
         return Err(invalid("the route needs IP:PORT, and its certificates and key in PEM form"));
     }
     check_free(tx, &route.name)?;
-    let all = skep_resources::list::<DashboardRoute>(tx, &[]).flatten();
+    let all = skep_resources::list_readable::<DashboardRoute>(tx, &[]);
     let renamed = all.filter(|other| other.address == route.address && other.name != route.name);
     for other in Vec::from_iter(renamed) {
         skep_resources::delete::<DashboardRoute>(tx, &[&other.name])?;

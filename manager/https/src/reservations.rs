@@ -20,7 +20,10 @@ use skep_proto::{
     skep::RoutedAddresses,
     swarmkit::{Node, Task},
 };
-use skep_resources::{RecordError, delete_damaged, routed_addresses};
+use skep_resources::{
+    RecordError, delete_damaged, get_readable,
+    routed_addresses::{self, KEY},
+};
 use skep_store::{Store, Tables, Tx};
 use tokio::{
     sync::{Mutex, Notify},
@@ -76,7 +79,7 @@ impl Reservations {
     /// Continues from the record of the last leader.
     pub fn new(store: Store, with_proxy: BTreeSet<String>) -> Reservations {
         // A damaged record is replaced. One of a newer version fails all writes.
-        let record = routed_addresses::get(&store.view()).unwrap_or_default();
+        let record: RoutedAddresses = get_readable(&store.view(), &KEY).unwrap_or_default();
         let holder = |field, is_stale| Holder {
             files: vec![Arc::new(routed_addresses::decode(field))],
             is_stale,
@@ -182,7 +185,7 @@ impl Reservations {
         });
         let record = record(holders.iter().map(|(id, holder)| (id.as_str(), holder)));
         // The store may have a write that has failed here, and is not committed yet.
-        if reserved.is_none() || routed_addresses::get(&view).ok().as_ref() != Some(&record) {
+        if reserved.is_none() || routed_addresses::get(&view).as_ref() != Ok(&record) {
             *reserved = None;
             drop(view);
             self.store.update(|tx| write(tx, &record)).await?;
@@ -217,18 +220,18 @@ fn record<'h>(holders: impl Iterator<Item = (&'h str, &'h Holder)>) -> RoutedAdd
 
 /// Whether another task may have got an address since the file was made.
 fn has_lost_address(tables: &Tables, routed: &Routed) -> bool {
-    let stored = routed_addresses::get(tables).unwrap_or_default();
+    let stored: RoutedAddresses = get_readable(tables, &KEY).unwrap_or_default();
     let reserved = routed_addresses::decode(&stored.addresses);
     let mut new = routed.task_ids.iter().filter(|(address, _)| !reserved.contains(address));
     new.any(|(_, id)| tables.get_text::<Task>(id).is_none_or(|task| has_ended(task)))
 }
 
 fn write(tx: &mut Tx, record: &RoutedAddresses) -> Result<(), RecordError> {
-    delete_damaged::<RoutedAddresses>(tx, &routed_addresses::KEY)?;
+    delete_damaged::<RoutedAddresses>(tx, &KEY)?;
     if routed_addresses::get(tx)? == *record {
         Ok(())
     } else if record.addresses.is_empty() {
-        skep_resources::delete::<RoutedAddresses>(tx, &routed_addresses::KEY)
+        skep_resources::delete::<RoutedAddresses>(tx, &KEY)
     } else {
         skep_resources::save(tx, record)
     }

@@ -91,7 +91,7 @@ impl<'t> Sites<'t> {
             }
         }
         // A dashboard replaces a damaged route, and that must not keep the sites from their files.
-        let routes = skep_resources::list::<DashboardRoute>(tables, &[]).flatten();
+        let routes = skep_resources::list_readable::<DashboardRoute>(tables, &[]);
         sites.dashboards.extend(routes.map(|route| (route.name.clone(), route)));
         sites
     }

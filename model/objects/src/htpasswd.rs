@@ -133,4 +133,56 @@ mod tests {
         }
         assert!(users(b"\xff\xfea\0").unwrap_err().to_string().contains("UTF-8"));
     }
+
+    #[test]
+    fn no_part_of_a_hash_can_be_a_template() {
+        let bcrypt = format!("ann:$2y$05${}", "a".repeat(53));
+        for (line, part) in [(SHA, "W6ph5"), (MD5, "abcde"), (MD5, "01234"), (&bcrypt, "aaaaa")] {
+            assert!(users(line.as_bytes()).is_ok());
+            assert!(users(line.replacen(part, "{{.}}", 1).as_bytes()).is_err(), "{part}");
+        }
+    }
+
+    #[tokio::test]
+    async fn users_come_only_from_an_ordinary_secret_of_exactly_that_name() {
+        use skep_proto::swarmkit::{Annotations, Driver, SecretSpec};
+
+        let vault = Driver { name: "vault".into(), ..Default::default() };
+        for (name, internal, driver, has_users) in [
+            ("users", false, None, true),
+            ("Users", false, None, false),
+            ("users", true, None, false),
+            ("users", false, Some(vault), false),
+        ] {
+            let store = skep_store::Store::system();
+            let _leader = skep_store::solo::lead_alone(&store);
+            let annotations = Some(Annotations { name: "users".into(), ..Default::default() });
+            let spec =
+                Some(SecretSpec { annotations, data: SHA.into(), driver, ..Default::default() });
+            let secret = Secret { id: "s1".into(), spec, internal, ..Default::default() };
+            store.update(|tx| tx.create(secret)).await.unwrap();
+            assert_eq!(stored_users(&store.view(), name).is_ok(), has_users, "{name} {internal}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_secret_is_in_use_by_the_routes_that_name_it() {
+        use skep_proto::swarmkit::{Annotations, SecretSpec, ServiceSpec};
+
+        let store = skep_store::Store::system();
+        let _leader = skep_store::solo::lead_alone(&store);
+        for name in ["a", "b"] {
+            let labels = [(HTTPS_PASSWORD.into(), name.into())].into();
+            let annotations = Some(Annotations { name: name.into(), labels, ..Default::default() });
+            let spec = Some(SecretSpec { annotations: annotations.clone(), ..Default::default() });
+            let secret = Secret { id: name.into(), spec, ..Default::default() };
+            let spec = Some(ServiceSpec { annotations, ..Default::default() });
+            let service = Service { id: name.into(), spec, ..Default::default() };
+            store.update(|tx| tx.create(secret).and_then(|_| tx.create(service))).await.unwrap();
+        }
+        assert_eq!(
+            Vec::from_iter(services(&store.view(), "a").iter().map(|service| &service.id)),
+            ["a"]
+        );
+    }
 }

@@ -401,4 +401,43 @@ mod tests {
             assert_eq!(https::sites(&spec), before);
         }
     }
+
+    #[test]
+    fn a_claim_covers_only_its_name_and_whole_segments_of_its_path() {
+        let claim = Claim { name: "b.org".into(), path: "/api".into() };
+        for path in ["/api", "/api/a", "/api?a"] {
+            assert!(claim.covers("b.org", path), "{path}");
+        }
+        for (name, path) in
+            [("b.org", "/api2"), ("b.org", "/"), ("a.org", "/api"), ("c.org", "/api")]
+        {
+            assert!(!claim.covers(name, path), "{name}{path}");
+        }
+    }
+
+    #[test]
+    fn a_protection_on_the_container_is_refused() {
+        use skep_proto::swarmkit::{ContainerSpec, TaskSpec};
+
+        for (label, is_valid) in
+            [("team", true), (labels::HTTPS_PASSWORD, false), (labels::HTTPS_ALLOW, false)]
+        {
+            let labels = [(label.into(), "a".into())].into();
+            let runtime = Some(Runtime::Container(ContainerSpec { labels, ..Default::default() }));
+            let task = Some(TaskSpec { runtime, ..Default::default() }.into());
+            let spec = ServiceSpec { task, ..spec("skep.https=a.org") };
+            assert_eq!(ServiceSettings::of(&spec).route_options().is_ok(), is_valid, "{label}");
+        }
+    }
+
+    #[test]
+    fn a_warning_names_the_protection_that_is_removed() {
+        let with = |labels: &str| spec(&format!("skep.https=a.org;{labels}"));
+        for (kept, who) in [("", "everybody"), ("skep.https-password=a", "more visitors")] {
+            let warning =
+                removed_protection(&with(&format!("skep.https-allow=::1;{kept}")), &with(kept))
+                    .unwrap();
+            assert!(warning.contains(labels::HTTPS_ALLOW) && warning.ends_with(who), "{warning}");
+        }
+    }
 }

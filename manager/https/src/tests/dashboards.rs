@@ -75,3 +75,29 @@ async fn a_second_dashboard_takes_the_name_only_when_the_first_has_stopped() {
     world.request(|tx| dashboards::set(tx, &second)).await.unwrap();
     assert_eq!(https.check_dashboard(&first).unwrap().other_address, second.address);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dashboard_shares_its_name_with_no_router_or_path_in_any_spelling() {
+    let world = World::new().await;
+    world.deploy("web", &["skep.https=b.org/api"]).await;
+    world.deploy("api", &["traefik.http.routers.a.rule=Host(`c.org`)"]).await;
+    for (name, is_free) in [("a.org", true), ("b.org", false), ("c.org", false)] {
+        let route = route(name, "192.0.2.1:1");
+        assert_eq!(world.https().check_dashboard(&route).is_ok(), is_free, "{name}");
+        assert_eq!(
+            world.request(|tx| dashboards::set(tx, &route)).await.is_ok(),
+            is_free,
+            "{name}"
+        );
+    }
+    world.request(|tx| dashboards::set(tx, &route("B.org", "192.0.2.1:1"))).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dashboard_leaves_the_routes_of_others() {
+    let world = World::new().await;
+    for route in [route("swarm.a.org", "192.0.2.2:1"), route("b.org", "192.0.2.1:1")] {
+        world.request(|tx| dashboards::set(tx, &route)).await.unwrap();
+    }
+    assert!(world.file().await["http"]["routers"][ID].is_object());
+}

@@ -191,3 +191,83 @@ async fn an_open_path_below_a_protected_name_is_a_problem() {
         assert_eq!(found.is_empty(), !is_named, "{found}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_redirect_does_not_take_the_name_of_a_protected_service() {
+    for id in ["a", "z"] {
+        let world = world_with(&[
+            (id, "skep.https=b.org;skep.https-redirect=a.org=b.org"),
+            ("web", "skep.https=a.org;skep.https-allow=::1"),
+        ])
+        .await;
+        let http = world.file().await["http"].take();
+        assert_eq!(http["routers"]["skep-a_org"]["middlewares"][0], "skep-allow-web");
+        assert!(http["middlewares"]["skep-a_org-redirect"].is_null());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_router_that_bypasses_a_protection_is_a_problem() {
+    let labels = "skep.https=a.org;skep.https-allow=::1;traefik.http.routers.a.rule=Host(`a.org`)";
+    let world = world_with(&[("web", labels)]).await;
+    assert_eq!(route_problems::all(&world.store.view())[0].kind, route_problems::Kind::Bypassed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protection_that_has_not_reached_the_proxy_is_not_confirmed() {
+    let world = world_with(&[("old", "skep.https=a.org")]).await;
+    let leader = world.https();
+    pass(60).await;
+    tokio::spawn(leader.clone().run());
+    pass(10).await;
+    world.outside.state.lock().are_daemons_away = true;
+    world.deploy("new", &["skep.https=a.org/", "skep.https-allow=::1"]).await;
+    assert_eq!(leader.confirm_delivery().await.len(), 1);
+    world.outside.state.lock().are_daemons_away = false;
+    assert_eq!(leader.confirm_delivery().await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_with_a_further_name_does_not_replace_a_protected_route() {
+    let world = world_with(&[
+        ("api", "skep.https=a.org;skep.https-allow=::1"),
+        ("web", "skep.https=a.org,b.org"),
+    ])
+    .await;
+    assert_eq!(
+        world.file().await["http"]["routers"]["skep-a_org"]["middlewares"][0],
+        "skep-allow-api"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_path_exposes_the_rest_of_its_service_only_on_request() {
+    let world = world_with(&[("web", "skep.https=a.org/public")]).await;
+    assert_eq!(
+        world.file().await["http"]["routers"]["skep-a_org__public"]["middlewares"],
+        json!(["skep-retry"])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn warnings_go_only_to_the_services_and_stacks_that_they_concern() {
+    let world = world_with(&[
+        ("web", "skep.https=a.org;skep.https-allow=::1;com.docker.stack.namespace=shop"),
+        ("api", "skep.https=a.org/api"),
+    ])
+    .await;
+    for (service_id, stack, count) in
+        [("api", "", 1), ("", "shop", 1), ("db", "", 0), ("", "blog", 0)]
+    {
+        let request = skep_proto::skep::ListCertificatesRequest {
+            service_id: service_id.into(),
+            stack: stack.into(),
+            ..Default::default()
+        };
+        assert_eq!(
+            route_problems::warnings(&world.store.view(), &request).len(),
+            count,
+            "{request:?}"
+        );
+    }
+}

@@ -1,11 +1,16 @@
 use skep_proto::{
     leaving::LEAVING_LABEL,
-    swarmkit::{ContainerSpec, Service, Task, TaskState},
+    swarmkit::{ContainerSpec, Service, Task, TaskState, service_spec::Mode},
 };
 use skep_work::{Activity, failures};
 
 use super::world::{World, pass, spec};
-use crate::{site_checks::planned, sites::container};
+use crate::{
+    site_checks::planned,
+    sites::{container, is_proxy_service},
+};
+
+type Change = fn(&mut Task);
 
 async fn servers(world: &World) -> Vec<String> {
     let file = world.file().await;
@@ -142,4 +147,61 @@ async fn the_names_of_running_services_are_checked() {
     world.start_task("web", "inner", 20).await;
     let after = checks();
     assert!(after[0] != before[0] && after[1] == before[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_goes_to_an_address_that_another_task_may_have() {
+    let changes: [Change; 4] = [
+        |task| task.status.as_mut().unwrap().set_state(TaskState::Failed),
+        |task| task.set_desired_state(TaskState::Shutdown),
+        |task| task.networks[0].network.as_mut().unwrap().id = "back".into(),
+        |task| task.networks[0].network.as_mut().unwrap().id = "other".into(),
+    ];
+    for change in changes {
+        let mut world = World::new().await;
+        world.deploy("web", &["skep.https=a.org"]).await;
+        world.start_task("web", "inner", 5).await;
+        assert_eq!(servers(&world).await, ["5:80"]);
+        world.store.update(|tx| tx.modify::<Task>(&"5".parse().unwrap(), change)).await.unwrap();
+        world.change_leader();
+        assert_eq!(servers(&world).await, [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_task_gets_no_request_at_the_port_of_another_route() {
+    let world = World::new().await;
+    world.deploy("web", &["skep.https=b.org:1,a.org:2/admin,a.org:3"]).await;
+    world.start_task("web", "inner", 5).await;
+    update(&world, "skep.https=a.org:4", "new").await;
+    assert_eq!(servers(&world).await, ["5:3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_nodes_that_run_a_proxy_get_the_keys() {
+    let changes: [(Change, bool); 3] = [
+        (|_| {}, true),
+        (|task| task.status.as_mut().unwrap().set_state(TaskState::Failed), false),
+        (|task| task.spec = None, false),
+    ];
+    for (change, gets_keys) in changes {
+        let mut world = World::new().await;
+        world.start_task("proxy", "inner", 2).await;
+        world.store.update(|tx| tx.modify::<Task>(&"2".parse().unwrap(), change)).await.unwrap();
+        world.change_leader();
+        world.outside.state.lock().daemons.clear();
+        pass(5).await;
+        assert_eq!(world.outside.state.lock().daemons.contains_key("inner"), gets_keys);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_no_proxy_but_a_service_whose_old_tasks_have_the_mount_is() {
+    let view = World::new().await.store.view();
+    let mut job = Service::clone(view.get_text::<Service>("proxy").unwrap());
+    let updated = Service { spec: None, previous_spec: job.spec.clone(), ..job.clone() };
+    assert!(is_proxy_service(&view, &updated));
+    assert!(!is_proxy_service(&view, &Service { id: "idle".into(), ..updated }));
+    job.spec.as_mut().unwrap().mode = Some(Mode::GlobalJob(Default::default()));
+    assert!(!is_proxy_service(&view, &job));
 }

@@ -99,6 +99,10 @@ impl World {
         self.leader = Some(AbortOnDropHandle::new(tokio::spawn(self.https().run())));
     }
 
+    pub fn stop_loops(&mut self) {
+        self.leader = None;
+    }
+
     pub fn https(&self) -> Https {
         let outside = &self.outside;
         // These daemons never restart, and a month has a million repetitions.

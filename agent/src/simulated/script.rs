@@ -26,10 +26,7 @@
 use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use skep_proto::{
-    ids::TaskId,
-    swarmkit::{TaskSpec, task_spec::Runtime},
-};
+use skep_proto::{ids::TaskId, swarmkit::TaskSpec};
 
 use crate::lifecycle::Work;
 
@@ -217,7 +214,7 @@ fn clauses(text: &str) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::ContainerSpec;
+    use skep_proto::swarmkit::{ContainerSpec, task_spec::Runtime};
 
     use super::*;
 

@@ -153,7 +153,7 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
             return refuse(format!("volume {name} is already pinned on {}", run.hostname));
         }
         pins::relocate(tx, &old, node_id.parse().ok())?;
-        copies::record_old(tx, &name, &old.node_id)?;
+        copies::record_old(tx, name, &old.node_id)?;
         if let Some(new) = pins::get(tx, name, node_id)? {
             set_data(tx, &new, in_state(&new.data.clone().unwrap_or_default(), State::Awaited))?;
         }

@@ -6,7 +6,7 @@ use skep_objects::{
     node::{engine_release, engine_version, machines},
     overlay::{self, Overlay},
 };
-use skep_proto::swarmkit::{Node, Service, task_spec::Runtime};
+use skep_proto::swarmkit::{Node, Service};
 use skep_store::Tables;
 
 use super::{Facts, objects};
@@ -87,11 +87,8 @@ fn unauthorized_pulls(tables: &Tables) -> Option<Finding> {
 
 /// An engine does not pull an image that it has, if the service names it by digest or ID.
 fn pulls_at_each_start(service: &Service) -> bool {
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
-    matches!(
-        task.and_then(|task| task.runtime.as_ref()),
-        Some(Runtime::Container(container)) if !container.image.contains("sha256:")
-    )
+    let container = service.task_spec().and_then(|task| task.container());
+    container.is_some_and(|container| !container.image.contains("sha256:"))
 }
 
 fn with_versions(nodes: &[&Node]) -> String {

@@ -2,7 +2,7 @@
 
 use instant_acme::{ExternalAccountKey, LetsEncrypt};
 use skep_proto::skep::{AcmeAccount, CertificateChange, SetAcmeAccountRequest};
-use skep_resources::{RecordError, https, repair};
+use skep_resources::{ReadResult as _, RecordError, https, repair};
 
 use crate::{
     Https, acme,
@@ -12,7 +12,7 @@ use crate::{
 impl Https {
     pub async fn set_account(&self, request: SetAcmeAccountRequest) -> Result<CertificateChange> {
         // A damaged account is replaced: its certificates stay valid without it.
-        let old = https::account(&self.store.view()).ok().flatten().unwrap_or_default();
+        let old = https::account(&self.store.view()).unreadable_as_absent().unwrap_or_default();
         let mut account = changed(&old, &request)?;
         let binding = Some(request.binding_id)
             .filter(|id| !id.is_empty())

@@ -8,7 +8,7 @@ use std::{
 
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_proto::skep::{AcmeAccount, SiteCertificate};
-use skep_resources::https as stored;
+use skep_resources::{ReadResult as _, https as stored};
 use skep_store::{Kind, Selector, Tables};
 use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
 use tokio::{
@@ -57,7 +57,7 @@ pub async fn run(https: &Https) {
     loop {
         let (view, watcher) = https.store.watch(Selector::kinds(&[Kind::Service, Kind::Resource]));
         let (began, has_proxy) = (Instant::now(), https.proxies.any_has(&renewals.token));
-        let account = stored::account(&view).ok().flatten().filter(|_| has_proxy);
+        let account = stored::account(&view).unreadable_as_absent().filter(|_| has_proxy);
         let next = account.and_then(|account| renewals.start_due(&view, &account));
         drop(view);
         changes::pause(began).await;
@@ -166,7 +166,7 @@ impl JobWorker {
     /// order from an old record could exceed the CA's limits.
     fn reload(&mut self) -> Option<()> {
         let (view, now) = (self.https.store.view(), self.https.now());
-        self.account = stored::account(&view).ok()??;
+        self.account = stored::account(&view).unreadable_as_absent()?;
         let sites = Sites::of(&view);
         let is_due = match sites.records.get(&self.record.name) {
             Some(record) => {

@@ -20,10 +20,7 @@ use skep_proto::{
     skep::RoutedAddresses,
     swarmkit::{Node, Task},
 };
-use skep_resources::{
-    RecordError, delete_damaged, get_readable,
-    routed_addresses::{self, KEY},
-};
+use skep_resources::{ReadResult as _, RecordError, delete_damaged, routed_addresses};
 use skep_store::{Store, Tables, Tx};
 use tokio::{
     sync::{Mutex, Notify},
@@ -79,7 +76,7 @@ impl Reservations {
     /// Continues from the record of the last leader.
     pub fn new(store: Store, with_proxy: BTreeSet<String>) -> Reservations {
         // A damaged record is replaced. One of a newer version fails all writes.
-        let record: RoutedAddresses = get_readable(&store.view(), &KEY).unwrap_or_default();
+        let record = routed_addresses::get(&store.view()).unreadable_as_absent();
         let holder = |field, is_stale| Holder {
             files: vec![Arc::new(routed_addresses::decode(field))],
             is_stale,
@@ -220,18 +217,18 @@ fn record<'h>(holders: impl Iterator<Item = (&'h str, &'h Holder)>) -> RoutedAdd
 
 /// Whether another task may have got an address since the file was made.
 fn has_lost_address(tables: &Tables, routed: &Routed) -> bool {
-    let stored: RoutedAddresses = get_readable(tables, &KEY).unwrap_or_default();
+    let stored = routed_addresses::get(tables).unreadable_as_absent();
     let reserved = routed_addresses::decode(&stored.addresses);
     let mut new = routed.task_ids.iter().filter(|(address, _)| !reserved.contains(address));
     new.any(|(_, id)| tables.get_text::<Task>(id).is_none_or(|task| has_ended(task)))
 }
 
 fn write(tx: &mut Tx, record: &RoutedAddresses) -> Result<(), RecordError> {
-    delete_damaged::<RoutedAddresses>(tx, &KEY)?;
+    delete_damaged::<RoutedAddresses>(tx, &routed_addresses::KEY)?;
     if routed_addresses::get(tx)? == *record {
         Ok(())
     } else if record.addresses.is_empty() {
-        skep_resources::delete::<RoutedAddresses>(tx, &KEY)
+        skep_resources::delete::<RoutedAddresses>(tx, &routed_addresses::KEY)
     } else {
         skep_resources::save(tx, record)
     }

@@ -8,7 +8,7 @@ use std::{
 
 use ipnet::IpNet;
 use skep_input::duration::{duration, duration_text};
-use skep_proto::swarmkit::{ServiceSpec, task_spec::Runtime};
+use skep_proto::swarmkit::ServiceSpec;
 
 use crate::{labels, traefik_options::TraefikOptions};
 
@@ -163,7 +163,7 @@ fn add_parts(network: IpNet, kept: &mut Vec<IpNet>) {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ContainerSpec, TaskSpec};
+    use skep_proto::swarmkit::{ContainerSpec, TaskSpec, task_spec::Runtime};
 
     use super::*;
 

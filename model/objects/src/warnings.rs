@@ -4,10 +4,7 @@
 use skep_proto::{
     local_data::is_local_data,
     pairing::mounts_docker_socket,
-    swarmkit::{
-        Mount, ServiceSpec, mount::Type, service_spec::Mode, task_spec::Runtime,
-        update_config::UpdateOrder,
-    },
+    swarmkit::{Mount, ServiceSpec, mount::Type, service_spec::Mode, update_config::UpdateOrder},
 };
 
 use crate::{
@@ -179,7 +176,7 @@ fn has_one_per_node(spec: &ServiceSpec) -> bool {
 mod tests {
     use skep_proto::swarmkit::{
         Annotations, ContainerSpec, Mount, ReplicatedService, TaskSpec, UpdateConfig, mount,
-        update_config::UpdateOrder,
+        task_spec::Runtime, update_config::UpdateOrder,
     };
 
     use super::*;

@@ -11,7 +11,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed, check_versions, get, list, list_readable};
+use crate::{ReadError, ReadResult as _, Typed, check_versions, get, list, list_readable};
 
 /// The key of the only [`ImageBackup`].
 pub const BACKUP_KEY: [&str; 1] = ["newest"];
@@ -70,7 +70,7 @@ pub fn find(tables: &Tables, name: Name<'_>) -> Result<Option<SwarmImage>, ReadE
 /// spec with another image stays as it is.
 pub fn pin(tables: &Tables, spec: &mut ServiceSpec) {
     let Some(name) = spec.task.as_deref().and_then(Name::of_task) else { return };
-    let Ok(Some(image)) = find(tables, name) else { return };
+    let Some(image) = find(tables, name).unreadable_as_absent() else { return };
     let pinned = name.digest.is_none().then(|| pinned(&image, name.tag));
     let task = spec.task.get_or_insert_default();
     if let (Some(pinned), Some(Runtime::Container(container))) = (pinned, &mut task.runtime) {
@@ -108,7 +108,7 @@ pub fn check(
 pub fn pull_options(tables: &Tables, container: &ContainerSpec) -> Option<PullOptions> {
     let Some(name) = Name::of(&container.image) else { return container.pull_options.clone() };
     // Without a readable record there is no token, and the pull fails.
-    let Ok(Some(SwarmImage { token, .. })) = find(tables, name) else { return None };
+    let token = find(tables, name).unreadable_as_absent()?.token;
     let login = format!(r#"{{"username":"skep","password":"{token}","serveraddress":"{HOST}"}}"#);
     Some(PullOptions { registry_auth: BASE64_URL_SAFE.encode(login) })
 }

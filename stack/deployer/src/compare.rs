@@ -10,8 +10,7 @@ use skep_proto::{
     role_constraint::Form,
     skep::ChangeAction,
     swarmkit::{
-        ContainerSpec, Service, ServiceSpec, TaskSpec, container_spec::PullOptions,
-        service_spec::Mode, task_spec::Runtime,
+        ContainerSpec, Service, ServiceSpec, container_spec::PullOptions, service_spec::Mode,
     },
 };
 use skep_shapes::{HealthConfig, Mount, image::ImageReference};
@@ -181,7 +180,7 @@ fn keep_stored_forms(container: &mut ContainerSpec, live: &ContainerSpec) {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::Platform;
+    use skep_proto::swarmkit::{Platform, TaskSpec, task_spec::Runtime};
 
     use super::*;
 

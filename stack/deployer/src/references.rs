@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use skep_objects::https_route::{password_secret, set_password_secret};
 use skep_proto::swarmkit::{
     Config, ContainerSpec, Network, Secret, ServiceSpec, TaskSpec,
-    privileges::credential_spec::Source, task_spec::Runtime,
+    privileges::credential_spec::Source,
 };
 use skep_store::{By, Object, Tables};
 
@@ -227,7 +227,7 @@ fn credential_config(container: &mut ContainerSpec) -> Option<&mut String> {
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::{
-        Annotations, ConfigReference, NetworkAttachmentConfig, SecretReference,
+        Annotations, ConfigReference, NetworkAttachmentConfig, SecretReference, task_spec::Runtime,
     };
 
     use super::*;

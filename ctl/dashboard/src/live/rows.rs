@@ -13,7 +13,7 @@ use skep_proto::{
     summary::{image, reservations},
     swarmkit::{
         Annotations, Cluster, Config, Meta, Network, Node, NodeRole, PortConfig, Secret, Service,
-        TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
+        TaskSpec, TaskState, service_spec::Mode,
     },
 };
 use skep_shapes::words;
@@ -382,7 +382,7 @@ mod tests {
     use serde_json::json;
     use skep_proto::swarmkit::{
         ContainerSpec, ReplicatedService, SecretSpec, ServiceSpec, Task, TaskStatus,
-        WatchActionKind,
+        WatchActionKind, task_spec::Runtime,
     };
 
     use super::*;

@@ -6,15 +6,15 @@ mod lookup;
 
 use std::collections::BTreeMap;
 
+use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_deployer::content::listed;
-use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runtime};
+use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec};
 use skep_shapes::image::ImageReference;
 
 pub use self::{
     login::Credentials,
     lookup::{Lookup, Pinned, Requester, look_up, look_up_volumes},
 };
-use skep_ctl_base::{connect::Connection, errors::Failure};
 
 /// The variable that turns lookups off, with the value `never`.
 const RESOLVE_VARIABLE: &str = "SKEP_RESOLVE_IMAGE";
@@ -202,6 +202,7 @@ pub fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::swarmkit::task_spec::Runtime;
     use std::{
         net::TcpListener,
         time::{Duration, Instant},

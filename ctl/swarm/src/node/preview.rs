@@ -51,7 +51,7 @@ pub async fn change(
         let stopped = stopped_tasks(connection, &node, stops).await?;
         output.line(summary(&stopped, &node))?;
         let leaving = leaving_tasks_if(connection, std::slice::from_ref(&node), stops).await?;
-        if is_drained(node) {
+        if is_drained(&node) {
             warn_about_drain(connection, std::slice::from_ref(&node), &leaving, &[]).await;
         } else {
             warn_about_data(&leaving);

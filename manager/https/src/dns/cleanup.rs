@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_proto::skep::{DnsChallenge, DnsZone};
-use skep_resources::{Typed as _, https::certificate};
+use skep_resources::{ReadResult as _, Typed as _, https::certificate};
 use skep_store::{Kind, Selector, Tables};
 use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ pub async fn run(https: &Https) {
     loop {
         let (view, watcher) = https.store.watch(Selector::kinds(&[Kind::Resource]));
         let began = Instant::now();
-        let stored = skep_resources::list::<DnsChallenge>(&view, &[]).flatten();
+        let stored = skep_resources::list_readable::<DnsChallenge>(&view, &[]);
         let keys = BTreeSet::from_iter(stored.map(|challenge| challenge.key()));
         drop(view);
         workers.retain(|key| keys.contains(key));
@@ -103,6 +103,6 @@ impl Removal {
 }
 
 fn is_order_open(tables: &Tables, challenge: &DnsChallenge) -> bool {
-    let record = certificate(tables, &challenge.certificate_name).ok().flatten();
+    let record = certificate(tables, &challenge.certificate_name).unreadable_as_absent();
     record.is_some_and(|record| record.order_url == challenge.order_url)
 }

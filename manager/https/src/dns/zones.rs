@@ -6,7 +6,7 @@ use skep_proto::skep::{
     AddDnsZoneRequest, CertificateChange, DnsChallenge, DnsZone, ListDnsZonesResponse,
     SiteCertificate,
 };
-use skep_resources::{RecordError, delete, delete_damaged, get, list, repair, save};
+use skep_resources::{RecordError, delete, delete_damaged, get, list, list_readable, repair, save};
 use skep_store::Tx;
 
 use super::{
@@ -68,7 +68,7 @@ impl Https {
         let mut change = CertificateChange { names: vec![name.to_owned()], ..Default::default() };
         match get::<DnsZone>(&view, &[name]) {
             Ok(Some(zone)) => {
-                let challenges = Vec::from_iter(list::<DnsChallenge>(&view, &[name]).flatten());
+                let challenges = Vec::from_iter(list_readable::<DnsChallenge>(&view, &[name]));
                 let zone = &zone;
                 let removals = challenges.iter().map(|challenge| async move {
                     let DnsChallenge { record_name, value, .. } = challenge;
@@ -93,7 +93,7 @@ impl Https {
         });
         removed.await?;
         let is_last = self.list_zones().zones.is_empty();
-        let wildcards = list::<SiteCertificate>(&view, &[]).flatten().filter(|record| {
+        let wildcards = list_readable::<SiteCertificate>(&view, &[]).filter(|record| {
             is_ordered_wildcard(record) && (is_last || is_within(&record.name, name))
         });
         change.warnings.extend(wildcards.map(|record| {
@@ -116,7 +116,7 @@ fn test_record(zone: &str, given: &str) -> Result<String> {
 
 /// New credentials are likely to be what the failing names of the zone have lacked.
 fn end_backoffs(tx: &mut Tx, zone: &str) -> Result<()> {
-    let records = list::<SiteCertificate>(tx, &[]).flatten();
+    let records = list_readable::<SiteCertificate>(tx, &[]);
     let failing = records.filter(|record| record.retry_at != 0 && is_within(&record.name, zone));
     for record in Vec::from_iter(failing.take(RETRIED_NAMES_MAX)) {
         save(tx, &SiteCertificate { retry_at: 0, ..record })?;

@@ -7,7 +7,7 @@ mod generic;
 mod platform;
 mod reservation;
 
-use skep_proto::swarmkit::{Node, node_spec, node_status};
+use skep_proto::swarmkit::{Node, node_spec};
 
 pub use generic::{GenericPool, Shortage};
 pub use platform::platform_matches;

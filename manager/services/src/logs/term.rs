@@ -13,7 +13,7 @@ use skep_objects::node::is_down;
 use skep_proto::{
     ids::{Id, NodeId, ServiceId, TaskId},
     swarmkit::{
-        LogMessage, LogSelector, LogStream, LogSubscriptionOptions, Node, SubscriptionMessage, Task,
+        LogMessage, LogSelector, LogStream, LogSubscriptionOptions, SubscriptionMessage, Task,
     },
 };
 use skep_store::{Event, Kind, Selector, Store, View};
@@ -392,7 +392,7 @@ impl Term {
                             listener.end();
                         }
                     }
-                    (old, Some(new)) if down(new) && !old.as_deref().is_some_and(down) => {
+                    (old, Some(new)) if is_down(new) && !old.as_deref().is_some_and(is_down) => {
                         self.registry.lock().lost(&node, "is not available");
                     }
                     _ => {}

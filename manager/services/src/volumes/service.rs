@@ -2,29 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::{
-    StreamExt as _, TryStreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt as _, TryStreamExt as _, stream::{self, BoxStream}};
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_access::spec::Checker;
 use skep_ca::Clock;
 use skep_control::{audit_summary, query::QueryPool};
 use skep_csi::members;
-use skep_placement::pins;
-use skep_proto::skep::{
-    AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
-    ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
-    ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest,
-    ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse,
-    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest,
-    PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest,
-    RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest,
-    RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest,
-    UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
-    local_volumes_server::LocalVolumes,
-};
+use skep_proto::skep::{AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse, ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest, ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse, ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest, RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest, RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations, local_volumes_server::LocalVolumes};
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tables, Tx, UpdateError};
@@ -123,7 +108,7 @@ impl LocalVolumes for VolumesService {
         let request = request.get_ref();
         self.write(|tx| {
             // A local volume may have the name of a cluster volume.
-            if pins::is_pinned(tx, &request.name)
+            if skep_placement::pins::is_pinned(tx, &request.name)
                 || !request.node_id.is_empty()
                 || members::kept_volume(tx, &request.name).is_none()
             {

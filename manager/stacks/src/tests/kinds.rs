@@ -1,15 +1,9 @@
 //! Compose projects: their kind, and their data groups.
 
 use skep_deployer::references::container;
-use skep_objects::{
-    labels::{COMPOSE, DATA_GROUP, STICKY},
-    task::is_alive,
-};
+use skep_objects::{labels::{COMPOSE, DATA_GROUP, STICKY}, task::is_alive};
 use skep_placement::{copies, pins};
-use skep_proto::{
-    skep::{DependencyCondition, DeploymentRequest, VolumeCopy},
-    swarmkit::{Mount, Node, Task, mount},
-};
+use skep_proto::{skep::{DependencyCondition, DeploymentRequest}, swarmkit::{Mount, Node, Task, mount}};
 
 use super::{deployers::deployer, world::*};
 
@@ -31,8 +25,7 @@ fn member(name: &str, volume: &str) -> Wanted {
 /// Records a volume on the node with this index, and returns that node.
 async fn put_volume(world: &World, name: &str, index: usize) -> String {
     let node_id = world.store.view().all::<Node>().nth(index).unwrap().id.clone();
-    let copy = VolumeCopy { name: name.into(), node_id: node_id.clone(), is_old: false };
-    world.store.update(|tx| copies::record(tx, &copy)).await.unwrap();
+    world.store.update(|tx| copies::record(tx, name, &node_id)).await.unwrap();
     node_id
 }
 

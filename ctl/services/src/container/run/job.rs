@@ -120,7 +120,7 @@ impl<'c> Job<'c> {
             };
             let Some(task) = task else { return Ok(Progress::Streaming) };
             version = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
-            let error = status_error(task);
+            let error = status_error(&task);
             let is_slow = began.elapsed() >= SLOW_START;
             Ok(if is_done(&task) {
                 Progress::Done(task)

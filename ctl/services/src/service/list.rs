@@ -55,7 +55,7 @@ impl List {
         self.run_for(session, BTreeMap::new()).await
     }
 
-    /// Like [`List::run`], but only for the services with these labels.
+    /// Lists the services with these labels.
     pub async fn run_for(
         self,
         mut session: Session,

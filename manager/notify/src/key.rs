@@ -44,8 +44,9 @@ pub fn kind(item: &Item) -> Id {
 
 /// The topic of an item.
 pub fn topic(item: &Item) -> Topic {
-    let is_outage = if kind(item) == Id::SiteDown { item.is_down } else { item.is_problem };
-    Topic::of(&kind(item), is_outage)
+    let kind = kind(item);
+    let is_outage = if kind == Id::SiteDown { item.is_down } else { item.is_problem };
+    Topic::of(&kind, is_outage)
 }
 
 /// One statement about a finding. Each begins and ends on its own, so a finding has become worse
@@ -93,7 +94,7 @@ pub fn keys(item: &Item) -> Vec<Key> {
 pub fn aspects_of(item: &Item, key: &Key) -> BTreeSet<Key> {
     let mut aspects = vec![Aspect::Exists];
     aspects.extend(item.is_problem.then_some(Aspect::IsProblem));
-    aspects.extend((1..=level(item)).map(Aspect::Level));
+    aspects.extend((1..=level(item, &key.topic)).map(Aspect::Level));
     // A service that is down has no part that works.
     if key.topic != Topic::Outage {
         let parts = item.parts.iter().filter(|part| part.object_id == key.object_id);
@@ -116,8 +117,8 @@ pub fn aspects(item: &Item) -> Vec<Key> {
 }
 
 /// The stages of a machine's failure and of an outage are kinds of findings.
-fn level(item: &Item) -> u32 {
-    match (topic(item), kind(item)) {
+fn level(item: &Item, topic: &Topic) -> u32 {
+    match (topic, kind(item)) {
         (Topic::Machine, Id::NodeDown | Id::NodesHeld) => 2,
         (Topic::Machine, Id::EngineStopped | Id::EngineFrozen)
         | (Topic::Outage, Id::ServiceReplicas) => 1,

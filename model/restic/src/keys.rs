@@ -48,6 +48,11 @@ struct Key {
 }
 
 impl Key {
+    /// Compares the first 8 digits, because older versions of restic list no more.
+    fn has_id(&self, id: &str) -> bool {
+        self.id.get(..8) == id.get(..8)
+    }
+
     fn is_of_nodes(&self) -> bool {
         (self.user.as_str(), self.host.as_str()) == ("skep", "nodes")
     }
@@ -87,8 +92,9 @@ impl Restic {
     pub async fn remove_node_keys(&self, current_id: &str, old_id: &str) -> Done {
         let (mut of_nodes, of_operators): (Vec<Key>, Vec<Key>) =
             self.keys().await?.into_iter().partition(Key::is_of_nodes);
-        of_nodes
-            .retain(|key| key.id != current_id && (key.id == old_id || of_operators.len() == 1));
+        of_nodes.retain(|key| {
+            !key.has_id(current_id) && (key.has_id(old_id) || of_operators.len() == 1)
+        });
         for key in of_nodes {
             self.run(&Call::new(&["key", "remove", &key.id], SHORT_TIMEOUT)).await?;
         }

@@ -58,7 +58,7 @@ impl Repository {
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
 
-    /// Adds a copy of a key for another owner, and returns the ID that restic lists.
+    /// Adds a copy of a key for another owner, and returns its ID.
     fn add_key(&self, user: &str, host: &str) -> String {
         let ids = self.key_ids();
         let original = fs::read(self.folder("keys").join(&ids[0])).unwrap();
@@ -69,7 +69,7 @@ impl Repository {
         let hash = digest(&SHA256, key.to_string().as_bytes());
         let id = String::from_iter(hash.as_ref().iter().map(|byte| format!("{byte:02x}")));
         fs::write(self.folder("keys").join(&id), key.to_string()).unwrap();
-        id[..8].to_owned()
+        id
     }
 }
 
@@ -126,7 +126,8 @@ async fn only_the_named_snapshot_is_forgotten() {
 
 #[tokio::test]
 async fn the_keys_of_operators_and_those_that_nodes_may_need_are_not_removed() {
-    for has_second_operator in [false, true] {
+    // Another version of restic may have listed the stored IDs, with another length.
+    for (has_second_operator, digits) in [(false, 8), (false, 64), (true, 8), (true, 64)] {
         let Some(repository) = Repository::new() else { return };
         let key_id = repository.key_ids().remove(0);
         let mut keys = Vec::from_iter((0..4).map(|_| repository.add_key("skep", "nodes")));
@@ -137,10 +138,10 @@ async fn the_keys_of_operators_and_those_that_nodes_may_need_are_not_removed() {
         } else {
             keys.truncate(1);
         }
-        keys.push(key_id[..8].to_owned());
+        keys.push(key_id.clone());
         let access = ResticAccess { key_id, ..ResticAccess::clone(&repository.restic.access) };
-        Restic::new(access).remove_node_keys(&keys[0], &old).await.unwrap();
-        let mut left = Vec::from_iter(repository.key_ids().iter().map(|id| id[..8].to_owned()));
+        Restic::new(access).remove_node_keys(&keys[0][..digits], &old[..digits]).await.unwrap();
+        let mut left = repository.key_ids();
         left.sort();
         keys.sort();
         assert_eq!(left, keys);

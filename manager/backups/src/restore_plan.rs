@@ -112,7 +112,7 @@ impl Backups {
     }
 
     /// A warning for each volume that was removed after its backup, and whose data is still kept.
-    fn newer_kept_data(&self, run: &BackupRun) -> Vec<String> {
+    pub(crate) fn newer_kept_data(&self, run: &BackupRun) -> Vec<String> {
         let view = self.volumes.store.view();
         let samples = self.volumes.reports.samples();
         let is_newer = |kept: &KeptData| {

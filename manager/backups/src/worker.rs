@@ -78,9 +78,9 @@ pub struct Runner {
     pub run: BackupRun,
     pub rng: StdRng,
     /// The first of the interruptions in a row.
-    interrupted_at: Option<Instant>,
+    pub interrupted_at: Option<Instant>,
     /// The last error that deployers may read. Others may quote the URL of the repository.
-    error_for_deployers: Option<VolumeError>,
+    pub error_for_deployers: Option<VolumeError>,
 }
 
 impl Worker for Runner {

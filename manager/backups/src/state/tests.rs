@@ -3,7 +3,7 @@
 use std::{
     fs,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bytes::Bytes;
@@ -60,9 +60,14 @@ async fn manager() -> (TempDir, BackupSource) {
     (folder, BackupSource { raft, store, clock: Clock::system(), membership_to_wire })
 }
 
-/// Runs one round of an hourly schedule that keeps one file, beside an empty one of this age.
+/// Runs two rounds of an hourly schedule that keeps one file, beside an empty one of this age.
 /// Returns the files, the oldest first.
-async fn files_after_round(minutes: u64, leads: bool, passphrase: Option<&str>) -> Vec<Vec<u8>> {
+async fn scheduled_files(
+    minutes: u64,
+    leads: bool,
+    mut written: Option<Instant>,
+    passphrase: Option<&str>,
+) -> Vec<Vec<u8>> {
     let (state, source) = manager().await;
     let folder = tempfile::tempdir().unwrap();
     let time = SystemTime::now() - Duration::from_secs(60 * minutes);
@@ -77,7 +82,9 @@ async fn files_after_round(minutes: u64, leads: bool, passphrase: Option<&str>) 
     };
     let manager = || Some(LocalManager { source: source.clone(), cluster_id: "c1".into(), leads });
     let schedule = Schedule::new(&options).unwrap().unwrap();
-    schedule.write_if_due(manager, &Default::default(), &mut None, false).await.unwrap();
+    for _ in 0..2 {
+        schedule.write_if_due(manager, &Default::default(), &mut written, false).await.unwrap();
+    }
     let mut paths =
         Vec::from_iter(folder.path().read_dir().unwrap().map(|file| file.unwrap().path()));
     paths.sort();
@@ -89,7 +96,7 @@ async fn the_leader_replaces_a_file_when_it_is_due_but_not_after_a_long_gap() {
     for (minutes, leads, expected) in
         [(30, true, "old"), (70, false, "old"), (70, true, "new"), (200, true, "old new")]
     {
-        let files = files_after_round(minutes, leads, None).await;
+        let files = scheduled_files(minutes, leads, None, None).await;
         let ages = files.iter().map(|file| if file.is_empty() { "old" } else { "new" });
         assert_eq!(Vec::from_iter(ages).join(" "), expected, "{minutes} minutes");
     }
@@ -97,7 +104,7 @@ async fn the_leader_replaces_a_file_when_it_is_due_but_not_after_a_long_gap() {
 
 #[tokio::test]
 async fn a_scheduled_file_needs_its_passphrase() {
-    let file = files_after_round(70, true, Some("secret")).await.remove(0);
+    let file = scheduled_files(70, true, None, Some("secret")).await.remove(0);
     let opens = |passphrase: Option<Passphrase>| {
         Reader::open(&file[..], passphrase.as_ref()).and_then(|reader| reader.verify()).is_ok()
     };
@@ -123,4 +130,9 @@ async fn a_manager_that_may_lack_writes_gives_no_backup() {
     assert_eq!(sent as u64, parts[0].facts.as_ref().unwrap().content_bytes);
     source.raft.stop(true).await;
     assert_eq!(create().await.err().unwrap().code(), tonic::Code::Unavailable);
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_does_not_replace_files_more_often() {
+    assert_eq!(scheduled_files(70, true, Some(Instant::now()), None).await, [[0_u8; 0]]);
 }

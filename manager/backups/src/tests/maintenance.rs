@@ -99,3 +99,15 @@ async fn a_leader_whose_date_has_not_settled_starts_backups_but_no_cleanup() {
     assert_eq!(swarm.saved().await, [7, 1]);
     assert!(runs(&swarm.store.view()).iter().all(|run| run.kind() != Kind::Cleanup));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_cleanup_starts_beside_a_backup() {
+    let swarm = Swarm::with_backup().await;
+    *swarm.nodes.fault.lock() = Some((Action::Save, None));
+    swarm.start_run(Kind::Volumes).await;
+    let number = swarm.start_run(Kind::Cleanup).await;
+    swarm.finish(Kind::Swarm).await;
+    assert_eq!(swarm.until_run(number, RunPhase::Waiting).await.phase(), RunPhase::Waiting);
+    swarm.backups.cancel("data", None).await.unwrap();
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Done);
+}

@@ -233,3 +233,102 @@ async fn a_restored_swarm_does_not_continue_the_restores_of_its_original() {
     swarm.restore_state().await;
     assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Cancelled);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_has_not_seen_the_end_of_its_run_creates_no_import() {
+    for (is_cancelled, phase, reason) in
+        [(true, RunPhase::Waiting, "cancelled"), (false, RunPhase::Failed, "has ended")]
+    {
+        let mut swarm = Swarm::with_backup().await;
+        // This leader has no workers of its own.
+        swarm.base.change_leader();
+        let run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+        let mut run = BackupRun { is_cancelled, phase: phase.into(), ..run };
+        swarm.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
+        let mut runner = crate::worker::Runner {
+            backups: swarm.backups.clone(),
+            run,
+            rng: StdRng::seed_from_u64(0),
+            interrupted_at: None,
+            error_for_deployers: None,
+        };
+        assert_refused(runner.restore().await, reason);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_that_has_replaced_the_data_is_not_repeated() {
+    let swarm = Swarm::with_backup().await;
+    let number = swarm.start_restore("", true).await.unwrap();
+    swarm.until(Phase::Stopped).await;
+    swarm.set_availability("node1", Availability::Drain).await;
+    let run = swarm.end_of(number).await;
+    assert_eq!(run.attempts, 1);
+    assert_failed(run, "has the imported data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_does_not_time_out_while_its_import_continues() {
+    let swarm = Swarm::with_backup().await;
+    let mut run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+    run.timeout_seconds = 5;
+    swarm.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
+    let run = swarm.end_of(run.number).await;
+    assert!(run.phase() == RunPhase::Done && run.ended_at - run.started_at > 5, "{run:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_newer_backup_of_the_same_volume_and_swarm_becomes_the_last_by_its_restore() {
+    let swarm = Swarm::with_backup().await;
+    let last = swarm.status(Kind::Volumes).last.unwrap();
+    let newer = Backup { created_at: last.created_at + 60, ..last.clone() };
+    for (backup, counts) in [
+        (Backup { created_at: 1, ..last }, false),
+        (Backup { swarm: "other".into(), ..newer.clone() }, false),
+        (Backup { volume: "logs".into(), ..newer.clone() }, false),
+        (newer, true),
+    ] {
+        let mut run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+        run.volumes[0].backup = Some(backup.clone());
+        swarm.store.update(|tx| crate::runs::end(tx, &mut run, &Ok(()))).await.unwrap();
+        assert_eq!(swarm.status(Kind::Volumes).last == Some(backup), counts);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_on_another_node_warns_of_a_folder_that_stays() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").mount(mount::Type::Bind, "/srv")).await;
+    swarm.lose_first_node().await;
+    assert!(swarm.restore_all().await.warnings.concat().contains("/srv, which stays on node1"));
+}
+
+#[test]
+fn a_few_digits_are_no_id() {
+    let mut catalog = catalog::Catalog::default();
+    catalog.backups.push(Backup { id: "0123456789".into(), ..Default::default() });
+    let found = ["01234567", "0"].map(|id| crate::repository::find(&catalog, id).is_ok());
+    assert_eq!(found, [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_warns_of_newer_data_that_a_node_has_kept() {
+    let swarm = Swarm::with_backup().await;
+    let run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+    for (is_removed, seconds, warnings) in [(true, i64::MAX, 1), (true, 1, 0), (false, i64::MAX, 0)]
+    {
+        let kept_at = Some(skep_proto::prost_types::Timestamp { seconds, nanos: 0 });
+        let kept = KeptData {
+            name: "data".into(),
+            id: "k1".into(),
+            docker_volume: "kept".into(),
+            is_removed,
+            kept_at,
+            ..Default::default()
+        };
+        let mut report = swarm.nodes.disk("node1").report();
+        report.volumes.as_mut().unwrap().kept.push(kept);
+        swarm.volumes.reports.put("node1".into(), report);
+        assert_eq!(swarm.backups.newer_kept_data(&run).len(), warnings);
+    }
+}

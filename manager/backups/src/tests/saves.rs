@@ -128,3 +128,38 @@ async fn a_backup_waits_for_an_operation_on_its_volume() {
     swarm.start_move().await.unwrap();
     assert_failed(swarm.finish(Kind::Volumes).await, "is busy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_a_mark_only_a_dump_is_saved_and_none_after_a_restore_of_the_swarm() {
+    use pinned_data::State::{Claimed, Restored};
+    for (spec, state, expected) in [
+        (dumped(), Claimed, RunPhase::Done),
+        (dumped(), Restored, RunPhase::Failed),
+        (labelled("stop"), Claimed, RunPhase::Failed),
+    ] {
+        let swarm = Swarm::with_repository(spec).await;
+        *swarm.nodes.fault.lock() = Some((Action::Identify, Some(Status::internal("no marks"))));
+        let mut pin = swarm.pins().remove(0);
+        pin.data.as_mut().unwrap().set_state(state);
+        swarm.store.update(|tx| skep_resources::save(tx, &pin)).await.unwrap();
+        assert_eq!(swarm.finish(Kind::Volumes).await.phase(), expected, "{state:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_volume_keeps_its_last_backup_without_its_service() {
+    let swarm = Swarm::with_backup().await;
+    swarm.remove("db").await;
+    pass(20).await;
+    let status = swarm.status(Kind::Volumes);
+    assert!(status.last.is_some() && status.schedule.is_empty(), "{status:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_without_room_for_its_copy_stops_nothing() {
+    let swarm = Swarm::with_repository(labelled("stop")).await;
+    swarm.nodes.disk("node1").inspection = Some(|facts| facts.free_files = 0);
+    let run = swarm.finish(Kind::Volumes).await;
+    assert_eq!(run.operation_number, 0);
+    assert_failed(run, "has room for");
+}

@@ -1,4 +1,4 @@
-//! A file system that a test can fill.
+//! File systems that a test can fill or break.
 
 use std::{
     fs,
@@ -43,5 +43,43 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = run(Command::new("umount").arg("--lazy").arg(&self.0));
+    }
+}
+
+/// An ext4 file system whose device can begin to fail. Writes then still reach the page cache, so
+/// only a sync reports the failure. Dropping it unmounts it.
+pub struct FailingDisk {
+    folder: PathBuf,
+    /// Has the sparse file of the device.
+    device: SmallDisk,
+}
+
+impl FailingDisk {
+    /// Creates the folder, and mounts the disk there. `None` if the test is skipped.
+    pub fn mount(folder: &Path) -> Option<FailingDisk> {
+        if skipped(missing("tests with a failing disk", &["mkfs.ext4"])) {
+            return None;
+        }
+        let device = SmallDisk::mount(&folder.with_extension("device"))?;
+        let image = device.0.join("image");
+        let options = ["-q", "-b", "4096", "-N", "64", "-O", "^has_journal,^resize_inode"];
+        run(Command::new("mkfs.ext4").args(options).arg(&image).arg("100M")).unwrap();
+        fs::create_dir_all(folder).unwrap();
+        let mounted =
+            run(Command::new("mount").args(["-o", "loop,errors=continue"]).arg(image).arg(folder));
+        let refusal = mounted.err().map(|error| format!("skipped: {error}"));
+        (!skipped(refusal)).then(|| FailingDisk { folder: folder.to_owned(), device })
+    }
+
+    /// From now on, the device refuses the blocks that it does not have yet.
+    pub fn fail(&self) {
+        run(Command::new("sync").arg("--file-system").arg(&self.folder)).unwrap();
+        self.device.fill();
+    }
+}
+
+impl Drop for FailingDisk {
+    fn drop(&mut self) {
+        let _ = run(Command::new("umount").arg("--lazy").arg(&self.folder));
     }
 }

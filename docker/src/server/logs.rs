@@ -43,7 +43,13 @@ async fn of_service(
 ) -> Result<Response, ApiError> {
     let service = find::<swarmkit::Service>(&mut context.swarm().await?, &id).await?;
     let selector = LogSelector { service_ids: vec![service.id], ..Default::default() };
-    logs(&context, selector, has_terminal(service.spec.as_ref().and_then(|spec| spec.task.as_deref())), version, &parameters)
+    logs(
+        &context,
+        selector,
+        has_terminal(service.spec.as_ref().and_then(|spec| spec.task.as_deref())),
+        version,
+        &parameters,
+    )
 }
 
 async fn of_task(

@@ -52,8 +52,9 @@ impl Backups {
         let access = new.access.clone()?;
         let current_id = key_id(&new.node_access)?;
         let error = self.repositories.remove_node_keys(access, &current_id, &old_id).await.err()?;
-        let command =
-            if old_id == current_id { "list".to_owned() } else { format!("remove {old_id}") };
+        // Older versions of restic list only 8 digits.
+        let is_current = old_id.get(..8) == current_id.get(..8);
+        let command = if is_current { "list".to_owned() } else { format!("remove {old_id}") };
         Some(format!(
             "an earlier key of the nodes may still open the repository ({error}); when no backup \
              runs, run 'restic key {command}'"

@@ -11,7 +11,7 @@ use skep_proto::{
     pairing::{is_docker_socket_mount, is_managers_engine},
     prost_types::Timestamp,
     skep::{CredentialKind, User, UserCredential},
-    swarmkit::{Mount, Node, NodeRole, Service, Task, TaskState, mount, task_spec::Runtime},
+    swarmkit::{Mount, Node, NodeRole, Service, Task, TaskState, mount},
 };
 use skep_shapes::time::timestamp;
 
@@ -130,7 +130,7 @@ fn expiry(user: &str, credential: &UserCredential, now: i64) -> Option<Finding> 
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ContainerSpec, TaskSpec};
+    use skep_proto::swarmkit::{ContainerSpec, TaskSpec, task_spec::Runtime};
 
     use super::*;
 

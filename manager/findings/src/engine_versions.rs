@@ -102,7 +102,9 @@ fn with_versions(nodes: &[&Node]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, node_status::State};
+    use skep_proto::swarmkit::{
+        ContainerSpec, ServiceSpec, TaskSpec, node_status::State, task_spec::Runtime,
+    };
     use skep_store::{Store, solo::lead_alone};
 
     use super::{

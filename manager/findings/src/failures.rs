@@ -11,6 +11,21 @@ use skep_work::Activity;
 
 use super::{Facts, name, objects};
 
+/// The risk of an activity's advice.
+fn risk(activity: Activity) -> Risk {
+    use Activity::*;
+    match activity {
+        NodeDistrustsRoot | NodeUnknown => Risk::StopsTasks,
+        DuplicateSwarm => Risk::LosesData,
+        Allocation | AuditLog | Autoscaler | Backup | BackupRuns | CertificateRenewal
+        | CertificateSigning | ClusterVolumes | Deployment | HttpsCertificates | ImageCleanup
+        | ImageFiles | ImageRecords | LeaderStart | Listener | Logging | ManagerAddress
+        | ManagerStart | NetworkKeys | Notifications | Orchestration | Pairing
+        | ProxyKeyRemoval | ProxyUpdates | RaftSnapshot | RoleChange | ScheduledJobs
+        | Scheduling | StaleVxlan | UserCertificate | VolumeOperations => Risk::None,
+    }
+}
+
 /// One finding for each activity of each manager.
 pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -38,11 +53,7 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
                 Severity::Problem
             };
             let advice = Activity::advice_for(activity);
-            let risk = match Activity::from_id(activity) {
-                Some(Activity::NodeDistrustsRoot | Activity::NodeUnknown) => Risk::StopsTasks,
-                Some(Activity::DuplicateSwarm) => Risk::LosesData,
-                _ => Risk::None,
-            };
+            let risk = Activity::from_id(activity).map_or(Risk::None, risk);
             let mut finding = Finding::new(activity.into(), severity, title(activity), what)
                 .advice(risk, advice)
                 .objects([objects::manager(manager)])

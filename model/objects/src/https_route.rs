@@ -301,7 +301,7 @@ pub(crate) fn parse_backend(text: &str) -> Result<Backend, InvalidValue> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::Annotations;
+    use skep_proto::swarmkit::{Annotations, task_spec::Runtime};
 
     use super::*;
 

@@ -23,11 +23,19 @@ mod tests;
 use std::cell::RefCell;
 
 use skep_objects::{labels::STACK, plugins, quote::bare};
-use skep_proto::{role_constraint::as_written, swarmkit::{Annotations, Driver, NetworkSpec, Secret, Service, ServiceSpec}};
+use skep_proto::{
+    role_constraint::as_written,
+    swarmkit::{Annotations, Driver, NetworkSpec, Secret, Service, ServiceSpec},
+};
 use skep_resources::ReadError;
 use skep_store::{Kind, Object, Tables};
 
-use crate::{Refusal, name_conflicts, policy::{ANY_NAME, Exception, Feature, Policy}, refusal::shell_word, scope::{name_of, stack_in, stack_of}};
+use crate::{
+    Refusal, name_conflicts,
+    policy::{ANY_NAME, Exception, Feature, Policy},
+    refusal::shell_word,
+    scope::{name_of, stack_in, stack_of},
+};
 
 pub(crate) use self::{
     image::{login, repository},

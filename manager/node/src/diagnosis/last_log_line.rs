@@ -2,8 +2,7 @@
 
 use futures::StreamExt as _;
 use skep_proto::swarmkit::{
-    LogSelector, LogSubscriptionOptions, Secret, SubscribeLogsRequest, Task,
-    logs_server::Logs as _, task_spec::Runtime,
+    LogSelector, LogSubscriptionOptions, Secret, SubscribeLogsRequest, Task, logs_server::Logs as _,
 };
 use skep_store::Tables;
 use tonic::Request;
@@ -75,7 +74,9 @@ fn without_secrets(line: &str, mut values: Vec<String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ContainerSpec, SecretReference, SecretSpec, TaskSpec};
+    use skep_proto::swarmkit::{
+        ContainerSpec, SecretReference, SecretSpec, TaskSpec, task_spec::Runtime,
+    };
     use skep_store::{Store, solo::lead_alone};
 
     use super::*;

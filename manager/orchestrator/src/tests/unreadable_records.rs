@@ -2,11 +2,18 @@
 
 use skep_objects::labels::{CANARY, STICKY};
 use skep_placement::sticky_slots;
-use skep_proto::{skep::{Canary, ProvenSpec, ServiceRevision, StickySlot}, sticky::pinned_node, swarmkit::TaskState};
-use skep_resources::{proven_spec, revision, testing::{Flaw, store_unreadable}};
+use skep_proto::{
+    skep::{Canary, ProvenSpec, ServiceRevision, StickySlot},
+    sticky::pinned_node,
+    swarmkit::TaskState,
+};
+use skep_resources::{
+    proven_spec, revision,
+    testing::{Flaw, store_unreadable},
+};
 
-use crate::{canary, revisions};
 use super::world::{Image, World, image, replicated, seconds, set_image, set_label};
+use crate::{canary, revisions};
 
 #[tokio::test]
 async fn a_canary_is_not_promoted_and_can_be_aborted() {
@@ -50,7 +57,8 @@ async fn a_sticky_slot_keeps_its_record_until_a_damaged_one_is_released() {
         assert!(sticky_slots::get(&world.store.view(), "db", 4).is_err());
 
         let node = "n2".parse().ok();
-        let released = world.store.update(|tx| skep_placement::release(tx, "db", Some(4), node)).await;
+        let released =
+            world.store.update(|tx| skep_placement::release(tx, "db", Some(4), node)).await;
         assert_eq!(released.is_ok(), flaw == Flaw::Damaged);
         assert_eq!(pinned_node(&world.wanted(db)[0]), node.filter(|_| released.is_ok()));
     }

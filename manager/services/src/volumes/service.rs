@@ -2,14 +2,28 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream::{self, BoxStream}};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_access::spec::Checker;
 use skep_ca::Clock;
 use skep_control::{audit_summary, query::QueryPool};
 use skep_csi::members;
-use skep_proto::skep::{AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse, ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest, ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse, ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest, RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest, RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations, local_volumes_server::LocalVolumes};
+use skep_proto::skep::{
+    AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
+    ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
+    ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest,
+    ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse,
+    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest,
+    PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest,
+    RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest,
+    RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest,
+    UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
+    local_volumes_server::LocalVolumes,
+};
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tables, Tx, UpdateError};

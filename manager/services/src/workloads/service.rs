@@ -3,11 +3,29 @@
 use std::{collections::HashSet, sync::Arc};
 
 use skep_ca::Clock;
-use skep_control::{control::{errors::ControlError, service, stored, validate, wanted}, origin::Author, query::QueryPool};
+use skep_control::{
+    control::{errors::ControlError, service, stored, validate, wanted},
+    origin::Author,
+    query::QueryPool,
+};
 use skep_objects::{cron::is_scheduled, names, quote::bare, task::created_at, writers::Writers};
-use skep_orchestrator::{canary::{self, CanaryUpdate}, revisions};
+use skep_orchestrator::{
+    canary::{self, CanaryUpdate},
+    revisions,
+};
 use skep_placement::ReleaseError;
-use skep_proto::{canary::step_message, role_constraint::as_written, skep::{AbortCanariesRequest, CanariesResponse, CanarySelector, JobRunState, ListRevisionsRequest, ListRevisionsResponse, ListRunsRequest, ListRunsResponse, PlanWritersRequest, PlanWritersResponse, PromoteCanariesRequest, ReleaseSlotsRequest, ReleaseSlotsResponse, RestoreRevisionRequest, RestoreRevisionResponse, StartRunRequest, StartRunResponse, canary_selector::Target, workloads_server::Workloads}, swarmkit::{Node, Service, Task}};
+use skep_proto::{
+    canary::step_message,
+    role_constraint::as_written,
+    skep::{
+        AbortCanariesRequest, CanariesResponse, CanarySelector, JobRunState, ListRevisionsRequest,
+        ListRevisionsResponse, ListRunsRequest, ListRunsResponse, PlanWritersRequest,
+        PlanWritersResponse, PromoteCanariesRequest, ReleaseSlotsRequest, ReleaseSlotsResponse,
+        RestoreRevisionRequest, RestoreRevisionResponse, StartRunRequest, StartRunResponse,
+        canary_selector::Target, workloads_server::Workloads,
+    },
+    swarmkit::{Node, Service, Task},
+};
 use skep_raft_group::RaftGroup;
 use skep_resources::{RecordError, job_schedule};
 use skep_store::{By, Store, Tables, Tx};

@@ -1,9 +1,15 @@
 //! Compose projects: their kind, and their data groups.
 
 use skep_deployer::references::container;
-use skep_objects::{labels::{COMPOSE, DATA_GROUP, STICKY}, task::is_alive};
+use skep_objects::{
+    labels::{COMPOSE, DATA_GROUP, STICKY},
+    task::is_alive,
+};
 use skep_placement::{copies, pins};
-use skep_proto::{skep::{DependencyCondition, DeploymentRequest}, swarmkit::{Mount, Node, Task, mount}};
+use skep_proto::{
+    skep::{DependencyCondition, DeploymentRequest},
+    swarmkit::{Mount, Node, Task, mount},
+};
 
 use super::{deployers::deployer, world::*};
 

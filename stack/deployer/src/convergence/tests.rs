@@ -1,6 +1,13 @@
 //! States of services and their assessment.
 
-use skep_proto::{prost_types::Timestamp, swarmkit::{ContainerSpec, GlobalJob, GlobalService, JobStatus, Meta, NodeDescription, ReplicatedJob, ReplicatedService, TaskStatus, UpdateStatus, Version, task_spec::Runtime, update_status::UpdateState}};
+use skep_proto::{
+    prost_types::Timestamp,
+    swarmkit::{
+        ContainerSpec, GlobalJob, GlobalService, JobStatus, Meta, NodeDescription, ReplicatedJob,
+        ReplicatedService, TaskStatus, UpdateStatus, Version, task_spec::Runtime,
+        update_status::UpdateState,
+    },
+};
 
 use super::*;
 

@@ -98,6 +98,9 @@ async fn a_leader_whose_date_has_not_settled_starts_backups_but_no_cleanup() {
     pass(90).await;
     assert_eq!(swarm.saved().await, [7, 1]);
     assert!(runs(&swarm.store.view()).iter().all(|run| run.kind() != Kind::Cleanup));
+    swarm.clock.advance(skep_ca::date_watch::SETTLE_DELAY);
+    pass(20).await;
+    assert!(swarm.status(Kind::Cleanup).succeeded_at > 0);
 }
 
 #[tokio::test(start_paused = true)]

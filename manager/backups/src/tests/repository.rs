@@ -49,8 +49,10 @@ impl Repositories for FakeRepository {
         Ok(self.open()?.add(host, tags, 0))
     }
 
-    fn read(&self, _: ResticAccess, _: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
-        stream::iter([self.open().map(|_| Bytes::new())]).boxed()
+    fn read(&self, _: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
+        // Only the snapshots of volumes have writes.
+        let is_state = self.content().writes(id) == Some(0);
+        stream::iter([self.open().map(|_| if is_state { "state" } else { "files" }.into())]).boxed()
     }
 
     async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
@@ -76,7 +78,8 @@ impl SwarmState for FakeRepository {
         Ok("state".into())
     }
 
-    async fn verify(&self, _: Vec<u8>, _: &str) -> Result<()> {
+    async fn verify(&self, file: Vec<u8>, _: &str) -> Result<()> {
+        assert_eq!(file, b"state");
         Ok(call(self, "verify")?)
     }
 }

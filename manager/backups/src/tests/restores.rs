@@ -290,6 +290,9 @@ async fn only_a_newer_backup_of_the_same_volume_and_swarm_becomes_the_last_by_it
     ] {
         let mut run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
         run.volumes[0].backup = Some(backup.clone());
+        let failed = skep_volumes::refuse("no space");
+        swarm.store.update(|tx| crate::runs::end(tx, &mut run, &failed)).await.unwrap();
+        assert_ne!(swarm.status(Kind::Volumes).last.unwrap(), backup);
         swarm.store.update(|tx| crate::runs::end(tx, &mut run, &Ok(()))).await.unwrap();
         assert_eq!(swarm.status(Kind::Volumes).last == Some(backup), counts);
     }
@@ -331,4 +334,15 @@ async fn a_restore_warns_of_newer_data_that_a_node_has_kept() {
         swarm.volumes.reports.put("node1".into(), report);
         assert_eq!(swarm.backups.newer_kept_data(&run).len(), warnings);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_a_lost_node_still_has_is_stopped_when_its_volume_leaves() {
+    let mut swarm = Swarm::with_backup().await;
+    // No orchestrator replaces it, as when many nodes are lost at once.
+    swarm.base.loops.abort_all();
+    swarm.run_backups();
+    swarm.lose("node1").await;
+    swarm.until_run(swarm.start_restore("node2", true).await.unwrap(), RunPhase::Replacing).await;
+    assert!(skep_objects::volumes::must_stop(&swarm.tasks("db")[0]));
 }

@@ -79,6 +79,7 @@ async fn a_user_restores_no_volume_of_a_lost_node_that_takes_a_foreign_one_with_
     pass(20).await;
     let refused = swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await;
     assert_refused(refused, "together with a volume that is foreign or shared");
+    swarm.backups.restore(&restore(""), Some(&Revoked(i32::MAX.into()))).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ async fn a_failed_copy_or_dump_is_not_saved() {
 
 #[tokio::test(start_paused = true)]
 async fn data_that_the_node_has_not_identified_is_not_saved() {
-    let swarm = Swarm::with_repository(labelled("stop")).await;
+    let swarm = Swarm::with_repository(dumped()).await;
     *swarm.nodes.fault.lock() = Some((Action::Identify, Some(Status::unavailable("away"))));
     assert_failed(swarm.finish(Kind::Volumes).await, "has not identified");
 }
@@ -82,11 +82,15 @@ async fn a_shared_volume_is_saved_once_in_the_most_consistent_mode() {
 #[tokio::test(start_paused = true)]
 async fn a_request_gets_a_new_run_if_the_open_one_has_started() {
     let swarm = Swarm::with_backup().await;
-    for kind in [Kind::Volumes, Kind::Swarm] {
+    for kind in [Kind::Swarm, Kind::Volumes] {
         let started = swarm.until_run(swarm.start_run(kind).await, RunPhase::Uploading).await;
         let waiting = swarm.start_run(kind).await;
         assert_ne!(waiting, started.number);
         assert_eq!(swarm.start_run(kind).await, waiting);
+        swarm.end_of(waiting).await;
+        // The exception for the first state does not apply to volumes.
+        let unsaved = BackupStatus { last: None, ..swarm.status(Kind::Swarm) };
+        swarm.store.update(|tx| skep_resources::save(tx, &unsaved)).await.unwrap();
     }
 }
 

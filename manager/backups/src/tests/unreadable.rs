@@ -75,11 +75,13 @@ async fn the_backup_before_a_much_smaller_one_is_kept_also_without_its_status() 
         swarm.nodes.disk("node1").writes = Some(9);
         swarm.finish(Kind::Volumes).await;
         swarm.finish(Kind::Swarm).await;
+        let last = swarm.status(Kind::Volumes).last.unwrap();
+        swarm.add_backup(&Backup { number: last.number + 1, size_bytes: 0, ..last }, "blog", 1);
         swarm.nodes.disk("node1").writes = Some(2);
         swarm.spoil(&swarm.status(Kind::Volumes), flaw).await;
         swarm.finish(Kind::Volumes).await;
         assert_eq!(swarm.finish(Kind::Cleanup).await.phase(), RunPhase::Done);
-        assert_eq!(swarm.saved().await, [2, 9], "{flaw:?}");
+        assert_eq!(swarm.saved().await, [2, 9, 9], "{flaw:?}");
     }
 }
 
@@ -108,8 +110,7 @@ async fn an_unreadable_pin_fails_only_the_backup_of_its_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_pin_fails_the_backup_of_a_service_without_tasks() {
-    let swarm = Swarm::with_backup().await;
-    swarm.create(labelled("files").replicas(0)).await;
+    let swarm = Swarm::with_repository(labelled("files").replicas(0)).await;
     swarm.spoil_pin("node1").await;
     assert_failed(swarm.finish(Kind::Volumes).await, "is damaged");
 }

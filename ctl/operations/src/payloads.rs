@@ -72,12 +72,8 @@ pub async fn update(
                 secret_version: version,
                 spec: payload.secret_spec(),
             };
-            control
-                .update_secret(connection.request(request))
-                .await?
-                .into_inner()
-                .secret
-                .and_then(|secret| secret.meta)
+            let reply = control.update_secret(connection.request(request)).await?;
+            reply.into_inner().secret.and_then(|secret| secret.meta)
         }
         Kind::Config => {
             let request = UpdateConfigRequest {
@@ -85,12 +81,8 @@ pub async fn update(
                 config_version: version,
                 spec: payload.config_spec(),
             };
-            control
-                .update_config(connection.request(request))
-                .await?
-                .into_inner()
-                .config
-                .and_then(|config| config.meta)
+            let reply = control.update_config(connection.request(request)).await?;
+            reply.into_inner().config.and_then(|config| config.meta)
         }
     })
 }

@@ -11,6 +11,7 @@ use skep_objects::{
     volumes::spec_name,
 };
 use skep_proto::swarmkit::{Network, Service, ServiceSpec};
+use skep_resources::ReadResult as _;
 use skep_store::{By, Tables};
 
 use crate::{
@@ -25,7 +26,7 @@ const DESCRIBED_MAX: usize = 8;
 /// Whether the stack of a service has the exception that allows conflicts.
 pub fn are_allowed(tables: &Tables, spec: &ServiceSpec) -> bool {
     stack_in(spec.annotations.as_ref())
-        .and_then(|stack| Policy::of(tables, stack).ok())
+        .map(|stack| Policy::of(tables, stack).unreadable_as_absent())
         .is_some_and(|policy| policy.allows(&Exception::Feature(Feature::Aliases)))
 }
 

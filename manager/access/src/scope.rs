@@ -8,6 +8,7 @@ use skep_proto::{
     roles::Permission,
     swarmkit::{Annotations, Config, Network, Secret, Service, Task},
 };
+use skep_resources::ReadResult as _;
 use skep_store::{By, Kind, Object, Tables};
 
 use crate::{Principal, Refusal, policy::Policy, principal::ANY_STACK};
@@ -105,8 +106,8 @@ impl<'s> Scope<'s> {
     pub(crate) fn is_shared<T: Object>(&self, permission: Permission, object: &T) -> bool {
         let mut grants = self.principal.grants.iter().filter(|grant| grant.has(permission));
         grants.any(|grant| {
-            Policy::of(self.tables, &grant.stack)
-                .is_ok_and(|policy| policy.shares(T::KIND, name_of(object)))
+            let policy = Policy::of(self.tables, &grant.stack).unreadable_as_absent();
+            policy.shares(T::KIND, name_of(object))
         })
     }
 

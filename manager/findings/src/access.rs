@@ -48,9 +48,7 @@ pub fn admin_sockets(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn has_admin_socket(task: &Task) -> bool {
-    let Some(container) = task.container() else {
-        return false;
-    };
+    let Some(container) = task.container() else { return false };
     let has_socket = |mount: &Mount| {
         let folders = ["/run", "/var/run"].map(std::path::Path::new);
         let mut sockets = folders.iter().flat_map(|folder| SOCKETS.map(|name| folder.join(name)));

@@ -36,11 +36,8 @@ impl Volumes {
             facts.exists || *purge && !facts.kept.is_empty()
         };
         if !exists {
-            return Err(VolumeError::not_found(
-                &self.store.view(),
-                name,
-                format!("{name} on {hostname}"),
-            ));
+            let shown = format!("{name} on {hostname}");
+            return Err(VolumeError::not_found(&self.store.view(), name, shown));
         }
         let mut kept = None;
         if !dry_run {

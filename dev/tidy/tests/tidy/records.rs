@@ -18,12 +18,21 @@ fn sources() -> Vec<Source> {
     crates().into_iter().filter(can_read).flat_map(|user| user.product_sources()).collect()
 }
 
-/// `PATH:LINE` of each match outside of the files that begin with `allowed`.
-fn matches_outside(allowed: &str, sources: &[Source], pattern: &Regex) -> Vec<String> {
+/// `PATH:LINE` of each match outside of the files that begin with `allowed`. The search is slow, so
+/// it looks only at the statements that have one of the `words`.
+fn matches_outside(allowed: &str, words: &[&str], pattern: &Regex) -> Vec<String> {
     let mut found = Vec::new();
-    for Source { path, text } in sources.iter().filter(|source| !source.path.starts_with(allowed)) {
-        let lines = pattern.find_iter(text).map(|at| text[..at.end()].lines().count());
-        found.extend(lines.map(|line| format!("{path}:{line}")));
+    for Source { path, text } in sources().iter().filter(|source| !source.path.starts_with(allowed))
+    {
+        let mut start = 0;
+        for statement in text.split_inclusive(';') {
+            if words.iter().any(|word| statement.contains(word))
+                && let Some(at) = pattern.find(statement)
+            {
+                found.push(format!("{path}:{}", text[..start + at.end()].lines().count()));
+            }
+            start += statement.len();
+        }
     }
     found
 }
@@ -48,7 +57,8 @@ fn an_unreadable_record_is_not_silently_taken_for_an_absent_one() {
     assert!(names.contains("get") && names.contains("list"), "{names:?}");
 
     let pattern = dropped_error(&Vec::from_iter(names).join("|"));
-    let found = matches_outside("model/resources/src/read.rs", &sources, &pattern);
+    let words = [".ok(", "::ok", ".flatten", ".unwrap_or_default", ".is_ok_and", "let Ok(Some("];
+    let found = matches_outside("model/resources/src/read.rs", &words, &pattern);
     assert!(
         found.is_empty(),
         "return or handle the ReadError. Only if skipping the record is the safe side, use \
@@ -74,10 +84,11 @@ fn the_usual_ways_to_drop_an_error_are_found() {
 
 #[test]
 fn only_placement_reads_and_writes_slots_pins_and_copies() {
-    let kinds = "(?:StickySlot|VolumePin|VolumeCopy)";
+    let names = ["StickySlot", "VolumePin", "VolumeCopy"];
+    let kinds = format!("(?:{})", names.join("|"));
     let calls = r"\b(?:get|list|keys|stored|delete|remove|save|put|repair)(?:_readable|_damaged)?";
     let access = format!(r"{calls}(?:::<{kinds}>|\(\s*tx,\s*&{kinds}\b)|<{kinds}> =\s+{calls}\(");
-    let found = matches_outside("model/placement/", &sources(), &Regex::new(&access).unwrap());
+    let found = matches_outside("model/placement/", &names, &Regex::new(&access).unwrap());
     assert!(found.is_empty(), "use the functions of skep-placement: {found:#?}");
 }
 
@@ -87,6 +98,6 @@ fn only_one_file_has_the_text_of_a_wait_for_data() {
         r#""(?:waiting for its (?:volume|host path|data group)|the node that has its data is)"#,
     )
     .unwrap();
-    let found = matches_outside("model/placement/src/wait.rs", &sources(), &text);
+    let found = matches_outside("model/placement/src/wait.rs", &[" its "], &text);
     assert!(found.is_empty(), "use DataWait or WaitKind: {found:#?}");
 }

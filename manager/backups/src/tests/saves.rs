@@ -35,6 +35,22 @@ async fn a_failed_copy_or_dump_is_not_saved() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dump_that_a_change_of_leader_has_cut_is_made_again() {
+    let mut swarm = Swarm::with_repository(dumped()).await;
+    *swarm.nodes.fault.lock() = Some((Action::Dump, None));
+    let mut run = crate::sources::all(&swarm.store.view()).remove(0).run;
+    swarm.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
+    pass(8).await;
+    let open = skep_resources::backups::open_runs(&swarm.store.view());
+    assert!(open.iter().any(|run| run.phase() == RunPhase::Copying), "{open:?}");
+
+    *swarm.nodes.fault.lock() = None;
+    swarm.change_leader();
+    assert_eq!(swarm.end_of(run.number).await.phase(), RunPhase::Done);
+    assert_eq!(swarm.saved().await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn data_that_the_node_has_not_identified_is_not_saved() {
     let swarm = Swarm::with_repository(dumped()).await;
     *swarm.nodes.fault.lock() = Some((Action::Identify, Some(Status::unavailable("away"))));

@@ -155,6 +155,17 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_does_not_reach_the_disk_does_not_replace_the_old_one() {
+        let root = tempfile::tempdir().unwrap();
+        let state = root.path().join("state");
+        let Some(disk) = skep_testkit::small_disk::FailingDisk::mount(&state) else { return };
+        let file = with_content(&state, b"old");
+        disk.fail();
+        file.update(digest(&SHA256, b"new").as_ref(), b"new").unwrap_err();
+        assert_eq!(fs::read(file.path()).unwrap(), b"old");
+    }
+
+    #[test]
     fn a_full_disk_leaves_the_old_file() {
         let state = tempfile::tempdir().unwrap();
         let Some(disk) = skep_testkit::small_disk::SmallDisk::mount(state.path()) else { return };

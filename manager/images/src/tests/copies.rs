@@ -4,9 +4,10 @@ use std::fs;
 
 use skep_oci::digest;
 use skep_proto::skep::{Blob, SwarmImage};
-use skep_testkit::small_disk::SmallDisk;
+use skep_testkit::small_disk::{FailingDisk, SmallDisk};
 
 use super::world::World;
+use crate::files::Files;
 
 #[tokio::test(start_paused = true)]
 async fn a_manager_that_cannot_keep_the_files_is_no_part_of_the_majority() {
@@ -107,4 +108,32 @@ async fn a_folder_that_cannot_be_listed_is_not_an_empty_one() {
     assert_eq!(files.list().unwrap(), []);
     std::os::unix::fs::symlink("blobs", files.folder.join("blobs")).unwrap();
     files.list().unwrap_err();
+}
+
+/// Stores a blob of the stack `shop`, and after the disk's failure this one, which must be refused.
+/// Returns how many blobs have a name.
+fn blobs_after_failure(stack: &str, content: &[u8]) -> Option<usize> {
+    let root = tempfile::tempdir().unwrap();
+    let disk = FailingDisk::mount(&root.path().join("state"))?;
+    let files = Files::open(root.path().join("state/images"));
+    let store = |stack, content| {
+        let mut writer = files.create().unwrap();
+        writer.write(content).unwrap();
+        files.finish(writer, stack, "", tokio::time::Instant::now())
+    };
+    store("shop", b"first").unwrap();
+    disk.fail();
+    store(stack, content).unwrap_err();
+    Some(files.list().unwrap_or_default().len())
+}
+
+#[test]
+fn content_that_does_not_reach_the_disk_gets_no_name() {
+    assert!(blobs_after_failure("shop", b"second").is_none_or(|count| count == 1));
+}
+
+#[test]
+fn a_blob_is_refused_if_its_folder_does_not_reach_the_disk() {
+    // Only the new folder needs a block.
+    blobs_after_failure("blog", b"");
 }

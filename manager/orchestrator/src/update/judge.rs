@@ -108,7 +108,7 @@ impl Judge {
         now: Instant,
     ) -> Option<Verdict> {
         // A canary whose record cannot be read stays as it is. The orchestrator logs that.
-        let canary = CanaryUpdate::of(tables, service).ok()?;
+        let Ok(canary) = CanaryUpdate::of(tables, service) else { return None };
         let step = canary.as_ref().map(|canary| canary.record.step);
         let stage = Some((service.spec_version.unwrap_or_default().index, step));
         if self.stage != stage {

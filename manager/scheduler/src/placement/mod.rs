@@ -36,7 +36,7 @@ pub fn is_active(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{NodeSpec, NodeStatus};
+    use skep_proto::swarmkit::{NodeSpec, NodeStatus, node_status};
 
     use super::*;
 

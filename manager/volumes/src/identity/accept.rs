@@ -7,7 +7,7 @@ use skep_placement::{
 };
 use skep_proto::{
     skep::{AcceptVolumeRequest, FoundData, VolumeChange, VolumePin, pinned_data::State},
-    swarmkit::{Node, Task, TaskState, TaskStatus},
+    swarmkit::Node,
 };
 use skep_resources::{backups::status_of, volumes::hostname};
 use skep_store::{Tables, Tx};
@@ -16,6 +16,7 @@ use super::set_data;
 use crate::{
     Volumes,
     error::{Result, refuse},
+    operation::transitions::reject_tasks,
     pins::check_idle,
     users::{self, User, requested_node, service_names},
 };
@@ -73,18 +74,10 @@ fn backups(tables: &Tables, name: &str, node_id: &str) -> Vec<User> {
 
 /// A run that has waited for the lost data must not save its replacement at once.
 fn fail_waiting_backups(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
-    let status = TaskStatus {
-        state: TaskState::Rejected.into(),
-        timestamp: Some(tx.now()),
-        err: format!("volume {name} did not have its data"),
-        ..Default::default()
-    };
-    for user in backups(tx, name, node_id) {
-        if let Some(id) = id(&user.task).filter(|_| user.task.meta.is_some() && !user.is_active()) {
-            tx.modify::<Task>(&id, |task| task.status = Some(status.clone()))?;
-        }
-    }
-    Ok(())
+    let mut waiting = backups(tx, name, node_id);
+    waiting.retain(|user| user.task.meta.is_some() && !user.is_active());
+    let ids = Vec::from_iter(waiting.iter().filter_map(|user| id(&user.task)));
+    reject_tasks(tx, &ids, format!("volume {name} did not have its data"))
 }
 
 fn idle_pin(tables: &Tables, name: &str, node_id: &str) -> Result<VolumePin> {

@@ -21,7 +21,7 @@ use skep_proto::{
         volume_operation::{Kind, Phase},
     },
     sticky::required_node,
-    swarmkit::{Service, Task, TaskState, TaskStatus},
+    swarmkit::{Service, Task},
 };
 use skep_resources::volumes::active_operation;
 use skep_store::{Store, Tables, Tx};
@@ -159,16 +159,8 @@ pub fn fail_waiting_tasks(tx: &mut Tx, operation: &VolumeOperation, why: &str) -
     if operation.phase() == Phase::Starting {
         return Ok(());
     }
-    let status = TaskStatus {
-        state: TaskState::Rejected.into(),
-        timestamp: Some(tx.now()),
-        err: why.to_owned(),
-        ..Default::default()
-    };
-    for id in alive_tasks(tx, operation, |task| !is_on_worker(task)) {
-        tx.modify::<Task>(&id, |task| task.status = Some(status.clone()))?;
-    }
-    Ok(())
+    let waiting = alive_tasks(tx, operation, |task| !is_on_worker(task));
+    transitions::reject_tasks(tx, &waiting, why.to_owned())
 }
 
 /// The tasks of the operation's job that are for its node.

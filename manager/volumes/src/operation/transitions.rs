@@ -12,7 +12,7 @@ use skep_proto::{
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
-    swarmkit::{Node, Task},
+    swarmkit::{Node, Task, TaskState, TaskStatus},
 };
 use skep_resources::ReadResult as _;
 use skep_scheduler::placement::is_active;
@@ -123,6 +123,16 @@ pub fn replace_tasks(tx: &mut Tx, ids: &[TaskId], purpose: &str) -> Result<()> {
                 .labels
                 .insert(STOP_LABEL.to_owned(), purpose.to_owned());
         })?;
+    }
+    Ok(())
+}
+
+/// Fails tasks that have no node yet.
+pub fn reject_tasks(tx: &mut Tx, ids: &[TaskId], err: String) -> Result<()> {
+    let state = TaskState::Rejected.into();
+    let status = TaskStatus { state, timestamp: Some(tx.now()), err, ..Default::default() };
+    for id in ids {
+        tx.modify::<Task>(id, |task| task.status = Some(status.clone()))?;
     }
     Ok(())
 }

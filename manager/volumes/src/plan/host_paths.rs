@@ -30,11 +30,8 @@ impl Volumes {
             return Ok(());
         }
         let nodes = [node_id, to_node_id].into_iter().filter_map(|id| view.get_text::<Node>(id));
-        let nodes = Vec::from_iter(nodes.map(|node| Candidate {
-            node: node.clone(),
-            fits: true,
-            tasks: 0,
-        }));
+        let nodes = nodes.cloned().map(|node| Candidate { node, fits: true, tasks: 0 });
+        let nodes = Vec::from_iter(nodes);
         drop(view);
         let hosts = Survey::new(self, &paths).hosts(&nodes).await;
         let answers = Vec::from_iter(hosts.into_iter().map(|host| host.answer));

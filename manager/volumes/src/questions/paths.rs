@@ -54,11 +54,8 @@ impl Answerer {
         let view = self.volumes.store.view();
         let is_owned =
             |task: &&Arc<Task>| is_held(task) && Owner::of(&view, task).as_ref() == Some(owner);
-        let held: Vec<Arc<Task>> = view
-            .find::<Task>(By::TaskState(TaskState::Pending))
-            .filter(is_owned)
-            .cloned()
-            .collect();
+        let pending = view.find::<Task>(By::TaskState(TaskState::Pending));
+        let held = Vec::from_iter(pending.filter(is_owned).cloned());
         if held.is_empty() {
             return Ok(Next::Gone);
         }
@@ -95,10 +92,8 @@ impl Answerer {
         let answered =
             self.volumes.store.batch(verdicts, |tx, answer| Ok(write(tx, answer)?)).await;
         let dropped = self.volumes.store.batch(obsolete, |tx, id| Ok(withdraw(tx, id)?)).await;
-        answered
-            .into_iter()
-            .chain(dropped)
-            .try_for_each(|result| result.map_err(VolumeError::from))?;
+        let mut written = answered.into_iter().chain(dropped);
+        written.try_for_each(|result| result.map_err(VolumeError::from))?;
         Ok(Next::At(Instant::now() + INTERVAL.max(INTERVAL_PER_NODE.saturating_mul(nodes))))
     }
 

@@ -33,7 +33,7 @@ use skep_store::{Tables, Tx};
 use super::keys;
 use crate::{
     Data, Volumes,
-    error::{Result, VolumeError, refuse},
+    error::{Result, refuse},
     nodes::check_reachable,
     pins::check_idle,
     questions::survey::Survey,
@@ -149,9 +149,7 @@ impl Volumes {
         hosts.retain(|host| host.answer != Answer::Unknown);
         match rules::choose(&paths, &hosts) {
             Verdict::Run { node_id, .. } | Verdict::Try { node_id } => Ok(node_id),
-            Verdict::Wait(why) => {
-                Err(VolumeError::Refused(format!("its services need the host path {why}")))
-            }
+            Verdict::Wait(why) => refuse(format!("its services need the host path {why}")),
         }
     }
 }

@@ -1,6 +1,6 @@
 use skep_proto::{
     skep::one_off_options::Entrypoint,
-    swarmkit::{Mount, NetworkAttachmentConfig, PortConfig},
+    swarmkit::{Mount, NetworkAttachmentConfig, PortConfig, task_spec::Runtime},
 };
 
 use super::*;

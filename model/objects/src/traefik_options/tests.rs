@@ -1,4 +1,4 @@
-use skep_proto::swarmkit::{ConfigReference, FileTarget, Mount, TaskSpec};
+use skep_proto::swarmkit::{ConfigReference, FileTarget, Mount, TaskSpec, task_spec::Runtime};
 
 use super::*;
 

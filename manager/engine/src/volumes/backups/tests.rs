@@ -14,7 +14,7 @@ use skep_proto::skep::{DataMark, ResticAccess, ResticCommand, VolumeCommand};
 use skep_restic::{Progress, Restic};
 use skep_testkit::{
     restic::{damage_largest_pack, repository},
-    small_disk::SmallDisk,
+    small_disk::{FailingDisk, SmallDisk},
 };
 use tempfile::TempDir;
 use tokio::{sync::watch, time::timeout};
@@ -217,6 +217,17 @@ async fn a_snapshot_that_cannot_fit_is_not_downloaded() {
     let status = node.fetch(&large).await.unwrap_err();
     assert!(status.message().contains("the backup needs at least"), "{status}");
     node.fetch(&small).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_download_fails_if_it_does_not_reach_the_disk() {
+    let Some(node) = Node::with_data(&"data".repeat(10_000)) else { return };
+    let id = node.save(LIVE).await.unwrap();
+    let Some(disk) = FailingDisk::mount(&node.root.path().join("volumes")) else { return };
+    disk.fail();
+    let status = node.fetch(&id).await.unwrap_err();
+    let downloaded = node.temporary_folder().join("file").metadata().unwrap();
+    assert_eq!(downloaded.len(), 40_000, "it has failed before the sync: {status}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -62,11 +62,11 @@ impl FailingDisk {
         }
         let device = SmallDisk::mount(&folder.with_extension("device"))?;
         let image = device.0.join("image");
-        let options = ["-q", "-b", "4096", "-N", "64", "-O", "^has_journal,^resize_inode"];
+        let options = ["-q", "-b", "4096", "-O", "^has_journal,^resize_inode"];
         run(Command::new("mkfs.ext4").args(options).arg(&image).arg("100M")).unwrap();
         fs::create_dir_all(folder).unwrap();
         let mounted =
-            run(Command::new("mount").args(["-o", "loop,errors=continue"]).arg(image).arg(folder));
+            run(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(image).arg(folder));
         let refusal = mounted.err().map(|error| format!("skipped: {error}"));
         (!skipped(refusal)).then(|| FailingDisk { folder: folder.to_owned(), device })
     }

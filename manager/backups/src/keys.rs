@@ -53,7 +53,7 @@ impl Backups {
         let current_id = key_id(&new.node_access)?;
         let error = self.repositories.remove_node_keys(access, &current_id, &old_id).await.err()?;
         // Older versions of restic list only 8 digits.
-        let is_current = old_id.get(..8) == current_id.get(..8);
+        let is_current = old_id.starts_with(&current_id) || current_id.starts_with(&old_id);
         let command = if is_current { "list".to_owned() } else { format!("remove {old_id}") };
         Some(format!(
             "an earlier key of the nodes may still open the repository ({error}); when no backup \

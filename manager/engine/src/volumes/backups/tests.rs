@@ -226,8 +226,8 @@ async fn a_download_fails_if_it_does_not_reach_the_disk() {
     let Some(disk) = FailingDisk::mount(&node.root.path().join("volumes")) else { return };
     disk.fail();
     let status = node.fetch(&id).await.unwrap_err();
-    let downloaded = node.temporary_folder().join("file").metadata().unwrap();
-    assert_eq!(downloaded.len(), 40_000, "it has failed before the sync: {status}");
+    let downloaded = node.temporary_folder().join("file").metadata().map_or(0, |file| file.len());
+    assert_eq!(downloaded, 40_000, "it has failed before the sync: {status}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! Where the data of tasks is, and so where they may run. Pure. No other crate reads or writes
-//! [`sticky_slots`], [`pins`] or [`copies`] in the store.
+//! Where the data of tasks is, and so where they may run. Pure. Other crates use the records
+//! through [`sticky_slots`], [`pins`] and [`copies`].
 //!
 //! 1. The orchestrator labels a new task with the node that [`locate()`] finds, if any.
 //! 2. The scheduler proposes a node. In its transaction, [`admit()`] decides whether the task gets

@@ -157,7 +157,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the newest backup of the swarm is older than two intervals"
-          description: "The log of the leader has the reason: often a full disk. See docs/operations/backup.md, \"Backups on schedule\"."
+          description: "The log of the leader has the reason: often a full disk. See docs/guides/backups.md, \"Files on a schedule\"."
       - alert: SkepRepositoryFailing
         # One alert for each kind of run: a repository that is down fails the backups of all volumes.
         expr: max by (job, kind) (skep_repository_failing) > 0
@@ -180,7 +180,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the repository for backups has damaged data, so a restore may fail"
-          description: "`skep doctor` has the result of the check."
+          description: "`skep doctor` has the cause."
+      - alert: SkepBackupsUnreliable
+        # Much smaller backups, failed drills and foreign backups. The other verdicts have their own alerts.
+        expr: |
+          min by (job, kind) (skep_repository_ok) == 0
+          unless max by (job, kind) (skep_repository_failing) > 0
+          unless time() - min by (job, kind) (skep_repository_overdue_seconds) > 300
+          unless on (job) max by (job) (skep_repository_damaged) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "backups of the kind {{ $labels.kind }} are made, but cannot be relied on"
+          description: "`skep backup status` has the verdict, and `skep doctor` the advice."
       - alert: SkepHttpsCertificateFailing
         expr: max by (job, name) (skep_https_certificate_failing) > 0
         for: 30m

@@ -3,6 +3,7 @@
 use crate::skep::{
     Backup, BackupRun, BackupStatus, backup,
     backup_run::{Kind, Phase},
+    backup_status::Verdict,
 };
 
 /// As restic shows IDs.
@@ -12,6 +13,16 @@ impl Backup {
     /// The ID that people see.
     pub fn short_id(&self) -> &str {
         self.id.get(..SHORT_ID_DIGITS).unwrap_or(&self.id)
+    }
+
+    /// Whether one run has made both.
+    pub fn is_of_same_run(&self, other: &Backup) -> bool {
+        self.run() == other.run()
+    }
+
+    /// Identifies its run. A copy of the swarm can use the same number, but not the same stamp.
+    pub fn run(&self) -> (&str, u64, Option<(u32, u64)>) {
+        (&self.swarm, self.number, self.history.last().map(|stamp| (stamp.writer, stamp.count)))
     }
 }
 
@@ -46,8 +57,18 @@ impl BackupRun {
     pub fn is_for(&self, status: &BackupStatus) -> bool {
         let mut keys = self.volumes.iter().map(|volume| (&volume.name, volume.slot));
         self.kind == status.kind
-            && (self.kind() != Kind::Volumes
-                || keys.any(|key| key == (&status.volume, status.slot)))
+            && match self.kind() {
+                Kind::Volumes => keys.any(|key| key == (&status.volume, status.slot)),
+                Kind::Drill => {
+                    self.service_name == status.service_name && self.drill_slot() == status.slot
+                }
+                _ => true,
+            }
+    }
+
+    /// The slot of the task that a drill stands for; 0 for other runs.
+    pub fn drill_slot(&self) -> u64 {
+        self.drill.as_ref().map_or(0, |drill| drill.slot)
     }
 
     /// What it does, such as `the backup of shop_data`.
@@ -58,6 +79,7 @@ impl BackupRun {
             Kind::Swarm => "the backup of the swarm's state".to_owned(),
             Kind::Check => "the check of the repository".to_owned(),
             Kind::Cleanup => "the cleanup of the repository".to_owned(),
+            Kind::Drill => format!("the drill of {}", self.service_name),
         }
     }
 }
@@ -71,6 +93,7 @@ impl Kind {
             Kind::Restore => "restore",
             Kind::Check => "check",
             Kind::Cleanup => "cleanup",
+            Kind::Drill => "drill",
         }
     }
 }
@@ -88,6 +111,25 @@ impl Phase {
             Phase::Done => "done",
             Phase::Failed => "failed",
             Phase::Cancelled => "cancelled",
+        }
+    }
+}
+
+impl Verdict {
+    /// The words in lists and metrics.
+    pub fn word(self) -> &'static str {
+        match self {
+            Verdict::Unspecified => "unknown",
+            Verdict::Ok => "ok",
+            Verdict::Scheduled => "scheduled",
+            Verdict::NoLabel => "no label",
+            Verdict::Failed => "failed",
+            Verdict::Overdue => "overdue",
+            Verdict::Shrunk => "much smaller",
+            Verdict::DrillFailed => "drill failed",
+            Verdict::Damaged => "damaged",
+            Verdict::MayBeDamaged => "may be damaged",
+            Verdict::Foreign => "foreign backups",
         }
     }
 }

@@ -57,6 +57,9 @@ redacted! {
     skep::PullBlobRequest { repository, reference, offset; token }
     skep::BlobPiece { plain_bytes, blob; data }
     skep::ResticCommand { host, tags, snapshot_id, task_id; command }
+    skep::DrillCommand { backups, files, options; }
+    skep::DrillFile { target; data }
+    skep::DrillOptions { timeout_seconds; command, load }
     skep::ReadBackupResponse { is_end; data }
     skep::AcmeAccount { directory, email, profile, url; key }
     skep::DnsZone { name, provider, server, key_name; secret }

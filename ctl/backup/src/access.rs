@@ -54,6 +54,7 @@ impl AccessFiles {
         }
         let url = url.trim();
         let access = ResticAccess {
+            lock_owner: String::new(),
             url: url.to_owned(),
             password: self.password()?,
             key_id: String::new(),

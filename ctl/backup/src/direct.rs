@@ -5,6 +5,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     output::bytes,
 };
+use skep_diagnosis::finding::shortened;
 use skep_proto::skep::{Backup, backup::Kind};
 use skep_restic::{
     Restic, ResticError,
@@ -18,11 +19,14 @@ pub async fn catalog(restic: &Restic) -> Result<Catalog, Failure> {
 }
 
 /// The backup of a swarm's state with this ID, or else the newest one, and its sealed file.
-pub async fn swarm_state(restic: &Restic, id: Option<&str>) -> Result<(Backup, Vec<u8>), Failure> {
-    let catalog = catalog(restic).await?;
+pub async fn swarm_state(
+    restic: &Restic,
+    catalog: &Catalog,
+    id: Option<&str>,
+) -> Result<(Backup, Vec<u8>), Failure> {
     let state = match id {
-        Some(id) => state_with_id(&catalog, id)?,
-        None => newest_state(&catalog)?,
+        Some(id) => state_with_id(catalog, id)?,
+        None => newest_state(catalog)?,
     };
     let (mut parts, mut file) = (restic.read(&state.id, SWARM_FILE), Vec::new());
     while let Some(part) = parts.next().await {
@@ -56,18 +60,25 @@ fn newest_state(catalog: &Catalog) -> Result<&Backup, Failure> {
             for state in several {
                 let Backup { swarm, created_at, size_bytes, .. } = state;
                 let line = format!(
-                    "{}: swarm {swarm}, saved at {}, {}",
+                    "{}: swarm {swarm}, saved at {}, {}{}",
                     state.short_id(),
                     timestamp(*created_at),
-                    bytes(*size_bytes)
+                    bytes(*size_bytes),
+                    machines(catalog, state)
                 );
                 eprintln!("{}", one_line(&line));
             }
             Err(Failure::Invalid(
-                "several swarms use this repository; choose one of these backups with --id".into(),
+                "several swarms, or copies of one, use this repository; choose one of these backups with --id".into(),
             ))
         }
     }
+}
+
+/// The end of a sentence that names the machines whose data a swarm has saved.
+pub fn machines(catalog: &Catalog, state: &Backup) -> String {
+    let names = Vec::from_iter(catalog.machines(state));
+    if names.is_empty() { String::new() } else { format!(", with data of {}", shortened(&names)) }
 }
 
 fn unreadable(error: ResticError) -> Failure {

@@ -14,6 +14,7 @@
 #[macro_use]
 extern crate skep_ctl_base;
 
+mod accept;
 mod access;
 mod create;
 mod direct;
@@ -52,6 +53,8 @@ pub enum Command {
     #[command(name = "ls", visible_alias = "list")]
     List(Box<list::List>),
     Run(start::Run),
+    Drill(start::Drill),
+    Accept(accept::Accept),
     Check(start::Check),
     Prune(start::Prune),
     Cancel(start::Cancel),
@@ -75,6 +78,8 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Status(status) => status.run(session).await,
         Command::List(list) => list.run(session).await,
         Command::Run(run) => run.run(session).await,
+        Command::Drill(drill) => drill.run(session).await,
+        Command::Accept(accept) => accept.run(session).await,
         Command::Check(check) => check.run(session).await,
         Command::Prune(prune) => prune.run(session).await,
         Command::Cancel(cancel) => cancel.run(session).await,

@@ -56,6 +56,9 @@ pub struct Add {
     /// Cron schedule of the checks that read data back [default: 0 6 * * 0]
     #[arg(long, help_heading = "Settings", value_name = "CRON")]
     check_schedule: Option<String>,
+    /// Cron schedule of the cleanup, or off for an append-only repository [default: 30 5 * * *]
+    #[arg(long, help_heading = "Settings", value_name = "CRON|off")]
+    cleanup_schedule: Option<String>,
     /// Repository as for restic: s3:HOST/BUCKET, sftp:USER@HOST:PATH, rest:URL, or an absolute path
     #[arg(value_name = "URL", requires = "password_file")]
     repository: String,
@@ -77,8 +80,17 @@ impl Add {
             schedule: self.schedule.clone().unwrap_or_default(),
             keep: self.keep.clone().unwrap_or_default(),
             check_schedule: self.check_schedule.clone().unwrap_or_default(),
+            cleanup_schedule: self.cleanup_schedule.clone().unwrap_or_default(),
         };
         let added = store(&session.connection, access.clone(), settings, self.replace).await?;
+        let is_ignored = added.settings.as_ref().is_none_or(|all| all.cleanup_schedule.is_empty());
+        if self.cleanup_schedule.is_some() && is_ignored {
+            return Err(Failure::Invalid(
+                "the repository was added, but the leader is too old for --cleanup-schedule; upgrade \
+                 all managers, and run the command again with --replace"
+                    .into(),
+            ));
+        }
         let verb = if added.is_new { "Initialized" } else { "Opened" };
         session.output.line(one_line(&format!("{verb} the repository {}.", added.url)))?;
         // The repository is stored, so the advice is printed also if this call fails.

@@ -1,4 +1,5 @@
-//! `skep backup run`, `check`, `prune` and `cancel`: work with the repository outside its schedule.
+//! `skep backup run`, `drill`, `check`, `prune` and `cancel`: work with the repository outside its
+//! schedule.
 
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use skep_ctl_operations::{
     wait::WaitOptions,
 };
 use skep_input::duration::duration;
-use skep_proto::skep::{BackupRun, StartBackupRunsRequest, backup_run::Kind};
+use skep_proto::skep::{
+    BackupRun, DrillOptions, StartBackupRunsRequest, StartDrillsRequest, backup_run::Kind,
+};
 
 /// Back up volumes and the swarm's state to the repository now
 ///
@@ -31,6 +34,35 @@ pub struct Run {
     volumes: Vec<String>,
 }
 
+/// Prove a backup: restore it into temporary volumes, and start the service's image on them
+///
+/// The container has no network, and the live service keeps running. The drill passes when the
+/// health check or the command succeeds. The exit code is 1 if it does not.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep backup drill shop_db
+  skep backup drill --command 'psql -U postgres -c \"table orders limit 1\"' shop_db
+  skep backup drill --load 'psql -U postgres' shop_db")]
+pub struct Drill {
+    /// Shell command that must succeed in the container [default: that of the label
+    /// skep.volume-backup.drill-command, or the health check]
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    command: Option<String>,
+    /// Shell command that loads a dump from its standard input [default: that of the label
+    /// skep.volume-backup.drill-load]
+    #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
+    load: Option<String>,
+    /// Time in which the command or the health check must succeed [default: that of the label
+    /// skep.volume-backup.drill-timeout, or 2m]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    check_timeout: Option<Duration>,
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Names of the services, or of their volumes [default: all services with backups]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    services: Vec<String>,
+}
+
 /// Check the repository now, and read a quarter of its data back
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep backup check --all")]
@@ -50,13 +82,13 @@ pub struct Prune {
     wait: WaitOptions,
 }
 
-/// Cancel running backups, restores, checks and cleanups
+/// Cancel running backups, restores, drills, checks and cleanups
 #[derive(Debug, clap::Args)]
 pub struct Cancel {
     /// Timeout for them to end; exit code 3 on timeout
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     wait: Option<Duration>,
-    /// Only the backups and restores of this volume
+    /// Only the backups and restores of this volume, or the drills of this service
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     volume: Option<String>,
 }
@@ -72,6 +104,22 @@ impl Run {
         if self.swarm {
             started.extend(swarm_backup(&session.connection).await?);
         }
+        runs::finish(&mut session, started, &self.wait).await
+    }
+}
+
+impl Drill {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let seconds = self.check_timeout.map_or(0, |timeout| timeout.as_secs().max(1));
+        let options = DrillOptions {
+            command: self.command.unwrap_or_default(),
+            load: self.load.unwrap_or_default(),
+            timeout_seconds: seconds.try_into().unwrap_or(i64::MAX),
+        };
+        let request = StartDrillsRequest { names: self.services, options: Some(options) };
+        let reply =
+            session.connection.repository().start_drills(session.connection.request(request)).await;
+        let started = reply.map_err(failed("start the drill"))?.into_inner().runs;
         runs::finish(&mut session, started, &self.wait).await
     }
 }

@@ -1,6 +1,6 @@
 //! `skep backup status` and `repository inspect`: schedules and results, as the leader has them.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use skep_ctl_base::{
@@ -12,9 +12,15 @@ use skep_ctl_base::{
 use skep_ctl_operations::repository::{
     rows::{self, SWARM_STATE, age, name_with_slot},
     runs::{self, progress},
-    summary,
+    summary_with_data,
 };
-use skep_proto::skep::{BackupRun, BackupStatus, RepositorySummary, backup_run::Kind};
+use skep_objects::backup_verdict::judge;
+use skep_proto::skep::{
+    BackupRun, BackupStatus, LocalData, RepositorySummary,
+    backup_run::Kind,
+    backup_status::Verdict,
+    local_data::{self, Coverage},
+};
 use skep_shapes::time::timestamp;
 
 const COLUMNS: &[Column] = &[
@@ -26,7 +32,7 @@ const COLUMNS: &[Column] = &[
     column("Error", "ERROR"),
 ];
 
-/// Show the last and the next backup of each volume and of the swarm's state, and what runs now
+/// Show the backups of all data and of the swarm's state, what gets none, and what runs now
 #[derive(Debug, clap::Args)]
 pub struct Status {
     #[command(flatten)]
@@ -44,13 +50,10 @@ pub struct Inspect {
 impl Status {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let (repository, running) = read(&session.connection).await?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let now = i64::try_from(now).unwrap_or(i64::MAX);
         let statuses = &repository.statuses;
-        let has_damage = statuses.iter().any(|status| status.is_damaged);
-        let mut rows = Vec::from_iter(
-            statuses.iter().map(|status| row(status, &running, state(status, has_damage, now))),
-        );
+        let mut rows = Vec::from_iter(statuses.iter().map(|status| row(status, &running)));
+        let volumes = statuses.iter().take_while(|status| status.kind() == Kind::Volumes).count();
+        rows.splice(volumes..volumes, without_backups(&repository).map(data_row));
         let others = running.iter().filter(|run| !statuses.iter().any(|status| run.is_for(status)));
         rows.extend(others.map(run_row));
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
@@ -60,7 +63,7 @@ impl Status {
 impl Inspect {
     pub(crate) async fn run(self, session: &mut Session) -> Result<(), Failure> {
         let (repository, running) = read(&session.connection).await?;
-        let settings = repository.settings.unwrap_or_default();
+        let settings = repository.settings.clone().unwrap_or_default();
         let details = json!({
             "ID": repository.id,
             "URL": repository.url,
@@ -69,8 +72,10 @@ impl Inspect {
                 "Schedule": settings.schedule,
                 "Keep": settings.keep,
                 "CheckSchedule": settings.check_schedule,
+                "CleanupSchedule": settings.cleanup_schedule,
             },
             "Statuses": Vec::from_iter(repository.statuses.iter().map(status_details)),
+            "WithoutBackups": Vec::from_iter(without_backups(&repository).map(data_details)),
             "Runs": Vec::from_iter(running.iter().map(run_details)),
         });
         session.output.inspect(&[details], &self.options)
@@ -79,64 +84,86 @@ impl Inspect {
 
 /// The repository, and the runs that have not ended.
 async fn read(connection: &Connection) -> Result<(RepositorySummary, Vec<BackupRun>), Failure> {
-    let mut repository = summary(connection).await?;
+    let mut repository = summary_with_data(connection).await?;
+    // A leader of 0.5.0 sends no verdicts.
+    if repository.statuses.iter().any(|status| status.verdict() == Verdict::Unspecified) {
+        let now = skep_objects::time::unix_seconds(SystemTime::now());
+        judge(&mut repository.statuses, now);
+    }
     repository.statuses.sort_by_key(|status| (status.kind, status.volume.clone(), status.slot));
     let mut running = runs::list(connection).await?;
     running.retain(|run| !run.has_ended());
     Ok((repository, running))
 }
 
-fn row(status: &BackupStatus, running: &[BackupRun], state: &str) -> Value {
+fn row(status: &BackupStatus, running: &[BackupRun]) -> Value {
     let name = match status.kind() {
         Kind::Volumes => name_with_slot(&status.volume, status.slot),
         Kind::Swarm => SWARM_STATE.to_owned(),
+        Kind::Drill => format!("drill of {}", name_with_slot(&status.service_name, status.slot)),
         other => other.word().to_owned(),
     };
     let last_good =
         if status.succeeded_at == 0 { "never".into() } else { age(status.succeeded_at) };
     let run = running.iter().find(|run| run.is_for(status));
+    let verdict = status.verdict();
+    // A run that has not ended hides no problem.
+    let state = match run {
+        Some(run) if matches!(verdict, Verdict::Ok | Verdict::Scheduled) => progress(run),
+        Some(run) => format!("{}; {}", verdict.word(), progress(run)),
+        None => verdict.word().to_owned(),
+    };
     json!({
         "ID": name,
         "Name": name,
         "LastGood": last_good,
-        "Size": status.last.as_ref().map(|last| bytes(last.size_bytes)).unwrap_or_default(),
+        "Size": status.last.as_ref().filter(|_| status.kind() != Kind::Drill).map(|last| bytes(last.size_bytes)).unwrap_or_default(),
         "Next": time(status.next_at).unwrap_or_default(),
-        "Status": run.map_or_else(|| state.to_owned(), progress),
+        "Status": state,
         "Error": status.error,
     })
 }
 
-fn state(status: &BackupStatus, has_damage: bool, now: i64) -> &'static str {
-    if status.is_damaged {
-        "damaged"
-    } else if status.kind() == Kind::Volumes && status.schedule.is_empty() {
-        "no label"
-    } else if !status.error.is_empty() {
-        "failed"
-    } else if status.overdue_at != 0 && status.overdue_at <= now {
-        "overdue"
-    } else if status.succeeded_at == 0 {
-        "scheduled"
-    } else if has_damage && status.last.is_some() {
-        "may be damaged"
-    } else if status.last.as_ref().is_some_and(|last| last.shrunk_from_bytes > 0) {
-        "much smaller"
-    } else {
-        "ok"
+/// The data that is not saved, unless its status says so already.
+fn without_backups(repository: &RepositorySummary) -> impl Iterator<Item = &LocalData> {
+    let has_no_label = |name: &String| {
+        let mut statuses = repository.statuses.iter();
+        statuses.any(|status| status.volume == *name && status.verdict() == Verdict::NoLabel)
+    };
+    let unsaved = repository.local_data.iter().filter(|data| data.coverage() != Coverage::Saved);
+    unsaved.filter(move |data| !has_no_label(&data.name))
+}
+
+fn coverage(data: &LocalData) -> &'static str {
+    match (data.coverage(), data.kind()) {
+        (Coverage::Declined, _) => "declined",
+        (_, local_data::Kind::Anonymous) => "not saved (anonymous volume)",
+        _ => "not saved",
     }
+}
+
+fn data_row(data: &LocalData) -> Value {
+    row_without_status(&data.name, coverage(data))
+}
+
+fn data_details(data: &LocalData) -> Value {
+    json!({ "Name": data.name, "Services": data.service_names, "Status": coverage(data) })
 }
 
 /// The row of a run that has no schedule, such as a restore.
 fn run_row(run: &BackupRun) -> Value {
     let title = run.title();
-    let name = title.strip_prefix("the ").unwrap_or(&title);
+    row_without_status(title.strip_prefix("the ").unwrap_or(&title), &progress(run))
+}
+
+fn row_without_status(name: &str, state: &str) -> Value {
     json!({
         "ID": name,
         "Name": name,
         "LastGood": "",
         "Size": "",
         "Next": "",
-        "Status": progress(run),
+        "Status": state,
         "Error": "",
     })
 }
@@ -156,6 +183,8 @@ fn status_details(status: &BackupStatus) -> Value {
         "Failures": status.failures,
         "Error": status.error,
         "Damaged": status.is_damaged,
+        "Verdict": status.verdict().word(),
+        "RestoreMillis": status.restore_millis,
     })
 }
 

@@ -107,7 +107,9 @@ fn the_examples_in_https_work() {
 #[test]
 fn the_examples_without_workers_work() {
     let daemon = Daemon::init();
-    for page in ["reference/daemon", "operations/troubleshooting", "operations/backup"] {
+    for page in
+        ["reference/daemon", "operations/troubleshooting", "guides/backups", "guides/restores"]
+    {
         examples_hold(&format!("docs/{page}.md"), &daemon);
     }
 }

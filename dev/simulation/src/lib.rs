@@ -4,12 +4,14 @@
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
-//! one service gets one command after the other, and `users` those of a deployer.
+//! one service gets one command after the other, and `users` those of a deployer. [`backups`] has
+//! a smaller world of its own, in which months pass.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
 mod violation;
 
+pub mod backups;
 mod client;
 mod faults;
 mod invariants;

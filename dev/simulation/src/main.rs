@@ -82,6 +82,9 @@ struct Options {
     /// Simulate proxies, host names and a CA, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins"])]
     https: bool,
+    /// Simulate months of backups, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
+    backups: bool,
 }
 
 impl Options {
@@ -93,6 +96,7 @@ impl Options {
             (self.volumes, "--volumes"),
             (self.plugins, "--plugins"),
             (self.https, "--https"),
+            (self.backups, "--backups"),
         ];
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
     }
@@ -122,6 +126,7 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     abort_if_hung(folder.path().to_owned());
 
     let is_reference = options.reference_size;
+    let is_of_backups = options.backups;
     let plan_of = if options.users {
         Plan::with_users
     } else if options.volumes {
@@ -135,6 +140,9 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     };
     // The main thread has already drawn its hash keys.
     let running = thread::Builder::new().stack_size(64 << 20).spawn(move || {
+        if is_of_backups {
+            return skep_simulation::backups::run(seed);
+        }
         let plan = plan_of(seed);
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })
     });

@@ -46,7 +46,7 @@ activities! {
     ClusterVolumes: "cluster-volumes", CHECK_LOG;
     Deployment: "deployment", CHECK_LOG;
     DuplicateSwarm: "duplicate-swarm",
-        "Decide which swarm stays, and stop the managers of the other: see 'Two swarms with one ID' in docs/operations/backup.md.";
+        "Decide which swarm stays, and stop the managers of the other: see 'Two swarms with one ID' in docs/guides/restores.md.";
     HttpsCertificates: "certificates", CHECK_LOG;
     ImageCleanup: "image-cleanup",
         "Check Docker on that node. 'skep node prune' tries again, and shows all errors.";

@@ -2,7 +2,7 @@
 
 use std::mem::{replace, take};
 
-use skep_objects::labels::VOLUME_BACKUP_COMMAND;
+use skep_objects::backups::COMMAND_LABELS;
 use skep_proto::{
     interned::Interned,
     prost_types::Any,
@@ -36,7 +36,7 @@ pub(crate) struct Hidden {
     command: Vec<String>,
     args: Vec<String>,
     health_check: Vec<String>,
-    backup_command: Option<String>,
+    backup_commands: Vec<(&'static str, String)>,
     /// Of volumes and of the log driver.
     options: Vec<(String, String)>,
     payload: Option<Any>,
@@ -49,13 +49,14 @@ pub(crate) fn spec(spec: &mut ServiceSpec, may_deploy: bool) -> Hidden {
         remove_credentials(task);
         return Hidden::default();
     }
-    Hidden { backup_command: spec.annotations.as_mut().and_then(hide_backup_command), ..hide(task) }
+    let backup_commands = spec.annotations.as_mut().map(hide_backup_commands).unwrap_or_default();
+    Hidden { backup_commands, ..hide(task) }
 }
 
-/// The label itself stays, because it also turns backups on.
-fn hide_backup_command(service: &mut Annotations) -> Option<String> {
-    let command = service.labels.get_mut(VOLUME_BACKUP_COMMAND)?;
-    Some(replace(command, HIDDEN.to_owned()))
+/// The labels themselves stay, because they also turn backups on.
+fn hide_backup_commands(service: &mut Annotations) -> Vec<(&'static str, String)> {
+    let hide = |label| Some((label, replace(service.labels.get_mut(label)?, HIDDEN.to_owned())));
+    COMMAND_LABELS.into_iter().filter_map(hide).collect()
 }
 
 fn remove_credentials(spec: &mut Interned<TaskSpec>) {
@@ -124,7 +125,7 @@ impl Tasks {
         // The options may be the defaults of the cluster.
         task.log_driver.iter_mut().for_each(|driver| driver.options.clear());
         if let Some(service) = task.service_annotations.as_mut().filter(|_| !may_deploy) {
-            hide_backup_command(service);
+            hide_backup_commands(service);
         }
         let Some(spec) = &mut task.spec else { return true };
         match self.0.get(&task.service_id).filter(|(whole, _)| !may_deploy && whole == spec) {

@@ -100,6 +100,8 @@ targets! {
     skep::ReadBackupRequest: |request, _| named(&format!("backup {}", request.id));
     skep::ListBackupsRequest: |request, tables| saved_volume(tables, &request.volume);
     skep::StartBackupRunsRequest: |request, tables| started_runs(tables, request);
+    skep::StartDrillsRequest: |request, tables| if request.names.is_empty() { named("all services") } else { list(&request.names, |name| saved_volume(tables, name)) };
+    skep::AcceptBackupsRequest: |request, tables| list(&request.volumes, |name| saved_volume(tables, name)).flag(request.foreign, "foreign backups");
     skep::RestoreBackupsRequest: |request, tables| restored_volumes(tables, request);
     skep::CancelBackupRunsRequest: |request, tables| if request.volume.is_empty() { named("all runs") } else { saved_volume(tables, &request.volume) };
     skep::SetAcmeAccountRequest: |request, _| named("account").with(request.directory());
@@ -286,6 +288,8 @@ fn restored_volumes(tables: &Tables, request: &skep::RestoreBackupsRequest) -> T
         .flag(!new_name.is_empty(), &format!("as {new_name}"))
         .flag(!node_id.is_empty(), &format!("on {}", hostname(tables, node_id)))
         .flag(request.stop, "stop")
+        .flag(request.together, "together")
+        .flag(request.may_mix, "mix")
         .flag(request.dry_run, "dry run")
 }
 

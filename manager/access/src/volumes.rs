@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::ObjectKind;
+use skep_objects::data_names;
 use skep_objects::{
     containers::{service, tasks_of},
     volumes::{of_slot, of_task},
@@ -13,6 +14,7 @@ use skep_proto::{
     swarmkit::Service,
 };
 
+use crate::scope::HIDDEN;
 use crate::{
     Scope,
     redact::Visible,
@@ -77,13 +79,23 @@ pub(crate) fn hide_foreign_volumes(findings: &mut [DiagnosisFinding], scope: &Sc
         let planned = service.spec.iter().flat_map(|spec| of_slot(spec, 1));
         let mounted = tasks_of(scope.tables, service).flat_map(of_task);
         visible.extend(planned.chain(mounted).map(|volume| volume.name));
+        let name = skep_objects::names::service(service);
+        let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+        let written = skep_objects::backups::written_data(task, name, 1);
+        visible.extend(written.into_iter().map(|data| data.name));
+        visible.insert(data_names::of_dump(name));
     }
     for finding in findings {
         let foreign = finding.objects.extract_if(.., |object| {
             object.kind == ObjectKind::Volume.as_str() && !visible.contains(&object.name)
         });
         let hidden: BTreeSet<String> = foreign.map(|object| object.name).collect();
-        let scrubbed = |text: &str| without_words(text, |word| hidden.contains(word));
+        let scrubbed = |text: &str| {
+            // The name of a host path has several words. The longest ones come first.
+            let paths = hidden.iter().rev().filter(|name| !data_names::is_volume(name));
+            let text = paths.fold(text.to_owned(), |text, name| text.replace(name, HIDDEN));
+            without_words(&text, |word| hidden.contains(word))
+        };
         finding.commands.retain(|line| scrubbed(line) == *line);
         finding.actions.retain(|action| !action.skep_args.iter().any(|word| hidden.contains(word)));
         finding.what = scrubbed(&finding.what);

@@ -1,13 +1,18 @@
 //! Runs the command of a backup in a task of its service.
 
 use skep_access::entry::{self, Entry};
-use skep_objects::{containers::is_running, task::is_wanted, volumes::service_name};
+use skep_objects::{
+    containers::{is_running, service, tasks_of},
+    data_names,
+    task::is_wanted,
+    volumes::{mounts_any, of_task},
+};
 use skep_proto::{
     skep::{BackupRun, ResticCommand, volume_command::Action},
     swarmkit::{Task, task_status::RuntimeStatus},
 };
 use skep_store::Tables;
-use skep_volumes::{Result, VolumeError, tasks_on};
+use skep_volumes::{Result, VolumeError, refuse_if_wrong};
 
 use crate::worker::Runner;
 
@@ -22,7 +27,7 @@ impl Runner {
     /// Puts the output of the command into a temporary volume.
     pub(crate) async fn dump(&mut self) -> Result<()> {
         let Target { command, stays_in_stack } = self.dump_target()?;
-        let dump = self.command(Action::Dump, &self.run.names().concat(), command).await?;
+        let dump = self.command(Action::Dump, &self.run.names().swap_remove(0), command).await?;
         match self.transfer(dump).await {
             Err(error) if stays_in_stack => Err(self.for_deployers(error)),
             result => result.map(drop),
@@ -35,21 +40,22 @@ impl Runner {
 }
 
 fn target(tables: &Tables, run: &BackupRun) -> Result<Target> {
-    let names = run.names();
-    let is_meant = |task: &&Task| {
-        is_wanted(task) && is_running(task) && service_name(task) == run.service_name
-    };
+    let is_meant = |task: &&Task| is_wanted(task) && is_running(task) && is_dumped_by(run, task);
     // It may be restarting.
     let mut error = VolumeError::Interrupted(format!(
         "{} has no running task on {} for the command",
         run.service_name, run.hostname
     ));
-    for task in tasks_on(tables, &names, &run.node_id).filter(is_meant) {
+    for task in tasks(tables, run).filter(is_meant) {
         let status = task.status.as_ref().and_then(|status| status.runtime_status.as_ref());
         let Some(RuntimeStatus::Container(container)) = status else { continue };
         if let Err(refusal) = entry::check(tables, task, Entry::Dump { command: &run.command }) {
             error = VolumeError::Denied(refusal.to_string());
             continue;
+        }
+        // The dump of a database without its data would look like a good one.
+        for volume in of_task(task).iter().filter(|volume| !volume.is_read_only) {
+            refuse_if_wrong(tables, &volume.name, &run.node_id)?;
         }
         let command = ResticCommand {
             command: run.command.clone(),
@@ -60,4 +66,17 @@ fn target(tables: &Tables, run: &BackupRun) -> Result<Target> {
         return Ok(Target { command, stays_in_stack: entry::stays_in_stack(tables, task) });
     }
     Err(error)
+}
+
+fn tasks<'t>(tables: &'t Tables, run: &'t BackupRun) -> impl Iterator<Item = &'t Task> {
+    let all = service(tables, &run.service_name).into_iter();
+    all.flat_map(|service| tasks_of(tables, service)).filter(|task| task.node_id == run.node_id)
+}
+
+/// Replicas on one node can have a volume each.
+fn is_dumped_by(run: &BackupRun, task: &Task) -> bool {
+    run.volumes.first().is_some_and(|dump| {
+        let is_apart = dump.name == data_names::of_dump(&run.service_name);
+        mounts_any(task, std::slice::from_ref(&dump.name)) || is_apart && task.slot == dump.slot
+    })
 }

@@ -12,13 +12,14 @@ use skep_resources::save;
 use skep_store::{By, Tables, Tx};
 use skep_volumes::{Result, VolumeError};
 
-use crate::{Backups, stored_repository};
+use crate::{Backups, stored_repository, swarm_name};
 
 impl Backups {
     /// The keys for a command to a node. That node is recorded first.
     pub(crate) async fn access_for_node(&self, node_id: &str) -> Result<ResticAccess> {
         let repository = self.record_holders(&[node_id.to_owned()]).await?;
-        Ok(repository.node_access.unwrap_or_default())
+        let lock_owner = swarm_name(&self.volumes.store.view())?;
+        Ok(ResticAccess { lock_owner, ..repository.node_access.unwrap_or_default() })
     }
 
     /// Records the managers, whose state has the keys. They stay recorded after a demotion.

@@ -1,22 +1,31 @@
 //! Backups of volumes and of the swarm's state in a restic repository.
 //!
 //! All work is a stored run. `schedule` creates the runs that are due for the `sources`, and
-//! `restore_plan` those of restores. `runs` decides when they start, and a `worker` takes each to
-//! its end: `save`, `restore` or `maintenance`. A run never stops a task itself. It uses a snapshot
-//! or an import for that, which every leader ends safely. `rights` limits the requests of users,
-//! and `keys` knows which nodes have had the keys of the repository.
+//! `restore_plan` those of restores. The `queue` decides when they start, and a `worker` takes each
+//! to its end: `save`, `restore`, `drill` or `maintenance`. A run never stops a task itself. It
+//! uses a snapshot or an import for that, which every leader ends safely. `survey` keeps the
+//! statuses in step with the repository, and [`local_data`] lists what has no backups. `rights`
+//! limits the requests of users, and `keys` knows which nodes have had the keys of the repository.
 //!
 //! [`state`] takes the swarm's state, for the repository and for backup files.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod accept;
+mod choice;
 mod client;
+mod doubts;
+mod drill;
 mod dump;
 mod keys;
+pub mod local_data;
 mod maintenance;
+mod obsolete;
+mod queue;
 mod repository;
 mod restore;
+mod restore_groups;
 mod restore_plan;
 mod retention;
 mod rights;
@@ -25,9 +34,11 @@ mod save;
 mod schedule;
 mod sources;
 pub mod state;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod worker;
+mod writers;
 
 use std::sync::Arc;
 

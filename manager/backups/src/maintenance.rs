@@ -2,38 +2,43 @@
 //!
 //! A check:
 //! 1. reads a part of the data, or all of it after damage, and stores whether it is damaged;
-//! 2. looks for the last backup of each schedule;
+//! 2. compares the statuses with the repository;
 //! 3. opens the newest backup of the swarm's state.
 //!
 //! A cleanup:
-//! 1. fails if the last check has found damage, or if its result cannot be read;
-//! 2. chooses the expired backups of this swarm, and the snapshots of failed runs;
+//! 1. fails if there is damage, if that is unknown, or if a copy of the swarm makes backups too;
+//! 2. chooses the expired runs of this swarm, and the snapshots of failed runs;
 //! 3. removes them, the receipts first.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use skep_objects::backups::Retention;
 use skep_proto::skep::{
-    Backup, BackupStatus, backup,
+    BackupRun, BackupStatus, backup,
     backup_run::{Kind, Phase},
 };
 use skep_resources::{
-    backups::{status_key, statuses},
-    check_versions, get, get_readable, save,
+    backups::{open_runs, status_key},
+    get, get_readable, save,
 };
 use skep_restic::{
     ResticError,
-    catalog::{Catalog, SWARM_FILE, Series, host, series},
+    catalog::{Catalog, SWARM_FILE, host},
 };
-use skep_store::{Tables, Tx};
-use skep_volumes::{Result, refuse};
+use skep_store::{Store, Tables, Tx};
+use skep_volumes::{Result, VolumeError, refuse};
+use tokio::time::sleep;
 
 use crate::{
-    retention, sources, stored_repository, swarm_name,
+    obsolete::{Obsolete, obsolete},
+    runs,
+    survey::Survey,
+    swarm_name,
     worker::{Runner, enter},
 };
 
+/// A cleanup gives up when backups have waited for it this many minutes.
+const HOLD_MINUTES_MAX: u32 = 30;
 /// Each check reads another part, so a weekly one reads all data each month.
 const PARTS: u32 = 4;
 
@@ -59,8 +64,10 @@ impl Runner {
             .await?;
         }
         checked?;
-        let catalog = self.backups.catalog().await?;
-        check_recorded(&self.store().view(), &catalog)?;
+        let Survey { catalog, losses, .. } = self.backups.survey().await?;
+        if let Some(loss) = losses.first() {
+            return refuse(format!("{loss}; run 'skep backup run'"));
+        }
         self.open_newest_state(&catalog).await?;
         let read =
             part.map_or("all data".into(), |(part, of)| format!("part {part} of {of} of the data"));
@@ -83,24 +90,70 @@ impl Runner {
     }
 
     pub(crate) async fn clean_up(&mut self) -> Result<()> {
-        if check_status(&self.store().view())?.is_damaged {
-            return refuse("removed nothing, because the last check has found damage");
+        let store = self.store().clone();
+        tokio::select! {
+            error = until_backups_are_held_up(store) => Err(error),
+            result = self.remove_obsolete() => result,
         }
+    }
+
+    async fn remove_obsolete(&mut self) -> Result<()> {
         self.set(|run| enter(run, Phase::Running)).await?;
-        let all = self.backups.repositories.snapshots(self.backups.access()?).await?;
-        let catalog = Catalog::new(&all);
-        let (expired, incomplete) = obsolete(&self.store().view(), &catalog, self.backups.now())?;
+        let Survey { snapshots, catalog, foreign, .. } = self.backups.survey().await?;
+        let view = self.store().view();
+        if check_status(&view)?.is_damaged {
+            return refuse("removed nothing, because damage was found in the repository");
+        }
+        if foreign > 0 {
+            return refuse(
+                "removed nothing, because a copy of this swarm has made backups under its name; \
+                 see 'skep doctor'",
+            );
+        }
+        let Obsolete { expired, incomplete } = obsolete(&view, &catalog, self.backups.now())?;
+        let removed = || expired.iter().chain(&incomplete);
         // Without its receipt, a snapshot that an interruption leaves is removed the next time.
-        let receipts = expired.iter().filter_map(|backup| catalog.receipt(backup));
-        let snapshots = expired.iter().chain(&incomplete).map(|backup| backup.id.as_str());
-        let mut ids = Vec::from_iter(receipts.chain(snapshots).map(str::to_owned));
-        let host = host(&swarm_name(&self.store().view())?);
-        ids.extend(skep_images::backup::obsolete(&self.store().view(), &all, &host, &ids));
+        let receipts = removed().filter_map(|backup| catalog.receipt(backup));
+        let data = removed().map(|backup| backup.id.as_str());
+        let mut ids = Vec::from_iter(receipts.chain(data).map(str::to_owned));
+        ids.extend(skep_images::backup::obsolete(
+            &view,
+            &snapshots,
+            &host(&swarm_name(&view)?),
+            &ids,
+        ));
+        drop(view);
         self.backups.repositories.forget(self.backups.access()?, &ids).await?;
         let message =
             format!("removed backups: {} expired, {} incomplete", expired.len(), incomplete.len());
         self.set(|run| run.message = message).await
     }
+}
+
+async fn until_backups_are_held_up(store: Store) -> VolumeError {
+    let is_held_up = |run: &BackupRun| {
+        matches!(run.kind(), Kind::Volumes | Kind::Swarm) && run.phase() != Phase::Copying
+    };
+    let mut minutes = 0;
+    while minutes < HOLD_MINUTES_MAX {
+        sleep(Duration::from_secs(60)).await;
+        minutes = if open_runs(&store.view()).iter().any(is_held_up) { minutes + 1 } else { 0 };
+    }
+    VolumeError::Refused(format!(
+        "it was interrupted, because backups had waited for it for {HOLD_MINUTES_MAX} minutes"
+    ))
+}
+
+/// Records that a run other than the check has met damage. The check then reads all data.
+pub fn record_damage(tx: &mut Tx, cause: &str) -> Result<()> {
+    // An unreadable status counts as damage already.
+    let Some(mut status) = get_readable::<BackupStatus>(tx, &status_key(Kind::Check, "", 0)) else {
+        return Ok(());
+    };
+    if !std::mem::replace(&mut status.is_damaged, true) {
+        runs::fail(&mut status, cause, tx.now().seconds);
+    }
+    Ok(save(tx, &status)?)
 }
 
 /// The result of the last check.
@@ -109,62 +162,10 @@ pub fn check_status(tables: &Tables) -> Result<BackupStatus> {
     Ok(get(tables, &status_key(Kind::Check, "", 0))?.unwrap_or_else(never_checked))
 }
 
-/// Clears the failures of the cleanups that damage has prevented.
-fn forget_failed_cleanups(tx: &mut Tx) -> Result<()> {
-    let Some(status) = get_readable(tx, &status_key(Kind::Cleanup, "", 0)) else { return Ok(()) };
-    Ok(save(tx, &BackupStatus { failures: 0, error: String::new(), ..status })?)
-}
-
-/// Checks that the repository still has the last backup of each schedule.
-fn check_recorded(tables: &Tables, catalog: &Catalog) -> Result<()> {
-    let swarm = swarm_name(tables)?;
-    // The schedule reports a damaged status as a failure, and repeats its backup.
-    check_versions::<BackupStatus>(tables, &[])?;
-    let scheduled = statuses(tables).into_iter().filter(|status| !status.schedule.is_empty());
-    let mut recorded = scheduled.filter_map(|status| status.last);
-    match recorded.find(|last| last.swarm == swarm && catalog.find(&last.id).is_none()) {
-        Some(last) => refuse(format!(
-            "backup {} is gone from the repository, but is the last one of {}; run 'skep backup run'",
-            last.short_id(),
-            if last.volume.is_empty() { "the swarm's state" } else { &last.volume }
-        )),
-        None => Ok(()),
-    }
-}
-
-/// The backups of this swarm that have expired, and the snapshots of failed runs that a complete
-/// backup has followed.
-fn obsolete<'c>(
-    tables: &Tables,
-    catalog: &'c Catalog,
-    now: i64,
-) -> Result<(Vec<&'c Backup>, Vec<&'c Backup>)> {
-    let swarm = swarm_name(tables)?;
-    let settings = stored_repository(tables)?.settings.unwrap_or_default();
-    let mut keeps = BTreeMap::new();
-    keeps.extend(Retention::parse(&settings.keep).map(|keep| ((String::new(), 0), (keep, ""))));
-    for source in sources::all(tables) {
-        let rule = (source.keep, sources::stack(tables, &source.run.service_name));
-        keeps.extend(
-            source.run.volumes.into_iter().map(|volume| ((volume.name, volume.slot), rule)),
-        );
-    }
-    let mut all: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
-    for backup in catalog.backups.iter().filter(|backup| backup.swarm == swarm) {
-        all.entry(series(backup)).or_default().push(backup);
-    }
-    let mut expired = Vec::new();
-    for ((_, volume, slot), backups) in &all {
-        if let Some(&(keep, stack)) = keeps.get(&((*volume).to_owned(), *slot)) {
-            // A stack that takes the name of a removed stack's volume must not delete its backups.
-            let mut of_stack = backups.clone();
-            of_stack.retain(|backup| catalog.is_of_stack(backup, stack));
-            expired.extend(retention::expired(&of_stack, keep, now));
-        }
-    }
-    let is_followed = |snapshot: &&'c Backup| {
-        let newest = all.get(&series(snapshot)).and_then(|backups| backups.first());
-        snapshot.swarm == swarm && newest.is_some_and(|newest| newest.number >= snapshot.number)
-    };
-    Ok((expired, catalog.unconfirmed.iter().filter(is_followed).collect()))
+/// Clears the failures of the cleanups that damage or foreign backups have prevented.
+pub fn forget_failed_cleanups(tx: &mut Tx) -> Result<()> {
+    let key = status_key(Kind::Cleanup, "", 0);
+    let Some(mut status) = get_readable(tx, &key) else { return Ok(()) };
+    runs::clear_failure(&mut status);
+    Ok(save(tx, &status)?)
 }

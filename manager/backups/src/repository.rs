@@ -7,14 +7,17 @@ use futures::{
     future::join_all,
     stream::{self, BoxStream},
 };
+use prost::Message as _;
 use skep_cron::Schedule;
-use skep_objects::{backups::Retention, node::is_down_or_removed, quote::bare};
+use skep_objects::{
+    backup_verdict::judge, backups::Retention, node::is_down_or_removed, quote::bare,
+};
 use skep_proto::{
     backups::SHORT_ID_DIGITS,
     skep::{
         AddRepositoryRequest, Backup, BackupRepository, BackupStatus, ListBackupsRequest,
         ReadBackupResponse, RepositorySettings, RepositorySummary, ResticAccess, ResticCommand,
-        VolumeCommand, backup, volume_command::Action,
+        ResticProgress, VolumeCommand, backup, backup_run::Kind, volume_command::Action,
     },
 };
 use skep_resources::{
@@ -23,17 +26,25 @@ use skep_resources::{
     delete, delete_damaged, save,
 };
 use skep_restic::{
+    Snapshot,
     catalog::{self, Catalog, DUMP_FILE, SWARM_FILE},
     shown_url, validate,
 };
 use skep_store::{Tables, Tx};
-use skep_volumes::{Result, Rights, VolumeError, refuse, why_silent};
+use skep_volumes::{Result, Rights, VolumeError, listing, refuse, why_silent};
 
-use crate::{Backups, keys, runs, sources, stored_repository, swarm_name};
+use crate::{
+    Backups, keys, local_data, maintenance::record_damage, runs, sources, stored_repository,
+    swarm_name, writers,
+};
 
 const SCHEDULE_DEFAULT: &str = "@hourly";
 const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
 const CHECK_SCHEDULE_DEFAULT: &str = "0 6 * * 0";
+/// After the default time of backups, and before that of the check.
+pub const CLEANUP_SCHEDULE_DEFAULT: &str = "30 5 * * *";
+/// In place of the schedule of cleanups.
+pub const OFF: &str = "off";
 /// The nodes that try a new repository.
 const PROBED_MAX: usize = 20;
 /// Keeps a reply below the limit for a message.
@@ -44,11 +55,15 @@ impl Backups {
     /// Opens or initializes a repository, and stores it.
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
         let store = &self.volumes.store;
-        let access = request.access.unwrap_or_default();
+        let lock_owner = swarm_name(&store.view())?;
+        let access = ResticAccess { lock_owner, ..request.access.unwrap_or_default() };
         validate(&access).or_else(|error| refuse(error.to_string()))?;
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
-        let prepared = self.repositories.prepare(access).await?;
+        let mut prepared = self.repositories.prepare(access).await?;
+        for access in [&mut prepared.access, &mut prepared.node_access] {
+            access.lock_owner.clear();
+        }
         let add = |tx: &mut Tx| -> Result<_> {
             let old = replaced(tx, request.replace)?;
             let new = BackupRepository {
@@ -72,7 +87,17 @@ impl Backups {
 
     /// The repository without its secrets, and the results of its runs.
     pub fn summary(&self) -> Result<RepositorySummary> {
-        summary(&self.volumes.store.view())
+        let mut summary = summary(&self.volumes.store.view())?;
+        judge(&mut summary.statuses, self.now());
+        Ok(summary)
+    }
+
+    /// All data that tasks keep on nodes.
+    pub async fn local_data(&self) -> Result<Vec<skep_proto::skep::LocalData>> {
+        let view = self.volumes.store.view();
+        let samples = self.volumes.reports.samples();
+        let list = move || local_data::all(&view, &samples, &listing::all(&view, &samples));
+        skep_host::spawn_blocking(list).await.or_else(|error| refuse(error.to_string()))
     }
 
     /// Removes the record of the repository, also a damaged one.
@@ -97,11 +122,14 @@ impl Backups {
     ) -> Result<Vec<Backup>> {
         let catalog = self.catalog_for(rights).await?;
         let swarms = lineage(&self.volumes.store.view())?;
-        let is_foreign = |backup: &&Backup| request.all_swarms && !swarms.contains(&backup.swarm);
-        let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_foreign));
+        let is_other = |backup: &&Backup| {
+            backup.is_foreign || request.all_swarms && !swarms.contains(&backup.swarm)
+        };
+        let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_other));
         let listed =
             all.filter(|backup| request.volume.is_empty() || backup.volume == request.volume);
-        Ok(listed.take(LISTED_MAX).cloned().collect())
+        let short = |backup: &Backup| Backup { history: Vec::new(), ..backup.clone() };
+        Ok(listed.take(LISTED_MAX).map(short).collect())
     }
 
     /// The content of a dump, or of a swarm's state.
@@ -119,23 +147,54 @@ impl Backups {
             stream::iter(Vec::from_iter(parts.map(part)))
         });
         let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
-        Ok(parts.err_into::<VolumeError>().try_flatten().chain(stream::iter([end])).boxed())
+        let store = self.volumes.store.clone();
+        let id = backup.short_id().to_owned();
+        let parts = parts.err_into::<VolumeError>().or_else(move |error| {
+            let store = store.clone();
+            let cause = format!("backup {id} cannot be read: {error}");
+            async move {
+                if let VolumeError::Backup(skep_proto::skep::BackupFailure::Damage, _) = error {
+                    store.update(|tx| record_damage(tx, &cause)).await?;
+                }
+                Err(error)
+            }
+        });
+        Ok(parts.try_flatten().chain(stream::iter([end])).boxed())
     }
 
     pub(crate) fn access(&self) -> Result<ResticAccess> {
-        Ok(self.repository()?.access.unwrap_or_default())
+        let lock_owner = swarm_name(&self.volumes.store.view())?;
+        Ok(ResticAccess { lock_owner, ..self.repository()?.access.unwrap_or_default() })
     }
 
     pub(crate) async fn catalog(&self) -> Result<Catalog> {
-        Ok(Catalog::new(&self.repositories.snapshots(self.access()?).await?))
+        self.catalog_of(&self.repositories.snapshots(self.access()?).await?)
     }
 
-    /// Checks that restic on a node can write to the repository.
-    pub(crate) async fn probe(&self, node_id: &str) -> Result<()> {
+    /// The catalog, with marks on the foreign and the proven backups.
+    pub(crate) fn catalog_of(&self, snapshots: &[Snapshot]) -> Result<Catalog> {
+        let view = self.volumes.store.view();
+        let mut catalog = Catalog::new(snapshots);
+        writers::mark_foreign(&view, &mut catalog)?;
+        let drills = statuses(&view).into_iter().filter(|status| status.kind() == Kind::Drill);
+        let proven = Vec::from_iter(drills.filter_map(|status| status.last));
+        let proven = BTreeSet::from_iter(proven.iter().map(Backup::run));
+        for backup in &mut catalog.backups {
+            backup.is_proven = proven.contains(&backup.run());
+        }
+        Ok(catalog)
+    }
+
+    /// Checks that restic on a node can write to the repository. Returns whether that is on the
+    /// same disk as this data, or else as the node's volumes.
+    pub(crate) async fn probe(&self, node_id: &str, volume_names: Vec<String>) -> Result<bool> {
         let access = Some(self.access_for_node(node_id).await?);
         let restic = Some(ResticCommand { access, ..Default::default() });
-        let command = VolumeCommand { restic, ..VolumeCommand::new(Action::Probe, "probe", 0) };
-        self.volumes.ask(node_id, command).await.map(drop)
+        let command =
+            VolumeCommand { restic, volume_names, ..VolumeCommand::new(Action::Probe, "probe", 0) };
+        let answer = self.volumes.ask(node_id, command).await?;
+        // The answer of 0.5.0 is empty.
+        Ok(ResticProgress::decode_length_delimited(&*answer).is_ok_and(|all| all.is_on_same_disk))
     }
 
     /// Why nodes cannot use the repository. A probe gives a node the keys, so only those with
@@ -152,8 +211,20 @@ impl Backups {
             let present = all.filter(|id| !is_down_or_removed(&view, id));
             present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
         };
-        let results = join_all(node_ids.iter().map(|id| self.probe(id))).await;
-        results.into_iter().filter_map(|result| Some(result.err()?.to_string())).collect()
+        let results = join_all(node_ids.iter().map(|id| self.probe(id, Vec::new()))).await;
+        let view = self.volumes.store.view();
+        let warning = |(node_id, result): (&String, Result<bool>)| {
+            match result {
+            Ok(is_on_same_disk) => is_on_same_disk.then(|| {
+                format!(
+                    "the repository is on the disk that has the volumes of {}, so both would be lost together",
+                    skep_resources::volumes::hostname(&view, node_id)
+                )
+            }),
+            Err(error) => Some(error.to_string()),
+        }
+        };
+        node_ids.iter().zip(results).filter_map(warning).collect()
     }
 }
 
@@ -189,11 +260,17 @@ fn merged(given: RepositorySettings, old: RepositorySettings) -> Result<Reposito
         schedule: choose(given.schedule, old.schedule, SCHEDULE_DEFAULT),
         keep: choose(given.keep, old.keep, KEEP_DEFAULT),
         check_schedule: choose(given.check_schedule, old.check_schedule, CHECK_SCHEDULE_DEFAULT),
+        cleanup_schedule: match given.cleanup_schedule {
+            text if text.trim().eq_ignore_ascii_case(OFF) => OFF.to_owned(),
+            text => choose(text, old.cleanup_schedule, CLEANUP_SCHEDULE_DEFAULT),
+        },
     };
+    let cleanup = Some(&new.cleanup_schedule).filter(|text| *text != OFF);
     let errors = [
         ("--schedule", Schedule::from_text(&new.schedule).err()),
         ("--keep", Retention::parse(&new.keep).err()),
         ("--check-schedule", Schedule::from_text(&new.check_schedule).err()),
+        ("--cleanup-schedule", cleanup.and_then(|text| Schedule::from_text(text).err())),
     ];
     match errors.into_iter().find_map(|(option, error)| Some((option, error?))) {
         Some((option, error)) => refuse(format!("invalid {option}: {error}")),

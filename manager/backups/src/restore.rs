@@ -1,4 +1,4 @@
-//! Restores volumes on one node. Each phase is stored, so a new leader continues it.
+//! Restores volumes and host paths on one node. Each phase is stored, so a new leader continues it.
 //!
 //! 1. `Waiting`: check that the node takes commands, and that no operation uses the volumes.
 //! 2. `Downloading`: the node fetches each backup into a temporary volume.
@@ -7,12 +7,15 @@
 //!
 //! Nothing changes before step 3. If the node loses the download, the run returns to step 1.
 
+use std::collections::BTreeSet;
+
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    data_names,
     node::is_down_or_removed,
     task::{id, is_alive, is_on_worker},
 };
-use skep_placement::{copies, pinned_data::in_state, pins, update_waiting_tasks};
+use skep_placement::{copies, paths, pinned_data::in_state, pins, update_waiting_tasks};
 use skep_proto::skep::{
     BackupRun, ResticCommand, VolumeOperation,
     backup_run::Phase,
@@ -23,7 +26,7 @@ use skep_proto::skep::{
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
-    set_data, tasks_on, with_companions,
+    set_data, tasks_on, users, with_companions,
 };
 
 use crate::worker::{Runner, enter};
@@ -101,10 +104,30 @@ pub fn former_node(run: &BackupRun) -> Option<&str> {
     (!run.from_node_id.is_empty()).then_some(&run.from_node_id)
 }
 
-/// Whether a pin of the run, readable or not, is still on the node that it leaves.
+/// Whether a pin or a host path of the run is still on the node that it leaves.
 fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
-    former_node(run)
-        .is_some_and(|id| run.names().iter().any(|name| pins::is_pinned_on(tables, name, id)))
+    let is_on = |name: &str, node_id| {
+        if data_names::is_volume(name) {
+            pins::is_pinned_on(tables, name, node_id)
+        } else {
+            paths::saved::is_on(tables, name, node_id)
+        }
+    };
+    former_node(run).is_some_and(|id| run.names().iter().any(|name| is_on(name, id)))
+}
+
+/// The host paths of the run, and the other saved ones of the tasks that leave their node with it.
+pub fn saved_paths(tables: &Tables, run: &BackupRun) -> BTreeSet<String> {
+    let users = users::with_groups(tables, &run.names(), &run.from_node_id);
+    let saved = users.iter().filter_map(|user| user.selection()).flat_map(|all| all.files);
+    let mut names = run.names();
+    let is_restored = |name: &String| {
+        let mut volumes = run.volumes.iter();
+        data_names::path(name)
+            .is_some_and(|path| volumes.any(|one| data_names::contains(&one.name, path)))
+    };
+    names.extend(saved.filter(|name| !is_restored(name)));
+    names.into_iter().filter(|name| !data_names::is_volume(name)).collect()
 }
 
 pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
@@ -140,13 +163,16 @@ pub fn check_stop(import: &VolumeOperation, run: &BackupRun) -> Result<()> {
 }
 
 /// Pins the volumes on the run's node, where they await their data. So do the other volumes that
-/// their tasks need.
+/// their tasks need. The slots with host paths go there too.
 fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     let BackupRun { from_node_id, node_id, .. } = run;
     let names = with_companions(tx, &run.names(), from_node_id);
     let tasks = tasks_on(tx, &names, from_node_id);
     let ids =
         Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
+    for name in saved_paths(tx, run) {
+        node_id.parse().map_or(Ok(()), |to| paths::saved::relocate(tx, &name, from_node_id, to))?;
+    }
     for name in &names {
         let Some(old) = pins::get(tx, name, from_node_id)? else { continue };
         if pins::get(tx, name, node_id)?.is_some() {

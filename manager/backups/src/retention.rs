@@ -7,24 +7,34 @@ use skep_proto::skep::Backup;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-/// How long the backup before a much smaller one is kept. Nobody may be watching for weeks.
+/// How long the backup before a much smaller one is kept after that has recovered or was accepted.
 const SHRUNK_SECONDS: i64 = 30 * DAY;
-/// Below this size, a change by half says nothing.
-const COMPARED_BYTES_MIN: u64 = 1 << 20;
+/// Below these sizes, a change by half, or to a tenth, says nothing.
+const HALVED_BYTES_MIN: u64 = 1 << 20;
+const DECIMATED_BYTES_MIN: u64 = 1 << 10;
 
-/// Whether a backup is much smaller than the previous one.
-pub fn has_shrunk(previous: &Backup, new: &Backup) -> bool {
-    let is_emptied = previous.size_bytes > 0 && new.size_bytes == 0;
-    let is_halved =
-        previous.size_bytes >= COMPARED_BYTES_MIN && new.size_bytes < previous.size_bytes / 2;
-    previous.kind == new.kind && (is_emptied || is_halved)
+/// The size of the last good backup, if the new one is much smaller.
+pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
+    let good = previous.shrunk_from_bytes.max(previous.size_bytes);
+    let size = new.size_bytes;
+    let has_shrunk = good > 0 && size == 0
+        || good >= HALVED_BYTES_MIN && size < good / 2
+        || good >= DECIMATED_BYTES_MIN && size < good / 10;
+    (previous.kind == new.kind && has_shrunk).then_some(good)
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
 ///
 /// Only periods with a backup count, so nothing expires while backups fail. A backup with a
-/// date in the future is kept, and takes no other's place.
+/// date in the future is kept, and takes no other's place. While the newest backups are much
+/// smaller, they take the place of no earlier one either.
 pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+    let shrunk = series.iter().take_while(|backup| backup.shrunk_from_bytes > 0).count();
+    let (small, earlier) = series.split_at(shrunk);
+    [small, earlier].into_iter().flat_map(|part| expired_among(part, keep, now)).collect()
+}
+
+fn expired_among<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
     let is_dated = |backup: &&Backup| !is_from_future(backup.created_at, now);
     let series: Vec<&Backup> = series.iter().copied().filter(is_dated).collect();
     let mut is_kept = vec![false; series.len()];
@@ -50,7 +60,11 @@ pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b 
     }
     for (index, backup) in series.iter().enumerate() {
         // The small one is the only record of why the one before it is kept.
-        if backup.shrunk_from_bytes > 0 && now.saturating_sub(backup.created_at) < SHRUNK_SECONDS {
+        let follows_good = series.get(index + 1).is_some_and(|next| next.shrunk_from_bytes == 0);
+        if backup.shrunk_from_bytes > 0
+            && follows_good
+            && now.saturating_sub(backup.created_at) < SHRUNK_SECONDS
+        {
             is_kept.iter_mut().skip(index).take(2).for_each(|kept| *kept = true);
         }
     }
@@ -71,11 +85,11 @@ mod tests {
     const START: i64 = 1_704_067_200;
 
     /// The days that are left after a backup and a cleanup on each of these days.
-    fn left(days: i64, keep: &str, shrunk_on: i64) -> Vec<i64> {
+    fn left(days: i64, keep: &str, shrunk: std::ops::Range<i64>) -> Vec<i64> {
         let mut all: Vec<Backup> = Vec::new();
         for day in 0..days {
             let created_at = START + day * DAY;
-            let shrunk_from_bytes = (day == shrunk_on).into();
+            let shrunk_from_bytes = shrunk.contains(&day).into();
             all.insert(0, Backup { created_at, shrunk_from_bytes, ..Default::default() });
             let gone = expired(&Vec::from_iter(&all), Retention::parse(keep).unwrap(), created_at);
             let gone = Vec::from_iter(gone.into_iter().cloned());
@@ -86,16 +100,21 @@ mod tests {
 
     #[test]
     fn each_rule_keeps_the_newest_backup_of_its_periods() {
-        assert_eq!(left(70, "last=2", -1), [69, 68]);
-        assert_eq!(left(70, "daily=2,weekly=3", -1), [69, 68, 62, 55]);
-        assert_eq!(left(70, "monthly=3", -1), [69, 59, 30]);
-        assert_eq!(left(370, "yearly=5", -1), [369, 365]);
+        assert_eq!(left(70, "last=2", 0..0), [69, 68]);
+        assert_eq!(left(70, "daily=2,weekly=3", 0..0), [69, 68, 62, 55]);
+        assert_eq!(left(70, "monthly=3", 0..0), [69, 59, 30]);
+        assert_eq!(left(370, "yearly=5", 0..0), [369, 365]);
     }
 
     #[test]
     fn the_backup_before_a_much_smaller_one_stays_for_a_month() {
-        assert_eq!(left(35, "last=1", 5), [34, 5, 4]);
-        assert_eq!(left(36, "last=1", 5), [35]);
+        assert_eq!(left(35, "last=1", 5..6), [34, 5, 4]);
+        assert_eq!(left(36, "last=1", 5..6), [35]);
+    }
+
+    #[test]
+    fn the_good_backups_stay_as_long_as_the_new_ones_are_much_smaller() {
+        assert_eq!(left(400, "daily=2", 5..400), [399, 398, 4, 3]);
     }
 
     #[test]
@@ -112,10 +131,20 @@ mod tests {
     }
 
     #[test]
-    fn small_backups_count_as_shrunk_only_when_they_are_empty() {
+    fn a_backup_is_compared_with_the_last_good_one() {
         let of = |size_bytes| Backup { size_bytes, ..Default::default() };
-        let sizes = [(4 << 20, 1 << 20), (4 << 20, 2 << 20), (100, 1), (100, 0), (0, 0)];
-        let shrunk = sizes.map(|(previous, new)| has_shrunk(&of(previous), &of(new)));
-        assert_eq!(shrunk, [true, false, false, true, false]);
+        for (previous, new, has_shrunk) in [
+            (4 << 20, 1 << 20, true),
+            (4 << 20, 2 << 20, false),
+            (9000, 20, true),
+            (9000, 2000, false),
+            (100, 1, false),
+            (100, 0, true),
+            (0, 0, false),
+        ] {
+            assert_eq!(shrunk_from(&of(previous), &of(new)), has_shrunk.then_some(previous));
+        }
+        let small = Backup { shrunk_from_bytes: 9000, ..of(20) };
+        assert_eq!([20, 8000].map(|new| shrunk_from(&small, &of(new))), [Some(9000), None]);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_proto::skep::{BackupRun, BackupRuns, backup};
+use skep_proto::skep::{BackupRun, BackupRuns, backup, backup_run::Kind};
 use skep_resources::backups::lineage;
 use skep_restic::catalog::Catalog;
 use skep_store::{Tables, Tx};
@@ -63,6 +63,12 @@ fn retain_usable(tables: &Tables, rights: &dyn Rights, catalog: &mut Catalog) ->
 pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) -> Result<()> {
     let Some(rights) = rights else { return Ok(()) };
     let names = run.names();
+    let has_path = !names.iter().all(|name| skep_objects::data_names::is_volume(name));
+    if run.kind() == Kind::Drill || run.kind() == Kind::Restore && has_path {
+        return Err(VolumeError::Denied(
+            "only administrators may do this with drills, and with restores of host paths".into(),
+        ));
+    }
     names.iter().try_for_each(|name| rights.check_volume_change(tables, name))?;
     let Some(from_node_id) = former_node(run) else { return Ok(()) };
     let moved = with_companions(tables, &names, from_node_id);

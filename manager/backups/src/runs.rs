@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use skep_cron::Schedule;
 use skep_proto::skep::{
-    BackupRun, BackupRuns, BackupStatus, RunVolume,
+    Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, RunVolume,
     backup_run::{Kind, Phase},
 };
 use skep_resources::{
@@ -16,7 +16,9 @@ use skep_store::Tx;
 use skep_volumes::{Result, VolumeError, refuse};
 
 use crate::{
-    maintenance::check_status,
+    drill,
+    maintenance::{check_status, record_damage},
+    queue::startable,
     restore::former_node,
     schedule::{overdue_after, status_keys},
 };
@@ -24,16 +26,12 @@ use crate::{
 /// Ended runs that are kept beside those that a command may still be following.
 const KEPT_MAX: usize = 50;
 const FOLLOWED_SECONDS: i64 = 600;
-/// Backups at a time, and restores at a time. They share the repository's bandwidth.
-const STARTED_MAX: usize = 16;
-/// After this time, new backups wait for a check or a cleanup that has not had its turn.
-const MAINTENANCE_WAIT_SECONDS: i64 = 6 * 3600;
 /// How long a run may take. That is enough for a terabyte at 50 Mbit/s.
 const TIMEOUT_SECONDS: i64 = 48 * 3600;
 const SWARM_TIMEOUT_SECONDS: i64 = 3600;
 
 /// The note on a backup after damage. restic does not upload what the repository seems to have.
-const MAY_BE_DAMAGED: &str = "it may share the damage that the last check has found; repair the \
+const MAY_BE_DAMAGED: &str = "it may share the damage that was found; repair the \
     repository, and run 'skep backup check'";
 
 /// A run without volumes.
@@ -45,7 +43,8 @@ pub fn of_kind(kind: Kind) -> BackupRun {
 /// Whether both would use the same volume, or do the same work.
 pub fn overlap(run: &BackupRun, other: &BackupRun) -> bool {
     if run.volumes.is_empty() {
-        return run.kind == other.kind;
+        return run.kind == other.kind
+            && (&run.service_name, run.drill_slot()) == (&other.service_name, other.drill_slot());
     }
     let is_shared = |node_id: &str| node_id == other.node_id || Some(node_id) == former_node(other);
     let shares_node = is_shared(&run.node_id) || former_node(run).is_some_and(is_shared);
@@ -74,39 +73,6 @@ pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {
     Ok(save(tx, run)?)
 }
 
-/// The numbers of the waiting runs that may start now.
-pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
-    let is_maintenance = |run: &BackupRun| matches!(run.kind(), Kind::Check | Kind::Cleanup);
-    let (mut started, waiting): (Vec<_>, Vec<_>) = open.iter().partition(|run| run.started_at > 0);
-    let others_wait = waiting.iter().any(|run| !is_maintenance(run));
-    let mut chosen = Vec::new();
-    let mut is_held = false;
-    for run in waiting {
-        // These lock the repository.
-        let is_locked = is_held || started.iter().any(|other| is_maintenance(other));
-        let of_kind = || started.iter().filter(|other| other.kind == run.kind);
-        let may_start = match run.kind() {
-            Kind::Restore => of_kind().count() < STARTED_MAX,
-            Kind::Swarm => !is_locked && of_kind().count() == 0,
-            Kind::Volumes => {
-                !is_locked
-                    && of_kind().count() < STARTED_MAX
-                    && of_kind().all(|other| other.node_id != run.node_id)
-            }
-            Kind::Check | Kind::Cleanup => {
-                let is_urgent = now.saturating_sub(run.created_at) >= MAINTENANCE_WAIT_SECONDS;
-                is_held |= is_urgent;
-                started.is_empty() && (is_urgent || !others_wait)
-            }
-        };
-        if may_start {
-            started.push(run);
-            chosen.push(run.number);
-        }
-    }
-    chosen
-}
-
 /// Starts the runs whose turn has come.
 pub fn start(tx: &mut Tx) -> Result<()> {
     let open = open_runs(tx);
@@ -129,6 +95,9 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     });
     if let Err(error) = result {
         run.message = error.to_string();
+        if let VolumeError::Backup(failure, _) = error {
+            run.set_failure(*failure);
+        }
     } else if matches!(run.kind(), Kind::Volumes | Kind::Swarm) {
         run.message = match check_status(tx) {
             Ok(status) if status.is_damaged => MAY_BE_DAMAGED.into(),
@@ -136,10 +105,16 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
             Err(error) => format!("the result of the last check is unknown: {error}"),
         };
     }
+    if run.kind() == Kind::Drill {
+        drill::record(tx, run)?;
+    }
     for key in status_keys(run) {
         let Some(mut status) = get_readable::<BackupStatus>(tx, &key) else { continue };
         record(&mut status, run, now);
         save(tx, &status)?;
+    }
+    if run.failure() == BackupFailure::Damage && run.kind() != Kind::Check {
+        record_damage(tx, &format!("{} has failed: {}", run.title(), run.message))?;
     }
     if (run.kind(), run.phase()) == (Kind::Restore, Phase::Done) {
         run.volumes.iter().try_for_each(|volume| record_restore(tx, volume))?;
@@ -152,19 +127,27 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 }
 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
+    // A drill that could not be run says nothing new about the backup.
+    let is_unusable = |failure| failure == BackupFailure::Unusable;
+    let hides_worse = is_unusable(status.failure()) && !is_unusable(run.failure());
+    // Whoever has started it has seen the refusal.
+    let is_only_refused =
+        run.kind() == Kind::Drill && status.schedule.is_empty() && !is_unusable(run.failure());
     match run.phase() {
+        // Another run has met damage in a part that this check has not read.
+        Phase::Done if status.is_damaged => {}
         Phase::Done => {
             status.succeeded_at = now;
-            status.failures = 0;
-            status.error.clear();
+            status.is_on_same_disk = run.is_on_same_disk;
+            clear_failure(status);
+            let since = data_time(status).unwrap_or(now);
             let schedule = Schedule::from_text(&status.schedule);
-            status.overdue_at = schedule.map_or(0, |schedule| overdue_after(&schedule, now));
+            status.overdue_at = schedule.map_or(0, |schedule| overdue_after(&schedule, since));
         }
-        Phase::Failed => {
-            status.failed_at = now;
-            status.error.clone_from(&run.message);
+        Phase::Failed if !hides_worse && !is_only_refused => {
+            fail(status, &run.message, now);
+            status.failure = run.failure;
             status.is_error_for_deployers = run.is_message_for_deployers;
-            status.failures = status.failures.saturating_add(1);
         }
         // A cancelled retry is not repeated at once.
         _ if status.failures > 0 => status.failed_at = now,
@@ -172,64 +155,65 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     }
 }
 
-/// Clears the failures of a restored volume. Its backup becomes the last one if it is newer than
-/// the status, as after a rebuild.
+/// When the data of the last backup was read; `None` without one, and for other work.
+pub fn data_time(status: &BackupStatus) -> Option<i64> {
+    Some(status.last.as_ref().filter(|_| status.kind() != Kind::Drill)?.created_at)
+}
+
+/// Records a failure. The schedule then repeats the run.
+pub fn fail(status: &mut BackupStatus, error: &str, now: i64) {
+    error.clone_into(&mut status.error);
+    status.failed_at = now;
+    status.failures = status.failures.saturating_add(1);
+    status.is_error_for_deployers = false;
+}
+
+pub fn clear_failure(status: &mut BackupStatus) {
+    status.failures = 0;
+    status.error.clear();
+    status.set_failure(BackupFailure::Other);
+}
+
+/// Makes the restored backup the last one if it is newer than the status, as after a rebuild. A
+/// failure stays, because only a backup shows that its cause has ended.
 fn record_restore(tx: &mut Tx, volume: &RunVolume) -> Result<()> {
     let key = status_key(Kind::Volumes, &volume.name, volume.slot);
     let Some(mut status) = get_readable::<BackupStatus>(tx, &key) else { return Ok(()) };
-    status.failures = 0;
-    status.error.clear();
     if let Some(backup) = volume.backup.clone().filter(|backup| backup.volume == volume.name)
+        && !backup.is_foreign
         && lineage(tx)?.contains(&backup.swarm)
         && backup.created_at > status.succeeded_at
     {
-        status.succeeded_at = backup.created_at;
-        status.last = Some(backup);
+        replace_last(&mut status, Some(backup));
+        save(tx, &status)?;
     }
-    Ok(save(tx, &status)?)
+    Ok(())
 }
 
-/// Asks the leader to end the runs of a volume, or all runs, and returns them. A restore that
-/// replaces the data continues, unless its import is cancelled.
+/// Sets the last backup to one that the repository has, apart from the end of a run.
+pub fn replace_last(status: &mut BackupStatus, last: Option<Backup>) {
+    status.succeeded_at = last.as_ref().map_or(0, |last| last.created_at);
+    status.last = last;
+    if let Some((schedule, time)) =
+        Schedule::from_text(&status.schedule).ok().zip(data_time(status))
+    {
+        status.overdue_at = overdue_after(&schedule, time);
+    }
+}
+
+/// Asks the leader to end the runs of a volume, the drills of a service, or all runs, and returns
+/// them. A restore that replaces the data continues, unless its import is cancelled.
 pub fn cancel(tx: &mut Tx, volume: &str) -> Result<BackupRuns> {
     let mut runs = open_runs(tx);
     runs.retain(|run| run.phase() != Phase::Replacing);
-    runs.retain(|run| volume.is_empty() || run.concerns(volume));
+    runs.retain(|run| {
+        volume.is_empty()
+            || run.concerns(volume)
+            || run.kind() == Kind::Drill && run.service_name == volume
+    });
     for run in &mut runs {
         run.is_cancelled = true;
         save(tx, run)?;
     }
     Ok(BackupRuns { runs, ..Default::default() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A run is its kind's first letter and its node. With `!`, it has started.
-    fn started(queue: &str, now: i64) -> Vec<u64> {
-        let runs = queue.split(' ').zip(1..).map(|(text, number)| {
-            let kinds = [Kind::Volumes, Kind::Swarm, Kind::Restore, Kind::Check];
-            let kind = kinds.into_iter().find(|kind| kind.word()[..1] == text[..1]).unwrap();
-            let node_id = text[1..].replace('!', "");
-            let started_at = text.ends_with('!').into();
-            BackupRun { number, node_id, started_at, ..of_kind(kind) }
-        });
-        startable(&Vec::from_iter(runs), now)
-    }
-
-    #[test]
-    fn a_node_makes_one_backup_at_a_time_and_a_check_runs_alone() {
-        assert_eq!(started("v1 v1 v2 s", 0), [1, 3, 4]);
-        assert_eq!(started("c c", 0), [1]);
-        assert_eq!(started("c! v1 s r1", 0), [4]);
-        assert_eq!(started("v1! c s", 0), [3]);
-        assert_eq!(started("r1! c", 0), [0; 0]);
-    }
-
-    #[test]
-    fn a_check_that_has_waited_for_hours_holds_new_backups() {
-        assert_eq!(started("v1! c s r2", MAINTENANCE_WAIT_SECONDS), [4]);
-        assert_eq!(started("c v1", MAINTENANCE_WAIT_SECONDS), [1]);
-    }
 }

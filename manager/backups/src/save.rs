@@ -1,13 +1,16 @@
-//! Backs up the volumes of one task. Each phase is stored, so a new leader continues it.
+//! Backs up the data of one task or data group. Each phase is stored, so a new leader continues it.
 //!
 //! 1. `Waiting`: check the identity of the data, and that the repository accepts writes.
-//! 2. `Copying`: copy the volume with a short stop, or run the dump. The mode `files` skips this.
-//! 3. `Uploading`: the node runs restic. The leader then saves a receipt.
+//! 2. `Copying`: copy the data with a short stop, or run the dump. The mode `files` skips this.
+//! 3. `Uploading`: the node runs restic for each part, and the leader saves a receipt for it.
 //!
-//! A snapshot without a receipt is never restored, and a later cleanup deletes it. Tasks are
-//! stopped only in step 2. For the swarm's state, the leader itself runs step 3, the images first.
+//! A run counts only when all its parts have receipts. Otherwise it is never restored, and a later
+//! cleanup deletes it. Tasks are stopped only in step 2. For the swarm's state, the leader itself
+//! runs step 3, the images first.
 
 use bytes::Bytes;
+use skep_access::entry;
+use skep_objects::{data_names::is_volume, labels, volumes::mounts_path};
 use skep_placement::{
     pinned_data::{is_unconfirmed, mark},
     pins,
@@ -26,15 +29,16 @@ use skep_resources::{backups::status_key, get_readable, save};
 use skep_restic::catalog::{self, SWARM_FILE, series};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
-    Checked, Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse,
-    refuse_if_wrong,
+    Checked, Result, VolumeError, check_window, create_operation, new_operation, pins::check_idle,
+    refuse, refuse_if_wrong, users,
 };
 use tokio::time::Instant;
 
 use crate::{
-    retention::has_shrunk,
+    retention::shrunk_from,
     sources, swarm_name,
     worker::{Runner, enter},
+    writers,
 };
 
 impl Runner {
@@ -59,6 +63,7 @@ impl Runner {
 
     /// Enters the first phase of the mode, if the data is right and the repository accepts writes.
     async fn begin_backup(&mut self) -> Result<()> {
+        check_window(self.run.start_before, self.backups.now())?;
         for name in self.run.names() {
             self.confirmed_mark(&name).await?;
             check_idle(&self.store().view(), &name)
@@ -66,8 +71,11 @@ impl Runner {
         }
         self.probe().await?;
         let transfer_id = self.new_id();
+        let writer = self.writer;
         match self.run.mode() {
-            Mode::Files => self.begin(|tx, run| begin_upload(tx, run, tx.now().seconds)).await,
+            Mode::Files => {
+                self.begin(|tx, run| begin_upload(tx, run, writer, tx.now().seconds)).await
+            }
             Mode::Stop => self.begin_snapshot().await,
             Mode::Command => {
                 self.dump_target()?;
@@ -85,7 +93,9 @@ impl Runner {
         let kind = volume_operation::Kind::Snapshot;
         let run = &self.run;
         let mut operation = new_operation(&self.store().view(), kind, run.names(), &run.node_id);
+        check_stopped_stacks(&self.store().view(), run)?;
         operation.is_for_backup = true;
+        operation.start_before = run.start_before;
         operation.max_downtime =
             Some(prost_types::Duration { seconds: run.max_downtime_seconds.max(1), nanos: 0 });
         self.backups.volumes.check(&mut operation).await?;
@@ -101,10 +111,11 @@ impl Runner {
 
     /// Puts the data into temporary volumes.
     async fn copy(&mut self) -> Result<()> {
+        let writer = self.writer;
         if self.run.mode() == Mode::Command {
             let began = self.backups.now();
             self.dump().await?;
-            return self.write(|tx, run| begin_upload(tx, run, began)).await;
+            return self.write(|tx, run| begin_upload(tx, run, writer, began)).await;
         }
         let operation = self.until_operation_ends().await?;
         match operation.phase() {
@@ -114,12 +125,13 @@ impl Runner {
         }
         self.write(|tx, run| {
             run.transfer_id = operation.transfer_id;
-            begin_upload(tx, run, operation.stopped_at.unwrap_or_default().seconds)
+            begin_upload(tx, run, writer, operation.stopped_at.unwrap_or_default().seconds)
         })
         .await
     }
 
     async fn upload(&mut self) -> Result<()> {
+        self.await_cleanup().await;
         for index in 0..self.run.volumes.len() {
             let mut backup = self.run.volumes[index].backup.clone().unwrap_or_default();
             if !backup.id.is_empty() {
@@ -135,7 +147,8 @@ impl Runner {
                 ..Default::default()
             };
             let mut command = self.command(Action::Save, &backup.volume, save).await?;
-            if self.run.mode() == Mode::Files {
+            if self.run.mode() != Mode::Stop && backup.kind() == backup::Kind::Files {
+                command.transfer_id = 0;
                 command.expected_mark = self.confirmed_mark(&backup.volume).await?;
             }
             let began = Instant::now();
@@ -147,28 +160,34 @@ impl Runner {
             backup.id = saved.snapshot_id;
             backup.size_bytes = saved.total_bytes;
             backup.files = saved.files;
-            if has_shrunk(&previous, &backup) {
-                backup.shrunk_from_bytes = previous.size_bytes;
-            }
+            backup.shrunk_from_bytes = shrunk_from(&previous, &backup).unwrap_or(0);
             self.save_receipt(&backup, attempt).await?;
-            self.write(|tx, run| {
+            self.set(|run| {
                 run.upload_millis = run.upload_millis.saturating_add(millis);
-                run.volumes[index].backup = Some(backup.clone());
-                record(tx, backup)
+                run.volumes[index].backup = Some(backup);
             })
             .await?;
         }
-        Ok(())
+        self.write(|tx, run| {
+            let mut backups = run.volumes.iter().filter_map(|volume| volume.backup.clone());
+            backups.try_for_each(|backup| record(tx, backup))
+        })
+        .await
     }
 
     pub(crate) async fn save_state(&mut self) -> Result<()> {
-        if self.run.swarm_backup.is_some() {
-            return Ok(());
+        if self.run.swarm_backup.is_none() {
+            self.upload_state().await?;
         }
+        self.backups.survey().await.map(drop)
+    }
+
+    async fn upload_state(&mut self) -> Result<()> {
         self.set(|run| enter(run, Phase::Uploading)).await?;
         let attempt = self.new_id();
         let access = self.backups.access()?;
-        let mut backup = draft(&self.store().view(), &self.run, self.backups.now())?;
+        let drafted = |tx: &mut Tx| draft(tx, &self.run, self.writer, tx.now().seconds);
+        let mut backup = self.store().update(drafted).await?;
         // First, so that the state names their snapshot. It is saved even if they cannot be.
         let host = catalog::host(&backup.swarm);
         let images = match &self.backups.images {
@@ -207,8 +226,8 @@ impl Runner {
         let last =
             earlier.find(|old| series(old) == series(backup) && catalog.is_of_stack(old, stack));
         // Only its size counts. It may be of other data, so restic must not skip files by it.
-        let size_bytes = last.map_or(0, |last| last.size_bytes);
-        Ok(Backup { kind: backup.kind, size_bytes, ..Default::default() })
+        let Backup { size_bytes, shrunk_from_bytes, .. } = last.cloned().unwrap_or_default();
+        Ok(Backup { kind: backup.kind, size_bytes, shrunk_from_bytes, ..Default::default() })
     }
 
     async fn save_receipt(&self, backup: &Backup, attempt: u64) -> Result<()> {
@@ -216,15 +235,17 @@ impl Runner {
         let mut tags = catalog::receipt_tags(backup, attempt);
         tags.extend(catalog::stack_tag(sources::stack(&self.store().view(), &backup.service_name)));
         let text = Bytes::from(format!("The snapshot {} is a complete backup.\n", backup.id));
-        // restic's own retention groups by the name.
-        let name = format!("receipt-{}", backup.volume);
+        let name = catalog::receipt_file(backup);
         self.backups.repositories.save(self.backups.access()?, &host, &tags, &name, text).await?;
         Ok(())
     }
 
     /// Asks the node whether the volume has its pinned data. A dump also works with a volume that
-    /// can have no mark.
+    /// can have no mark. A host path has none.
     async fn confirmed_mark(&self, name: &str) -> Result<Option<DataMark>> {
+        if !is_volume(name) {
+            return Ok(None);
+        }
         let volumes = &self.backups.volumes;
         let BackupRun { node_id, hostname, .. } = &self.run;
         let checked = volumes.check_data(name, node_id).await?;
@@ -243,7 +264,9 @@ impl Runner {
         }
         match pin.data.filter(|data| data.state() == State::Matching) {
             Some(data) => Ok(Some(mark(&data))),
-            None if self.run.mode() == Mode::Command => Ok(None),
+            None if self.run.mode() == Mode::Command && self.run.volumes[0].name == name => {
+                Ok(None)
+            }
             None => {
                 // The node's error says why the volume has no mark.
                 volumes.identify(node_id, name).await?;
@@ -253,26 +276,51 @@ impl Runner {
     }
 }
 
+/// A deployer who may mount a host path must not stop the other stacks that mount it.
+fn check_stopped_stacks(tables: &Tables, run: &BackupRun) -> Result<()> {
+    let names = run.names();
+    let users = users::of_volumes(tables, &names, &run.node_id);
+    let may_be_of_deployer = users
+        .iter()
+        .any(|user| user.name() == run.service_name && entry::stays_in_stack(tables, &user.task));
+    let has_outsider = users.iter().any(|user| {
+        labels::stack(&user.service) != Some(&run.stack)
+            && names.iter().any(|name| mounts_path(&user.task, name))
+    });
+    if may_be_of_deployer && has_outsider {
+        return Err(VolumeError::Denied(format!(
+            "a service outside of stack {} mounts one of its host paths, and would be stopped; \
+             leave that path out with skep.volume-backup.only, or use files instead of stop",
+            run.stack
+        )));
+    }
+    Ok(())
+}
+
 /// Describes the backups of the data as it was at this time.
-fn begin_upload(tx: &mut Tx, run: &mut BackupRun, created_at: i64) -> Result<()> {
-    let draft = draft(tx, run, created_at)?;
-    for volume in &mut run.volumes {
-        volume.backup =
-            Some(Backup { volume: volume.name.clone(), slot: volume.slot, ..draft.clone() });
+fn begin_upload(tx: &mut Tx, run: &mut BackupRun, writer: u32, created_at: i64) -> Result<()> {
+    let draft = draft(tx, run, writer, created_at)?;
+    let has_dump = run.mode() == Mode::Command;
+    for (index, volume) in run.volumes.iter_mut().enumerate() {
+        let mut backup = Backup { volume: volume.name.clone(), slot: volume.slot, ..draft.clone() };
+        if has_dump && index == 0 {
+            backup.set_kind(backup::Kind::Dump);
+        }
+        volume.backup = Some(backup);
     }
     enter(run, Phase::Uploading);
     Ok(())
 }
 
-fn draft(tables: &Tables, run: &BackupRun, created_at: i64) -> Result<Backup> {
-    let kind = match (run.kind(), run.mode()) {
-        (Kind::Swarm, _) => backup::Kind::Swarm,
-        (_, Mode::Command) => backup::Kind::Dump,
-        _ => backup::Kind::Files,
-    };
+/// Counts the run as one of this swarm, and returns what all its backups have in common.
+fn draft(tx: &mut Tx, run: &BackupRun, writer: u32, created_at: i64) -> Result<Backup> {
+    let kind = if run.kind() == Kind::Swarm { backup::Kind::Swarm } else { backup::Kind::Files };
+    let swarm = swarm_name(tx)?;
     Ok(Backup {
         kind: kind.into(),
-        swarm: swarm_name(tables)?,
+        history: writers::count_run(tx, &swarm, writer)?,
+        parts: run.volumes.len().max(1).try_into().unwrap_or(u32::MAX),
+        swarm,
         number: run.number,
         service_name: run.service_name.clone(),
         hostname: run.hostname.clone(),
@@ -288,5 +336,7 @@ fn readable_status(tables: &Tables, backup: &Backup) -> Option<BackupStatus> {
 
 fn record(tx: &mut Tx, backup: Backup) -> Result<()> {
     let Some(status) = readable_status(tx, &backup) else { return Ok(()) };
-    Ok(save(tx, &BackupStatus { last: Some(backup), ..status })?)
+    // Only the repository needs the whole history.
+    let history = Vec::from_iter(backup.history.last().copied());
+    Ok(save(tx, &BackupStatus { last: Some(Backup { history, ..backup }), ..status })?)
 }

@@ -1,6 +1,7 @@
 //! Creates the runs that are due, and keeps a status for each schedule. Every 10 s:
 //!
-//! 1. List the plans: one for each source, and those of the state, the cleanup and the check.
+//! 1. List the plans: one for each source and each drill, and those of the state, the cleanup and
+//!    the check.
 //! 2. Advance the statuses of each plan, and create its run in the same transaction if it is due.
 //! 3. End the schedules that no longer have a plan.
 
@@ -11,7 +12,7 @@ use skep_cron::Schedule;
 use skep_objects::{containers::service, quote::bare};
 use skep_placement::pins;
 use skep_proto::skep::{
-    BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
+    BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
     backup_run::{Kind, Mode},
 };
 use skep_resources::{
@@ -24,20 +25,26 @@ use skep_volumes::{Result, Rights, refuse};
 use skep_work::{Activity, Attempts, Failure};
 use tokio::time::timeout;
 
-use crate::{Backups, rights::check_run, runs, sources, stored_repository};
+use crate::{
+    Backups, drill,
+    repository::{CLEANUP_SCHEDULE_DEFAULT, OFF},
+    rights::check_run,
+    runs, sources, stored_repository,
+};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Cleanups run after the default time of backups, and before that of the check.
-const CLEANUP_SCHEDULE: &str = "30 5 * * *";
 /// How long after a due time a backup may still stop tasks. The schedule names a quiet time.
 const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
+/// After a change of its schedule, a backup is not overdue until this long after its next due time.
+const CHANGE_DELAY_SECONDS: i64 = 3600;
 const FIRST_RETRY_SECONDS: i64 = 5 * 60;
 const RETRY_SECONDS_MAX: i64 = 6 * 3600;
 
 /// A run, and when it is due.
-struct Plan {
-    run: BackupRun,
-    schedule: String,
+pub struct Plan {
+    pub run: BackupRun,
+    /// Empty if it runs only on request.
+    pub schedule: String,
 }
 
 pub async fn run(backups: &Backups) {
@@ -71,6 +78,7 @@ impl Backups {
         let view = store.view();
         let found = skep_host::spawn_blocking(move || {
             let mut plans = plans(&view)?;
+            plans.retain(|plan| !plan.schedule.is_empty());
             let open = open_runs(&view);
             let planned = BTreeSet::from_iter(plans.iter().flat_map(|plan| status_keys(&plan.run)));
             let mut others = statuses(&view);
@@ -105,16 +113,30 @@ impl Backups {
             (Kind::Volumes, Kind::Volumes) => {
                 volumes.is_empty() || volumes.iter().any(|name| run.concerns(name))
             }
-            (requested, kind) => requested == kind,
+            (requested, kind) => requested == kind && kind != Kind::Drill,
         });
+        if request.kind() == Kind::Cleanup && plans.is_empty() {
+            return refuse(
+                "the cleanup is turned off; 'skep backup repository add --replace' with \
+                 --cleanup-schedule turns it on",
+            );
+        }
         let is_planned = |name: &&String| plans.iter().any(|plan| plan.run.concerns(name));
         if let Some(name) = volumes.iter().find(|name| !is_planned(name)) {
             return refuse(format!(
-                "no service backs up volume {}; see 'skep volume ls', and give its service the label skep.volume-backup",
+                "no service backs up volume {}; see 'skep backup status', and give its service the label skep.volume-backup",
                 bare(name)
             ));
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
+        self.start_now(plans, rights).await
+    }
+
+    pub(crate) async fn start_now(
+        &self,
+        plans: Vec<Plan>,
+        rights: Option<&dyn Rights>,
+    ) -> Result<BackupRuns> {
         let store = &self.volumes.store;
         // A batch is not atomic, and a request that is refused must start nothing.
         plans.iter().try_for_each(|plan| check_run(&store.view(), rights, &plan.run))?;
@@ -132,13 +154,19 @@ impl Backups {
 
 fn plans(tables: &Tables) -> Result<Vec<Plan>> {
     let settings = stored_repository(tables)?.settings.unwrap_or_default();
-    let of_volumes = sources::all(tables).into_iter().map(|source| (source.run, source.schedule));
-    let others = [
-        (runs::of_kind(Kind::Swarm), settings.schedule),
-        (runs::of_kind(Kind::Cleanup), CLEANUP_SCHEDULE.to_owned()),
-        (runs::of_kind(Kind::Check), settings.check_schedule),
-    ];
-    Ok(of_volumes.chain(others).map(|(run, schedule)| Plan { run, schedule }).collect())
+    let sources = sources::all(tables);
+    let drills = drill::plans(tables, &sources);
+    let of_volumes = sources.into_iter().map(|source| (source.run, source.schedule));
+    let cleanup = match settings.cleanup_schedule.as_str() {
+        OFF => None,
+        "" => Some(CLEANUP_SCHEDULE_DEFAULT.to_owned()),
+        schedule => Some(schedule.to_owned()),
+    };
+    let all = of_volumes
+        .chain([(runs::of_kind(Kind::Swarm), settings.schedule)])
+        .chain(cleanup.map(|schedule| (runs::of_kind(Kind::Cleanup), schedule)))
+        .chain([(runs::of_kind(Kind::Check), settings.check_schedule)]);
+    Ok(all.map(|(run, schedule)| Plan { run, schedule }).chain(drills).collect())
 }
 
 /// The keys of the statuses that get the result of a run.
@@ -149,6 +177,7 @@ pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
             let volumes = run.volumes.iter();
             volumes.map(|volume| status_key(Kind::Volumes, &volume.name, volume.slot)).collect()
         }
+        Kind::Drill => vec![status_key(Kind::Drill, &run.service_name, run.drill_slot())],
         kind => vec![status_key(kind, "", 0)],
     }
 }
@@ -172,7 +201,7 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
         let mut new = BackupStatus {
             kind: run.kind,
             volume: volume.name,
-            slot: volume.slot,
+            slot: volume.slot.max(run.drill_slot()),
             service_name: run.service_name.clone(),
             ..old.clone().unwrap_or_default()
         };
@@ -194,9 +223,9 @@ fn replacement(kind: Kind, error: &ReadError) -> BackupStatus {
 /// Brings a status up to the present time, and returns whether a run is due.
 fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64) -> bool {
     if status.schedule != plan.schedule || is_from_future(status.handled_at, now) {
+        status.overdue_at = overdue_after_change(status, schedule, now);
         status.schedule.clone_from(&plan.schedule);
         status.handled_at = now;
-        status.overdue_at = overdue_after(schedule, now);
     }
     if is_from_future(status.failed_at, now) {
         status.failed_at = now;
@@ -207,10 +236,23 @@ fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64
     }
     status.next_at = schedule.next(status.handled_at).unwrap_or(0);
 
-    let is_retry = status.failures > 0 && now - status.failed_at >= retry_delay(status.failures);
+    // Another drill of the same backup would fail too.
+    let is_retry = status.failures > 0
+        && status.failure() != BackupFailure::Unusable
+        && now - status.failed_at >= retry_delay(status.failures);
     let is_after_due_time = schedule.next(status.handled_at - 1) == Some(status.handled_at)
         && now - status.handled_at <= STOP_WINDOW_SECONDS;
     (first_due.is_some() || is_retry) && (plan.run.mode() != Mode::Stop || is_after_due_time)
+}
+
+/// A new schedule makes no old backup a fresh one, and no fresh one overdue before it had its turn.
+fn overdue_after_change(status: &BackupStatus, schedule: &Schedule, now: i64) -> i64 {
+    let Some(time) = runs::data_time(status) else { return overdue_after(schedule, now) };
+    let by_age = overdue_after(schedule, time.min(now));
+    if status.overdue_at <= now {
+        return by_age;
+    }
+    by_age.max(schedule.next(now).unwrap_or(0).saturating_add(CHANGE_DELAY_SECONDS))
 }
 
 /// The seconds until a failed run is retried: 5, 20, 80 and 320 minutes, then 6 hours.
@@ -228,14 +270,17 @@ pub fn overdue_after(schedule: &Schedule, time: i64) -> i64 {
 fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRun>> {
     stored_repository(tx)?;
     let mut is_due = is_requested;
+    let mut run = plan.run.clone();
     for (status, due) in changes(tx, plan, tx.now().seconds) {
         repair(tx, &status)?.apply(tx)?;
+        if due && !is_requested && run.mode() == Mode::Stop {
+            run.start_before = status.handled_at + STOP_WINDOW_SECONDS;
+        }
         is_due |= due;
     }
     if !is_due {
         return Ok(None);
     }
-    let mut run = plan.run.clone();
     let mut others = open_runs(tx);
     others.retain(|other| runs::overlap(&run, other));
     if !is_requested && !others.is_empty() {
@@ -253,6 +298,8 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
         (other.started_at == 0 || is_first_state)
             && !other.is_cancelled
             && other.read_all >= run.read_all
+            && other.start_before == 0
+            && other.drill == run.drill
     };
     match others.into_iter().find(is_enough) {
         None => runs::create(tx, &mut run).map(|()| Some(run)),
@@ -260,10 +307,14 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
     }
 }
 
-/// Whether a status is kept without a schedule. Its last backup says that the volume had data.
+/// Whether a status is kept without a schedule. Its last backup says that the volume had data, or
+/// which backup a drill has proven.
 fn is_needed(tables: &Tables, status: &BackupStatus) -> bool {
-    pins::is_pinned(tables, &status.volume)
-        || status.last.is_some() && service(tables, &status.service_name).is_some()
+    let has_result = status.last.is_some() || status.failure() == BackupFailure::Unusable;
+    let is_pinned = |name: &String| pins::is_pinned(tables, name);
+    is_pinned(&status.volume)
+        || has_result && service(tables, &status.service_name).is_some()
+        || has_result && status.drilled_volumes.iter().any(is_pinned)
 }
 
 fn end_schedule(tx: &mut Tx, status: &BackupStatus) -> Result<()> {

@@ -1,10 +1,17 @@
-//! The volumes that labels ask to back up. Pure.
+//! The runs that the labels of services ask for. Pure.
+//!
+//! 1. Each task with the label gives a source.
+//! 2. Sources with the same policy are merged if their tasks belong together.
+//! 3. Files that several sources have stay in the one with the most consistent mode.
+//! 4. A dump is filed under one of its volumes, unless another source uses that name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
     backups::{BackupPolicy, Retention},
-    containers, labels,
+    containers,
+    data_group::DataGroup,
+    data_names, labels,
 };
 use skep_placement::pins;
 use skep_proto::{
@@ -18,30 +25,89 @@ use skep_resources::{backups::slot_of, volumes::hostname};
 use skep_store::Tables;
 use skep_volumes::users::{self, User};
 
-/// The volumes of one task, which are saved together.
+/// The data that is saved together.
 pub struct Source {
-    /// The run that saves them.
+    /// The run that saves it.
     pub run: BackupRun,
     pub schedule: String,
     pub keep: Retention,
+    /// The tasks whose data it is, of different services.
+    pub users: Vec<User>,
 }
 
-/// All sources. A volume that services share is only in the one with the most consistent mode.
+impl Source {
+    pub fn has(&self, name: &str, slot: u64) -> bool {
+        self.run.volumes.iter().any(|volume| volume.name == name && volume.slot == slot)
+    }
+
+    /// Those of its volumes that are saved as files.
+    pub fn files(&self) -> &[RunVolume] {
+        &self.run.volumes[usize::from(self.run.mode() == Mode::Command)..]
+    }
+
+    fn belongs_with(&self, other: &Source) -> bool {
+        fn group(user: &User) -> Option<DataGroup<'_>> {
+            DataGroup::of_service(&user.service)
+        }
+        let newcomer = &other.users[0];
+        let is_in_group = group(newcomer).is_some() && group(newcomer) == group(&self.users[0]);
+        let shares_data = || {
+            let keys = Vec::from_iter(self.files().iter().map(|volume| key(&self.run, volume)));
+            other.files().iter().any(|volume| keys.contains(&key(&other.run, volume)))
+        };
+        self.run.mode() != Mode::Command
+            && (self.run.mode, &self.schedule, self.keep) == (other.run.mode, &other.schedule, other.keep)
+            // Replicas must not stop at the same time.
+            && self.users.iter().all(|user| user.name() != newcomer.name())
+            && (is_in_group || shares_data())
+    }
+
+    fn absorb(&mut self, other: Source) {
+        let run = &mut self.run;
+        run.timeout_seconds = run.timeout_seconds.max(other.run.timeout_seconds);
+        run.max_downtime_seconds = run.max_downtime_seconds.min(other.run.max_downtime_seconds);
+        run.volumes.extend(other.run.volumes);
+        self.users.extend(other.users);
+    }
+}
+
+/// All sources.
 pub fn all(tables: &Tables) -> Vec<Source> {
     let mut sources = Vec::new();
     for service in tables.all::<Service>() {
         let Some(policy) = BackupPolicy::of(service) else { continue };
         let users = users::of_service(tables, service);
-        sources.extend(users.iter().filter_map(|user| of_user(tables, user, &policy)));
+        sources.extend(users.into_iter().filter_map(|user| of_user(tables, user, &policy)));
     }
-    let order = [Mode::Stop, Mode::Command, Mode::Files];
-    sources.sort_by_cached_key(|Source { run, .. }| {
-        (order.iter().position(|mode| *mode == run.mode()), run.service_name.clone())
+    let order = [Mode::Stop, Mode::Files, Mode::Command];
+    sources.sort_by_cached_key(|Source { run, users, .. }| {
+        let rank = order.iter().position(|mode| *mode == run.mode());
+        (rank, run.service_name.clone(), users[0].task.slot)
     });
+    let mut sources = merged(sources);
     let mut taken = BTreeSet::new();
-    sources.retain_mut(|Source { run, .. }| {
-        run.volumes.retain(|volume| taken.insert((volume.name.clone(), volume.slot)));
-        !run.volumes.is_empty()
+    for source in &mut sources {
+        let mut files =
+            source.run.volumes.split_off(source.run.volumes.len() - source.files().len());
+        remove_nested_paths(&mut files);
+        files.retain(|volume| taken.insert(key(&source.run, volume)));
+        source.run.volumes.extend(files);
+    }
+    let mut dumps = BTreeSet::new();
+    sources.retain_mut(|Source { run, users, .. }| {
+        if run.mode() != Mode::Command {
+            return !run.volumes.is_empty();
+        }
+        // Replicas on one volume need one dump.
+        let filed = key(run, &run.volumes[0]);
+        if !dumps.insert((run.service_name.clone(), filed.clone())) {
+            return false;
+        }
+        if !taken.insert(filed) {
+            let name = data_names::of_dump(&run.service_name);
+            run.volumes[0] = RunVolume { name, slot: users[0].task.slot.max(1), backup: None };
+        }
+        true
     });
     sources
 }
@@ -51,10 +117,45 @@ pub fn stack<'t>(tables: &'t Tables, service_name: &str) -> &'t str {
     containers::service(tables, service_name).and_then(labels::stack).unwrap_or_default()
 }
 
+/// Identifies the data, whichever service names it.
+fn key(run: &BackupRun, volume: &RunVolume) -> (String, String) {
+    match data_names::path(&volume.name) {
+        Some(path) => (path.display().to_string(), run.node_id.clone()),
+        None => (volume.name.clone(), volume.slot.to_string()),
+    }
+}
+
+fn merged(sources: Vec<Source>) -> Vec<Source> {
+    let mut merged: Vec<Source> = Vec::new();
+    let mut neighbours: BTreeMap<(String, String), Vec<usize>> = BTreeMap::new();
+    for source in sources {
+        let place = (source.run.stack.clone(), source.run.node_id.clone());
+        let indexes = neighbours.entry(place).or_default();
+        match indexes.iter().find(|index| merged[**index].belongs_with(&source)) {
+            Some(index) => merged[*index].absorb(source),
+            None => {
+                indexes.push(merged.len());
+                merged.push(source);
+            }
+        }
+    }
+    merged
+}
+
+fn remove_nested_paths(files: &mut Vec<RunVolume>) {
+    let names = Vec::from_iter(files.iter().map(|volume| volume.name.clone()));
+    files.retain(|volume| {
+        let parent = data_names::path(&volume.name).and_then(|path| path.parent());
+        parent.is_none_or(|parent| !names.iter().any(|name| data_names::contains(name, parent)))
+    });
+}
+
 /// The source of a task; `None` if it has never had a node. With an unreadable pin it still has
 /// one, so that its run fails with that error.
-fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source> {
-    let names = policy.volumes(&user.task);
+fn of_user(tables: &Tables, user: User, policy: &BackupPolicy) -> Option<Source> {
+    let selection = user.selection()?;
+    let dump = if policy.mode == Mode::Command { Some(selection.dump_name()?) } else { None };
+    let names = Vec::from_iter(dump.into_iter().chain(&selection.files));
     let node_id = match user.node {
         Some(node) => Some(node.to_string()),
         None => match pins::of_volume(tables, names.first()?) {
@@ -62,11 +163,11 @@ fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source
             Err(_) => None,
         },
     };
-    let volumes = names.iter().map(|name| {
+    let volumes = names.into_iter().map(|name| {
         let slot = match node_id.as_ref().map(|node_id| pins::get(tables, name, node_id)) {
-            Some(Ok(pin)) => pin.as_ref().map_or(1, slot_of),
+            Some(Ok(pin)) if data_names::is_volume(name) => pin.as_ref().map_or(1, slot_of),
             // With slot 1, it would take the place of the first replica.
-            Some(Err(_)) | None => user.task.slot.max(1),
+            _ => user.task.slot.max(1),
         };
         RunVolume { name: name.clone(), slot, backup: None }
     });
@@ -78,10 +179,11 @@ fn of_user(tables: &Tables, user: &User, policy: &BackupPolicy) -> Option<Source
         hostname: node_id.as_ref().map_or("", |node_id| hostname(tables, node_id)).to_owned(),
         node_id: node_id.unwrap_or_default(),
         service_name: user.name().to_owned(),
+        stack: stack(tables, user.name()).to_owned(),
         command: policy.command.clone(),
         timeout_seconds: seconds(policy.timeout),
         max_downtime_seconds: seconds(policy.max_downtime),
         ..Default::default()
     };
-    Some(Source { run, schedule: policy.schedule.clone(), keep: policy.keep })
+    Some(Source { run, schedule: policy.schedule.clone(), keep: policy.keep, users: vec![user] })
 }

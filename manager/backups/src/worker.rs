@@ -24,7 +24,7 @@ use skep_work::{Activity, Attempts, Failure, Next, Policy, Worker, Workers};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::{Backups, runs};
+use crate::{Backups, queue, runs};
 
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
 /// How long a node may be away before the run fails. That is enough for a reboot.
@@ -42,6 +42,7 @@ const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub async fn run_all(backups: &Backups, mut rng: StdRng) {
     let store = &backups.volumes.store;
+    let writer = rng.random();
     let mut workers = Workers::new(Activity::BackupRuns, BACKOFF);
     let mut attempts = Attempts::new(Activity::BackupRuns, "the queue".to_owned());
     loop {
@@ -49,7 +50,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
         let open = open_runs(&view);
         drop(view);
         let is_idle = open.is_empty();
-        let has_turn = !runs::startable(&open, backups.now()).is_empty();
+        let has_turn = !queue::startable(&open, backups.now()).is_empty();
         if has_turn && let Err(error) = store.update(runs::start).await {
             attempts.failed(Failure::new("cannot start a backup; retrying", error));
         } else {
@@ -60,7 +61,14 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
                 workers.wake(run.number, |_| {
                     let backups = backups.clone();
                     let rng = StdRng::from_rng(&mut rng);
-                    Runner { backups, run, rng, interrupted_at: None, error_for_deployers: None }
+                    Runner {
+                        backups,
+                        run,
+                        rng,
+                        writer,
+                        interrupted_at: None,
+                        error_for_deployers: None,
+                    }
                 });
             }
         }
@@ -77,6 +85,8 @@ pub struct Runner {
     /// The run as it was written last.
     pub run: BackupRun,
     pub rng: StdRng,
+    /// Identifies this leader in the history of backups.
+    pub writer: u32,
     /// The first of the interruptions in a row.
     pub interrupted_at: Option<Instant>,
     /// The last error that deployers may read. Others may quote the URL of the repository.
@@ -128,6 +138,7 @@ impl Runner {
                 Kind::Restore => self.restore().await,
                 Kind::Check => self.check().await,
                 Kind::Cleanup => self.clean_up().await,
+                Kind::Drill => self.drill().await,
             }
         };
         let error = tokio::select! {
@@ -171,9 +182,11 @@ impl Runner {
 
     /// Removes the temporary volumes. A node that is away cleans up by itself.
     async fn discard(&self) {
-        let BackupRun { node_id, transfer_id, volumes, .. } = &self.run;
-        for volume in volumes.iter().filter(|_| *transfer_id != 0) {
-            let command = VolumeCommand::new(Action::Discard, &volume.name, *transfer_id);
+        let BackupRun { node_id, transfer_id, .. } = &self.run;
+        let is_drill = self.run.kind() == Kind::Drill;
+        let names = if is_drill { vec![self.drill_name()] } else { self.run.names() };
+        for name in names.iter().filter(|_| *transfer_id != 0) {
+            let command = VolumeCommand::new(Action::Discard, name, *transfer_id);
             if let Err(error) = self.backups.volumes.ask(node_id, command).await {
                 debug!(%error, "cannot discard a transfer");
             }
@@ -181,8 +194,18 @@ impl Runner {
     }
 
     /// Checks that the node can use the repository.
-    pub async fn probe(&self) -> Result<()> {
-        self.backups.probe(&self.run.node_id).await
+    pub async fn probe(&mut self) -> Result<()> {
+        self.await_cleanup().await;
+        let is_on_same_disk = self.backups.probe(&self.run.node_id, self.run.names()).await?;
+        self.set(|run| run.is_on_same_disk = is_on_same_disk).await
+    }
+
+    /// Waits for a cleanup that has started during this run's copy.
+    pub async fn await_cleanup(&self) {
+        let is_cleaning = |run: &BackupRun| run.kind() == Kind::Cleanup && run.started_at > 0;
+        while open_runs(&self.store().view()).iter().any(is_cleaning) {
+            sleep(QUEUE_INTERVAL).await;
+        }
     }
 
     /// Begins a copy or a download. `change` enters its phase.
@@ -208,7 +231,7 @@ impl Runner {
         self.rng.random_range(1..u64::MAX)
     }
 
-    /// A command for the run's transfer of a volume.
+    /// A command for the run's transfer of a volume or a host path.
     pub async fn command(
         &self,
         action: Action,

@@ -68,7 +68,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
     }
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
-    found.extend(without_backup(tables, &listed));
+    found.extend(without_backup(tables, samples, &listed));
     found
 }
 

@@ -200,8 +200,9 @@ fn register_manager(
     // For the next scrape.
     services.reports.request_samples();
     skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
-    skep_services::volumes::register_metrics(registry, tables, &services.reports.samples());
-    skep_services::https::register_metrics(registry, tables, services.https.now());
+    let now = services.https.now();
+    skep_services::volumes::register_metrics(registry, tables, &services.reports.samples(), now);
+    skep_services::https::register_metrics(registry, tables, now);
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,

@@ -1,6 +1,6 @@
 //! The error of requests and operations.
 
-use skep_proto::swarmkit::Volume;
+use skep_proto::{skep::BackupFailure, swarmkit::Volume};
 use skep_resources::{ReadError, RecordError};
 use skep_restic::ResticError;
 use skep_store::{By, StoreError, Tables, UpdateError};
@@ -15,6 +15,9 @@ pub enum VolumeError {
     /// Another attempt would end in the same way.
     #[error("{0}")]
     Refused(String),
+    /// Like `Refused`, and the cause has consequences for the backups.
+    #[error("{1}")]
+    Backup(BackupFailure, String),
     /// The user may not do this.
     #[error("{0}")]
     Denied(String),
@@ -60,7 +63,13 @@ impl From<ReadError> for VolumeError {
 
 impl From<ResticError> for VolumeError {
     fn from(error: ResticError) -> Self {
-        Self::Refused(error.to_string())
+        match error {
+            ResticError::Damaged(_) => Self::Backup(BackupFailure::Damage, error.to_string()),
+            ResticError::AppendOnly(_) => {
+                Self::Backup(BackupFailure::AppendOnly, error.to_string())
+            }
+            _ => Self::Refused(error.to_string()),
+        }
     }
 }
 

@@ -49,7 +49,7 @@ pub use self::{
     error::{Result, VolumeError, refuse},
     identity::{Checked, refuse_if_wrong, set_data},
     nodes::{Data, Nodes, no_input, why_silent},
-    operation::{cancel, tasks_on, transitions::replace_tasks},
+    operation::{cancel, check_window, tasks_on, transitions::replace_tasks},
     plan::{
         checks::{fit, with_companions},
         create as create_operation, new as new_operation,

@@ -4,9 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    backups::BackupPolicy,
     containers::tasks_of,
-    host_paths, names,
+    data_names, host_paths, names,
     node::{machines, runs_tasks},
     task::state,
     volumes::spec_name,
@@ -15,9 +14,7 @@ use skep_placement::{Members, Subject, copies, existing, locate, pinned_data::su
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
-        BackupStatus, DataMark, LocalVolume,
-        backup_run::{Kind, Mode},
-        local_volume::State,
+        BackupStatus, DataMark, LocalVolume, backup, backup_run::Kind, local_volume::State,
         volume_operation::Phase,
     },
     swarmkit::{Node, Service, Task, TaskState},
@@ -124,30 +121,31 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
         });
     let mut labelled = Vec::new();
     // A volume that has lost the label keeps its status.
-    let mut status = volume.pin.as_ref().and_then(|pin| status_of(tables, pin));
+    let mut last = volume.pin.as_ref().and_then(|pin| status_of(tables, pin)?.last);
+    let slot = volume.pin.as_ref().map_or(1, slot_of);
+    let last_of = |name: &str, slot| {
+        get_readable::<BackupStatus>(tables, &status_key(Kind::Volumes, name, slot))?.last
+    };
     for user in users.iter().copied().filter(|_| !volume.is_old) {
-        let Some(saved_as) = saved_as(user, &volume.name) else { continue };
-        let slot = volume.pin.as_ref().map_or(1, slot_of);
-        let key = status_key(Kind::Volumes, &saved_as, slot);
-        status = get_readable::<BackupStatus>(tables, &key).or(status);
+        let Some(selection) = user.selection() else { continue };
+        if selection.files.contains(&volume.name) {
+            last = last_of(&volume.name, slot).or(last);
+        } else if selection.dumped.contains(&volume.name) {
+            let filed = selection.dump_name().and_then(|name| last_of(name, slot));
+            let apart = last_of(&data_names::of_dump(user.name()), user.task.slot);
+            last = filed.into_iter().chain(apart).max_by_key(|last| last.created_at).or(last);
+        } else {
+            // A dump that is only filed under the volume may not have its data.
+            let is_uncertain = selection.uncertain.contains(&volume.name);
+            last.take_if(|last| is_uncertain && last.kind() == backup::Kind::Dump);
+            continue;
+        }
         labelled.push(user);
     }
-    let saved_at = status.and_then(|status| status.last);
-    let saved_at = saved_at.map(|last| Timestamp { seconds: last.created_at, nanos: 0 });
+    let saved_at = last.map(|last| Timestamp { seconds: last.created_at, nanos: 0 });
     volume.last_backup_at = times.chain(saved_at).max_by_key(|time| time.seconds);
     volume.backup_names = service_names(backups.chain(labelled));
     volume.service_names = service_names(users.iter().copied());
-}
-
-/// The volume under which the label of this user saves the data of a volume, if it does.
-fn saved_as(user: &User, name: &str) -> Option<String> {
-    let policy = BackupPolicy::of(&user.service)?;
-    let covered = policy.covered_volumes(user.service.spec.as_ref()?, user.task.slot);
-    let volume = covered.into_iter().find(|covered| covered == name)?;
-    match policy.mode {
-        Mode::Command => policy.volumes(&user.task).pop(),
-        Mode::Files | Mode::Stop => Some(volume),
-    }
 }
 
 /// Whether the last good run of a job was on a node whose data has not moved here.

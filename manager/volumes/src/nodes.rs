@@ -11,7 +11,7 @@ use prost::Message as _;
 use skep_objects::{containers::reporter, names::hostname};
 use skep_proto::{
     pairing::partner_id,
-    skep::{ContainerAccess, VolumeCommand, VolumeFacts, volume_command::Action},
+    skep::{BackupFailure, ContainerAccess, VolumeCommand, VolumeFacts, volume_command::Action},
     swarmkit::Node,
 };
 use skep_store::Tables;
@@ -101,12 +101,16 @@ impl Volumes {
 
     async fn call_node(&self, node: &Node, command: VolumeCommand, input: Data) -> Result<Answer> {
         let name = hostname(node).to_owned();
+        let is_volume = skep_objects::data_names::is_volume(&command.name);
         let named = move |status: Status| {
             let text = format!("node {name}: {:.1000}", status.message());
-            if status.code() == Code::Unavailable {
-                VolumeError::Interrupted(text)
-            } else {
-                VolumeError::Refused(text)
+            match status.code() {
+                Code::Unavailable => VolumeError::Interrupted(text),
+                Code::DataLoss => VolumeError::Backup(BackupFailure::Damage, text),
+                Code::InvalidArgument if !is_volume => VolumeError::Refused(format!(
+                    "{text}; upgrade skepd there, which knows only the backups of volumes"
+                )),
+                _ => VolumeError::Refused(text),
             }
         };
         let answer = self.nodes.call(reporter(node), command, input).await.map_err(&named)?;

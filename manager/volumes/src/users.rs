@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    backups::{BackupPolicy, Selection},
     containers::tasks_of,
     cron::as_job,
     data_group::DataGroup,
@@ -14,7 +15,7 @@ use skep_objects::{
     settings::ServiceSettings,
     task::{is_alive, is_on_worker},
     task_source::TaskSource,
-    volumes::{Mounted, is_valid_name, of_slot, of_task, slots},
+    volumes::{Mounted, is_valid_name, mounts_path, of_slot, of_task, slots},
 };
 use skep_orchestrator::task::{Slot, new_task};
 use skep_placement::{
@@ -34,8 +35,8 @@ use crate::error::{Result, VolumeError, refuse};
 /// Of a service without tasks, only so many slots are looked at.
 const IDLE_SLOTS_MAX: usize = 100;
 
-/// A task with volumes, or of a data group. For a service without tasks, it is the one that the
-/// service gets next.
+/// A task with volumes or backups, or of a data group. For a service without tasks, it is the one
+/// that the service gets next.
 pub struct User {
     /// The service, as a job if it has a schedule.
     pub service: Arc<Service>,
@@ -58,13 +59,19 @@ impl User {
     }
 
     pub(crate) fn mounts(&self, name: &str) -> bool {
-        self.volumes.iter().any(|volume| volume.name == name)
+        self.volumes.iter().any(|volume| volume.name == name) || mounts_path(&self.task, name)
     }
 
     /// Whether a good run of it counts as a backup of this volume.
     pub fn backs_up(&self, name: &str) -> bool {
         ServiceSettings::of_service(&self.service).backup.get() == Some(true)
             && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
+    }
+
+    /// What the labels of its service do with its data; `None` if they ask for no backups.
+    pub fn selection(&self) -> Option<Selection> {
+        let policy = BackupPolicy::of(&self.service)?;
+        Some(policy.select(self.task.spec.as_deref(), self.name(), self.task.slot))
     }
 
     pub(crate) fn may_be_on(&self, node_id: &str) -> bool {
@@ -84,19 +91,25 @@ impl User {
 
 /// The users in all services.
 pub fn all(tables: &Tables) -> Vec<User> {
-    tables.all::<Service>().flat_map(|service| of_service(tables, service)).collect()
+    with_paths(tables, &[])
 }
 
-/// The users of some volumes on a node.
+/// The same with the tasks that mount the host paths among these names.
+fn with_paths(tables: &Tables, names: &[String]) -> Vec<User> {
+    tables.all::<Service>().flat_map(|service| in_service(tables, service, names)).collect()
+}
+
+/// The users of some volumes or host paths on a node.
 pub fn of_volumes(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
-    let mut users = all(tables);
+    let mut users = with_paths(tables, names);
     users.retain(|user| user.may_be_on(node_id) && names.iter().any(|name| user.mounts(name)));
     users
 }
 
 /// The same with the other members of their data groups, which go where they go.
 pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
-    let (direct, mut users) = (of_volumes(tables, names, node_id), all(tables));
+    let direct = of_volumes(tables, names, node_id);
+    let mut users = with_paths(tables, names);
     let groups = BTreeSet::from_iter(direct.iter().filter_map(User::group));
     users.retain(|user| {
         let is_member = user.group().is_some_and(|group| groups.contains(&group));
@@ -107,11 +120,17 @@ pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User
 
 /// The users in one service.
 pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
+    in_service(tables, service, &[])
+}
+
+fn in_service(tables: &Tables, service: &Arc<Service>, paths: &[String]) -> Vec<User> {
     let service = as_job(service);
-    let is_member = DataGroup::of_service(&service).is_some();
+    let has_data =
+        DataGroup::of_service(&service).is_some() || BackupPolicy::of(&service).is_some();
     let user = |task: &Task, node| {
         let volumes = of_task(task);
-        (!volumes.is_empty() || is_member).then(|| User {
+        let has_path = paths.iter().any(|name| mounts_path(task, name));
+        (!volumes.is_empty() || has_data || has_path).then(|| User {
             service: service.clone(),
             task: task.clone(),
             volumes,
@@ -124,7 +143,7 @@ pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
         && users.is_empty()
         && !is_global(&service)
         && skep_objects::one_off::purpose(spec).is_none()
-        && (!of_slot(spec, 1).is_empty() || is_member)
+        && (!of_slot(spec, 1).is_empty() || has_data)
     {
         // The IDs of these tasks are not used.
         let (source, mut rng) = (TaskSource::current(&service), StdRng::seed_from_u64(0));

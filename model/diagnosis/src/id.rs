@@ -14,9 +14,12 @@ string_enum! {
         BackupCheck = "backup-check",
         BackupCleanup = "backup-cleanup",
         BackupDamage = "backup-damage",
+        BackupDrill = "backup-drill",
         BackupFailed = "backup-failed",
+        BackupForeign = "backup-foreign",
         BackupMissing = "backup-missing",
         BackupRepository = "backup-repository",
+        BackupSameDisk = "backup-same-disk",
         BackupShrunk = "backup-shrunk",
         ClockDifference = "clock-difference",
         ClusterVolume = "cluster-volume",
@@ -106,8 +109,14 @@ string_enum! {
 impl Id {
     /// The findings whose advice can quote an error of the repository for backups. That may have
     /// its URL, which only administrators see.
-    pub const QUOTING_REPOSITORY: [Id; 5] =
-        [Id::BackupCheck, Id::BackupCleanup, Id::BackupDamage, Id::BackupFailed, Id::SwarmBackup];
+    pub const QUOTING_REPOSITORY: [Id; 6] = [
+        Id::BackupCheck,
+        Id::BackupCleanup,
+        Id::BackupDamage,
+        Id::BackupDrill,
+        Id::BackupFailed,
+        Id::SwarmBackup,
+    ];
 }
 
 #[cfg(test)]

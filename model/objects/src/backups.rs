@@ -1,21 +1,29 @@
-//! What the labels of a service say about the backups of its volumes.
+//! What the labels of a service say about the backups of its volumes and host paths.
 
 use std::time::Duration;
 
 use skep_input::InvalidValue;
 use skep_proto::{
-    skep::backup_run::Mode,
-    swarmkit::{Annotations, Service, ServiceSpec, Task, TaskSpec, service_spec},
+    local_data::{is_disposable, is_local_data},
+    skep::{DrillOptions, backup_run::Mode},
+    swarmkit::{Annotations, Mount, Service, ServiceSpec, TaskSpec, mount::Type, service_spec},
 };
 
 use crate::{
     cron::has_cronjob_labels,
+    data_names, host_paths,
     labels::{self, InvalidLabel},
     quote::shown,
     settings::ServiceSettings,
-    volumes::{self, mounts, service_name, spec_name},
+    volumes::{self, mounts, spec_name},
 };
 
+/// The labels whose values are commands, which may have passwords.
+pub const COMMAND_LABELS: [&str; 3] = [
+    labels::VOLUME_BACKUP_COMMAND,
+    labels::VOLUME_BACKUP_DRILL_COMMAND,
+    labels::VOLUME_BACKUP_DRILL_LOAD,
+];
 /// Bounds the snapshots that a mistyped retention keeps.
 const KEPT_MAX: u32 = 10_000;
 
@@ -34,8 +42,37 @@ pub struct BackupPolicy {
     pub timeout: Duration,
     /// How long the mode `stop` may stop tasks.
     pub max_downtime: Duration,
-    /// The sources of the mounts that are saved, with their templates.
-    sources: Vec<String>,
+    /// A cron expression for drills; empty for none.
+    pub drill_schedule: String,
+    /// What a drill runs.
+    pub drill: DrillOptions,
+    /// The sources of the mounts that the labels do not leave out, with their templates.
+    selected: Vec<String>,
+    /// Those of them that the dump covers.
+    dumped: Vec<String>,
+    /// Whether the others are saved as files.
+    saves_files: bool,
+}
+
+/// What a policy does with the data of one task. The texts are [`data_names`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// Saved as files.
+    pub files: Vec<String>,
+    /// Covered by the dump.
+    pub dumped: Vec<String>,
+    /// The dump may or may not have these, because the labels do not say what it covers.
+    pub uncertain: Vec<String>,
+    /// Left out on purpose.
+    pub declined: Vec<String>,
+}
+
+impl Selection {
+    /// The data under which the dump is filed: its first volume, or else its first host path.
+    pub fn dump_name(&self) -> Option<&String> {
+        let candidates = self.dumped.iter().chain(&self.uncertain);
+        candidates.min_by_key(|name| data_names::path(name).is_some())
+    }
 }
 
 impl BackupPolicy {
@@ -55,56 +92,63 @@ impl BackupPolicy {
         ServiceSettings::of(&spec).volume_backup_command.get()
     }
 
-    /// The names of the task's volumes that get backups. A dump is filed under one volume.
-    pub fn volumes(&self, task: &Task) -> Vec<String> {
-        let mut names = self.selected(task.spec.as_deref(), service_name(task), task.slot);
-        if self.mode == Mode::Command {
-            names.truncate(1);
+    /// What becomes of the data of a task in this slot. An old task may mount data that the present
+    /// spec lacks. That is left out, because access was checked only for that spec.
+    pub fn select(&self, task: Option<&TaskSpec>, service: &str, slot: u64) -> Selection {
+        let mut written = written_data(task, service, slot);
+        written.sort_by_key(|data| self.selected.iter().position(|source| source == data.source()));
+        written.dedup_by(|next, kept| next.name == kept.name);
+        let mut selection = Selection::default();
+        for data in written {
+            let is_among = |sources: &[String]| sources.iter().any(|one| one == data.source());
+            let list = if is_among(&self.dumped) {
+                &mut selection.dumped
+            } else if !is_among(&self.selected) {
+                &mut selection.declined
+            } else if self.saves_files {
+                &mut selection.files
+            } else {
+                &mut selection.uncertain
+            };
+            list.push(data.name);
         }
-        names
-    }
-
-    /// The names of the volumes of a slot whose data is saved. A dump stands for all of them.
-    pub fn covered_volumes(&self, spec: &ServiceSpec, slot: u64) -> Vec<String> {
-        self.selected(spec.task.as_deref(), spec_name(spec), slot)
-    }
-
-    /// An old task may mount volumes that the present spec lacks. They are left out, because access
-    /// was checked only for that spec.
-    fn selected(&self, task: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<String> {
-        let written = written_volumes(task, service, slot);
-        let mut names = Vec::new();
-        for source in &self.sources {
-            if let Some(volume) = written.iter().find(|volume| volume.source == source.as_str())
-                && !names.contains(&volume.name)
-            {
-                names.push(volume.name.clone());
-            }
-        }
-        names
+        selection
     }
 }
 
-/// A writable mount of a named local volume.
-struct WrittenVolume<'s> {
-    name: String,
-    source: &'s str,
-    target: &'s str,
+/// A writable mount of a named local volume, or of a host path with data.
+pub struct WrittenData<'s> {
+    /// See [`data_names`].
+    pub name: String,
+    mount: &'s Mount,
 }
 
-fn written_volumes<'s>(
+impl WrittenData<'_> {
+    fn source(&self) -> &str {
+        &self.mount.source
+    }
+
+    fn target(&self) -> &str {
+        self.mount.target.trim_end_matches('/')
+    }
+}
+
+/// The data of a task that a backup can have.
+pub fn written_data<'s>(
     task: Option<&'s TaskSpec>,
     service: &str,
     slot: u64,
-) -> Vec<WrittenVolume<'s>> {
-    let writable = mounts(task).iter().filter(|mount| !mount.readonly);
-    writable
-        .filter_map(|mount| {
-            let name = volumes::name(mount, service, slot)?;
-            let target = mount.target.trim_end_matches('/');
-            Some(WrittenVolume { name, source: &mount.source, target })
-        })
-        .collect()
+) -> Vec<WrittenData<'s>> {
+    let name = |mount: &Mount| {
+        if mount.r#type() != Type::Bind {
+            return volumes::name(mount, service, slot);
+        }
+        let is_data = !host_paths::is_of_system(&mount.source) && !mount.source.contains("{{");
+        let name = data_names::of_path(service, &mount.source);
+        (is_data && data_names::path(&name).is_some()).then_some(name)
+    };
+    let writable = mounts(task).iter().filter(|mount| !mount.readonly && is_local_data(mount));
+    writable.filter_map(|mount| Some(WrittenData { name: name(mount)?, mount })).collect()
 }
 
 impl ServiceSettings<'_> {
@@ -125,11 +169,70 @@ impl ServiceSettings<'_> {
         let timeout = self.volume_backup_timeout.or_default()?;
         let max_downtime = self.volume_backup_max_downtime.or_default()?;
         let only = self.volume_backup_only.checked()?.unwrap_or_default();
+        let dump_of = self.volume_backup_dump_of.checked()?.unwrap_or_default();
+        let drill_schedule = self.volume_backup_drill.checked()?.unwrap_or_default();
+        let drill_timeout = self.volume_backup_drill_timeout.or_default()?;
+        let drill = DrillOptions {
+            command: self.volume_backup_drill_command.checked()?.unwrap_or_default(),
+            load: self.volume_backup_drill_load.checked()?.unwrap_or_default(),
+            timeout_seconds: drill_timeout.as_secs().try_into().unwrap_or(i64::MAX),
+        };
         let Some(mode) = self.backup_mode() else { return Ok(None) };
         self.check_backup_command(mode, &command)?;
         self.check_backup_service()?;
-        let sources = self.backup_sources(&only)?;
-        Ok(Some(BackupPolicy { mode, command, schedule, keep, timeout, max_downtime, sources }))
+        self.check_dump_labels(mode, &drill_schedule)?;
+
+        let written = written_data(self.spec.task.as_deref(), spec_name(self.spec), 1);
+        if written.is_empty() {
+            return Err(self.volume_backup.invalid(
+                "the service has no writable local volume with a fixed name, and no writable host \
+                 path; mount one, or remove the label",
+            ));
+        }
+        let mut selected = sources_at(&written, &only)
+            .map_err(|why| self.volume_backup_only.invalid(why.to_string()))?;
+        let mut dumped = sources_at(&written, &dump_of)
+            .map_err(|why| self.volume_backup_dump_of.invalid(why.to_string()))?;
+        if only.is_empty() {
+            selected.extend(written.iter().map(|data| data.source().to_owned()));
+        }
+        let saves_files = mode != Mode::Command || !dumped.is_empty();
+        let is_single = written.iter().all(|data| data.name == written[0].name);
+        if !saves_files && (is_single || !only.is_empty()) {
+            dumped.clone_from(&selected);
+        }
+        Ok(Some(BackupPolicy {
+            mode,
+            command,
+            schedule,
+            keep,
+            timeout,
+            max_downtime,
+            drill_schedule,
+            drill,
+            selected,
+            dumped,
+            saves_files,
+        }))
+    }
+
+    fn check_dump_labels(&self, mode: Mode, drill_schedule: &str) -> Result<(), InvalidLabel> {
+        const NO_DUMP: &str = "it has no effect without skep.volume-backup.command; remove it";
+        let has_load = self.volume_backup_drill_load.is_set();
+        match mode {
+            Mode::Command if !has_load && !drill_schedule.is_empty() => {
+                Err(self.volume_backup_drill_load.invalid(
+                    "it is missing; write the command that loads the dump from its standard input, \
+                     such as psql -U postgres",
+                ))
+            }
+            Mode::Command => Ok(()),
+            _ if has_load => Err(self.volume_backup_drill_load.invalid(NO_DUMP)),
+            _ if self.volume_backup_dump_of.is_set() => {
+                Err(self.volume_backup_dump_of.invalid(NO_DUMP))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Refuses the further labels without the main one: their author expects backups.
@@ -167,37 +270,34 @@ impl ServiceSettings<'_> {
         };
         Err(self.volume_backup.invalid(why))
     }
-
-    /// The sources of the mounts at these targets, or else of all that can be saved.
-    fn backup_sources(&self, only: &[String]) -> Result<Vec<String>, InvalidLabel> {
-        let written = written_volumes(self.spec.task.as_deref(), spec_name(self.spec), 1);
-        let Some(first) = written.first() else {
-            return Err(self.volume_backup.invalid(
-                "the service has no writable local volume with a fixed name; mount one, or remove \
-                 the label",
-            ));
-        };
-        if only.is_empty() {
-            return Ok(written.iter().map(|volume| volume.source.to_owned()).collect());
-        }
-        let source = |target: &String| {
-            let volume = written.iter().find(|volume| volume.target == target.as_str());
-            volume.map(|volume| volume.source.to_owned()).ok_or_else(|| {
-                self.volume_backup_only.invalid(format!(
-                    "no writable local volume with a fixed name is mounted at {}; write a path \
-                     such as {}",
-                    shown(target),
-                    shown(first.target)
-                ))
-            })
-        };
-        only.iter().map(source).collect()
-    }
 }
 
-/// Whether the labels say that the volumes of the service need no backup.
-pub fn is_turned_off(spec: &ServiceSpec) -> bool {
-    ServiceSettings::of(spec).volume_backup.get() == Some(None)
+/// The sources of the mounts at these targets.
+fn sources_at(
+    written: &[WrittenData<'_>],
+    targets: &[String],
+) -> Result<Vec<String>, InvalidValue> {
+    let source = |target: &String| {
+        let data = written.iter().find(|data| data.target() == target);
+        data.map(|data| data.source().to_owned()).ok_or_else(|| {
+            InvalidValue::new(format!(
+                "no writable host path, and no writable local volume with a fixed name, is mounted \
+                 at {}; write a path such as {}",
+                shown(target),
+                shown(written[0].target())
+            ))
+        })
+    };
+    targets.iter().map(source).collect()
+}
+
+/// Whether the labels say that the data of the service needs no backup. A job with `skep.backup`
+/// writes only to its cache, or to its own copies.
+pub fn is_declined(spec: &ServiceSpec) -> bool {
+    let settings = ServiceSettings::of(spec);
+    settings.volume_backup.get() == Some(None)
+        || settings.backup.get() == Some(true)
+        || is_disposable(spec.annotations.as_ref())
 }
 
 /// Parses `skep.volume-backup`; `None` stands for `off`.
@@ -215,7 +315,7 @@ pub(crate) fn parse_mode(text: &str) -> Result<Option<Mode>, InvalidValue> {
     }
 }
 
-/// Parses `skep.volume-backup.only`.
+/// Parses `skep.volume-backup.only` and `.dump-of`.
 pub(crate) fn parse_targets(text: &str) -> Result<Vec<String>, InvalidValue> {
     let target = |path: &str| {
         let path = path.trim();

@@ -33,6 +33,17 @@ const ON_EVERY_NODE: [&str; 17] = [
     "/var/run",
     "/var/run/docker.sock",
 ];
+/// What is below these belongs to the running system, and is no data of a service.
+const SYSTEM_FOLDERS: [&str; 8] = [
+    "/dev",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/var/lib/docker",
+    "/var/run",
+];
 /// An engine's words before a path that it lacks.
 const ENGINE_LACKS: &str = "bind source path does not exist: ";
 
@@ -61,11 +72,22 @@ pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> 
         let is_checked = (may_create || is_compose(service))
             && source.starts_with('/')
             && !source.contains("{{")
-            && !ON_EVERY_NODE.iter().any(|known| Path::new(known) == Path::new(source));
+            && !is_on_every_node(source);
         let is_written = is_local_data(mount) && !mount.readonly;
         is_checked.then(|| HostPath { path: source.to_owned(), may_create, is_written })
     };
     merged(mounts(task).iter().filter_map(path))
+}
+
+fn is_on_every_node(path: &str) -> bool {
+    ON_EVERY_NODE.iter().any(|known| Path::new(known) == Path::new(path))
+}
+
+/// Whether a path belongs to the machine's system, or is a socket.
+pub fn is_of_system(path: &str) -> bool {
+    is_on_every_node(path)
+        || path.ends_with(".sock")
+        || SYSTEM_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder))
 }
 
 /// The path of a bind mount, or of a local volume that binds one.

@@ -8,6 +8,7 @@
 
 pub mod api_role;
 pub mod autoscale;
+pub mod backup_verdict;
 pub mod backups;
 pub mod canary;
 pub mod cluster;
@@ -16,6 +17,7 @@ pub mod constraint;
 pub mod containers;
 pub mod cron;
 pub mod data_group;
+pub mod data_names;
 pub mod dns_names;
 pub mod host_paths;
 pub mod htpasswd;

@@ -106,8 +106,9 @@ fn job_labels(service: &ServiceSpec, purpose: Purpose, slot: u64) -> Vec<(String
     all.filter_map(|(label, value)| Some((label.to_owned(), value?))).collect()
 }
 
-/// The job has another name and slot, and must get the volumes of the service all the same.
-fn fill_templates(container: &mut ContainerSpec, service: &str, slot: u64) {
+/// Fills in the name and the slot of a service, for a container that has others, and must get the
+/// volumes of the service all the same.
+pub fn fill_templates(container: &mut ContainerSpec, service: &str, slot: u64) {
     let fill = |text: &mut String| {
         let mut parts = text.split("{{");
         let mut filled = parts.next().unwrap_or_default().to_owned();

@@ -5,6 +5,8 @@ use skep_proto::{
     swarmkit::{Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode},
 };
 
+use crate::data_names;
+
 /// Label of a task that must stop and release its volumes. The value says for what.
 pub const STOP_LABEL: &str = "skep.stopped-for";
 
@@ -27,9 +29,20 @@ pub fn of_slot(spec: &ServiceSpec, slot: u64) -> Vec<Mounted> {
     mounted(spec.task.as_deref(), spec_name(spec), slot)
 }
 
-/// Whether the task mounts one of these volumes.
+/// Whether the task mounts one of these volumes or host paths.
 pub fn mounts_any(task: &Task, names: &[String]) -> bool {
     of_task(task).iter().any(|volume| names.contains(&volume.name))
+        || names.iter().any(|name| mounts_path(task, name))
+}
+
+/// Whether the name is that of a host path, and the task mounts it or a part of it.
+pub fn mounts_path(task: &Task, name: &str) -> bool {
+    binds(task).any(|mount| data_names::contains(name, &mount.source))
+}
+
+/// The bind mounts of a task.
+pub fn binds(task: &Task) -> impl Iterator<Item = &Mount> {
+    mounts(task.spec.as_deref()).iter().filter(|mount| mount.r#type() == Type::Bind)
 }
 
 /// Whether the task creates this volume with options, such as a device that has the data.
@@ -100,7 +113,7 @@ fn mounted(spec: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<Mounted> {
 }
 
 /// The name of a mounted local volume, if the managers can know it.
-pub(crate) fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
+pub fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
     if mount.r#type() != Type::Volume || !is_local_data(mount) {
         return None;
     }

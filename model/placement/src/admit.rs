@@ -77,6 +77,7 @@ pub fn check_locks(
     task: &Task,
     node: NodeId,
 ) -> Result<(), DataWait> {
+    paths::saved::check_lock(tables, task, node)?;
     let mounted = of_task(task);
     let mut needs_lock = !mounted.is_empty()
         && ServiceSettings::of_service(service).stop_limit().is_ok_and(|limit| limit.is_some());

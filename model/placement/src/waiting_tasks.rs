@@ -20,8 +20,8 @@ pub fn waits_for_node(task: &Task) -> bool {
     is_wanted(task) && task.node_id.is_empty() && !has_ended(task) && pinned_node(task).is_some()
 }
 
-/// Has the scheduler look again at the unassigned tasks that mount these volumes, after a change of
-/// their pins or locks.
+/// Has the scheduler look again at the unassigned tasks that mount these volumes or host paths,
+/// after a change of their pins or locks.
 pub fn update_waiting_tasks(tx: &mut Tx, names: &[String]) -> Result<(), RecordError> {
     let states = [TaskState::New, TaskState::Pending].into_iter();
     let unassigned = states.flat_map(|state| tx.find::<Task>(By::TaskState(state)));

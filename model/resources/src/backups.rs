@@ -2,7 +2,8 @@
 
 use skep_objects::cluster;
 use skep_proto::skep::{
-    BackupLineage, BackupRepository, BackupRun, BackupStatus, VolumePin, backup_run::Kind,
+    BackupFailure, BackupLineage, BackupRepository, BackupRun, BackupStatus, BackupWriters,
+    VolumePin, backup_run::Kind,
 };
 use skep_store::Tables;
 
@@ -31,6 +32,16 @@ impl Typed for BackupLineage {
     }
 }
 
+impl Typed for BackupWriters {
+    const KIND: &'static str = "skep.backup-writers";
+    const MESSAGE: &'static str = "skep.v1.BackupWriters";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.swarm.clone()]
+    }
+}
+
 impl Typed for BackupRun {
     const KIND: &'static str = "skep.backup-run";
     const MESSAGE: &'static str = "skep.v1.BackupRun";
@@ -47,7 +58,8 @@ impl Typed for BackupStatus {
     const VERSION: u32 = 1;
 
     fn key(&self) -> Vec<String> {
-        status_key(self.kind(), &self.volume, self.slot)
+        let name = if self.kind() == Kind::Drill { &self.service_name } else { &self.volume };
+        status_key(self.kind(), name, self.slot)
     }
 }
 
@@ -61,6 +73,12 @@ pub fn lineage(tables: &Tables) -> Result<Vec<String>, ReadError> {
     let stored = get::<BackupLineage>(tables, &[SINGLE])?.filter(|found| !found.swarms.is_empty());
     let first = || vec![cluster::get(tables).map(|found| found.id.clone()).unwrap_or_default()];
     Ok(stored.map_or_else(first, |lineage| lineage.swarms))
+}
+
+/// Which backups under one of its names this swarm has made.
+pub fn writers(tables: &Tables, swarm: &str) -> Result<BackupWriters, ReadError> {
+    let none = || BackupWriters { swarm: swarm.to_owned(), ..Default::default() };
+    Ok(get(tables, &[swarm])?.unwrap_or_else(none))
 }
 
 /// The readable runs, the oldest first. No leader works on a run that it cannot read.
@@ -82,10 +100,12 @@ pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
     list_readable(tables, &[]).collect()
 }
 
-/// Only volumes have a name and a slot.
-pub fn status_key(kind: Kind, volume: &str, slot: u64) -> Vec<String> {
+/// Only volumes and drills have a name and a slot. That of a drill is the name of its service.
+pub fn status_key(kind: Kind, name: &str, slot: u64) -> Vec<String> {
     match kind {
-        Kind::Volumes => vec![kind.word().to_owned(), volume.to_owned(), slot.to_string()],
+        Kind::Volumes | Kind::Drill => {
+            vec![kind.word().to_owned(), name.to_owned(), slot.to_string()]
+        }
         _ => vec![kind.word().to_owned()],
     }
 }
@@ -106,11 +126,12 @@ pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
         .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
 }
 
-/// The status without its schedule and its failures. Damage stays until a check has passed.
+/// The status without its schedule and its failures. Damage stays until a check has passed, and a
+/// failed drill until another one has.
 pub fn unscheduled(status: BackupStatus) -> BackupStatus {
     let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
-    if status.is_damaged {
+    if status.is_damaged || status.failure() == BackupFailure::Unusable {
         return status;
     }
-    BackupStatus { error: String::new(), failures: 0, ..status }
+    BackupStatus { error: String::new(), failures: 0, failure: 0, ..status }
 }

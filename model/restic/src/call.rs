@@ -4,11 +4,13 @@ use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     Progress, Restic, ResticError,
     error::Done,
+    host_name::HostName,
+    locks::DEAD_AGE,
     process::{Lines, Process},
 };
 
@@ -20,6 +22,8 @@ pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 pub const NO_TIMEOUT: Duration = Duration::MAX;
 /// Enough for a list of 100,000 snapshots.
 const OUTPUT_BYTES_MAX: usize = 128 << 20;
+/// The interval between attempts while another machine of the swarm has a lock.
+const LOCK_INTERVAL: Duration = Duration::from_secs(15);
 const OLDEST_VERSION: Version = (0, 14);
 
 /// The major and the minor number.
@@ -34,6 +38,8 @@ pub struct Call {
     pub folder: Option<PathBuf>,
     /// Whether files below it may be deleted while restic reads them.
     pub files_may_vanish: bool,
+    /// `None` for the usual one.
+    pub host_name: Option<HostName>,
 }
 
 /// What becomes of the standard output.
@@ -63,21 +69,26 @@ impl Call {
             stdout: Stdout::Keep,
             folder: None,
             files_may_vanish: false,
+            host_name: None,
         }
     }
 }
 
 impl Restic {
-    /// Returns the standard output. If a lock is in the way, it removes the stale ones, and tries
-    /// once more.
+    /// Returns the standard output. If a lock is in the way, it removes the dead ones and tries
+    /// again. For a lock of this swarm, it waits until that is released or known to be dead.
     pub(crate) async fn run(&self, call: &Call) -> Done<Vec<u8>> {
-        match self.run_once(call).await {
-            Err(ResticError::Locked(_)) => {
-                self.run_once(&Call::new(&["unlock"], SHORT_TIMEOUT)).await?;
-                self.run_once(call).await
+        let mut result = self.run_once(call).await;
+        let deadline = Instant::now() + DEAD_AGE + LOCK_INTERVAL;
+        while matches!(result, Err(ResticError::Locked(_))) {
+            let may_wait = self.remove_dead_locks().await? && Instant::now() < deadline;
+            result = self.run_once(call).await;
+            if !may_wait || !matches!(result, Err(ResticError::Locked(_))) {
+                break;
             }
-            result => result,
+            sleep(LOCK_INTERVAL).await;
         }
+        result
     }
 
     /// Fails if restic is missing or too old. Does not contact the repository.
@@ -94,7 +105,7 @@ impl Restic {
         }
     }
 
-    async fn run_once(&self, call: &Call) -> Done<Vec<u8>> {
+    pub(crate) async fn run_once(&self, call: &Call) -> Done<Vec<u8>> {
         collect(&mut Process::start(self, call)?, call).await
     }
 }

@@ -3,15 +3,17 @@
 //! restic also saves a snapshot if it could not read all files, or if the input broke off. So a
 //! snapshot counts only when the leader has saved a receipt for it: a second, tiny snapshot, whose
 //! tags have the size. Both have the same `attempt` tag, which also survives `restic copy`.
+//! A receipt also says how many snapshots its run has. None of them counts until all have receipts.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
 
-use skep_proto::skep::{Backup, backup::Kind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use skep_proto::skep::{Backup, BackupStamp, backup::Kind};
 
-use crate::Snapshot;
+use crate::{Snapshot, history};
 
 /// The tag of all snapshots that Skep saves.
 pub const TAG: &str = "skep";
@@ -21,6 +23,9 @@ pub const DUMP_FILE: &str = "dump";
 pub const SWARM_FILE: &str = "swarm.backup";
 const HOST_PREFIX: &str = "skep-";
 const RECEIPT_TAG: &str = "receipt";
+/// What a tag encodes in the name of a host path. The names of volumes have none of these.
+const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'_').remove(b'.').remove(b'-').remove(b':').remove(b'/');
 
 /// The backups that replace each other: the kind, the volume and the slot.
 pub type Series<'b> = (Kind, &'b str, u64);
@@ -44,14 +49,15 @@ pub fn tags(backup: &Backup, attempt: u64) -> Vec<String> {
         tag("run", backup.number),
     ];
     if backup.kind() != Kind::Swarm {
-        tags.extend([tag("volume", &backup.volume), tag("slot", backup.slot)]);
+        tags.push(format!("volume={}", utf8_percent_encode(&backup.volume, ENCODED)));
+        tags.push(tag("slot", backup.slot));
     }
     tags
 }
 
 /// The tags of the receipt. It has no tag `volume`, so that `restic restore latest` ignores it.
 pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
-    vec![
+    let mut tags = vec![
         TAG.to_owned(),
         RECEIPT_TAG.to_owned(),
         tag("attempt", format!("{attempt:x}")),
@@ -61,7 +67,16 @@ pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
         tag("shrunk-from", backup.shrunk_from_bytes),
         tag("service", &backup.service_name),
         tag("node", &backup.hostname),
-    ]
+    ];
+    if !backup.history.is_empty() {
+        tags.extend([tag("parts", backup.parts), tag("history", history::text(&backup.history))]);
+    }
+    tags
+}
+
+/// The file in the snapshot of a receipt. restic's own retention groups by that name.
+pub fn receipt_file(backup: &Backup) -> String {
+    format!("receipt-{}", plain(&backup.volume))
 }
 
 /// The further tag of a receipt, if the service that has made the backup is in a stack.
@@ -84,7 +99,7 @@ fn plain(value: &str) -> String {
 pub struct Catalog {
     /// The newest of each swarm first.
     pub backups: Vec<Backup>,
-    /// Snapshots without a receipt. They have no time and no size.
+    /// Snapshots without a receipt, which have no time and no size, and the others of their runs.
     pub unconfirmed: Vec<Backup>,
     /// The ID of each backup's receipt.
     receipts: BTreeMap<String, String>,
@@ -112,13 +127,61 @@ impl Catalog {
                 None => catalog.unconfirmed.push(backup),
             }
         }
+        catalog.set_aside_incomplete_runs();
         catalog.backups.sort_by_key(|backup| Reverse((backup.number, backup.created_at)));
         catalog
     }
 
-    /// The backups of a swarm under its present name, and then under its earlier ones.
+    fn set_aside_incomplete_runs(&mut self) {
+        let mut runs: BTreeMap<_, BTreeSet<Series<'_>>> = BTreeMap::new();
+        for backup in &self.backups {
+            runs.entry(backup.run()).or_default().insert(series(backup));
+        }
+        let is_complete = |backup: &Backup| runs[&backup.run()].len() >= backup.parts as usize;
+        let (complete, incomplete): (_, Vec<_>) =
+            self.backups.iter().cloned().partition(is_complete);
+        self.backups = complete;
+        self.unconfirmed.extend(incomplete);
+    }
+
+    /// Marks the backups under the present name of a swarm that its own history does not include.
+    pub fn mark_foreign(&mut self, swarm: &str, own: &[BackupStamp]) {
+        self.mark(swarm, |backup| !history::includes(own, backup));
+    }
+
+    /// The same for a name from before a restore. The original may have made backups after the
+    /// restored state, so those that continue its history are not foreign.
+    pub fn mark_diverged(&mut self, swarm: &str, own: &[BackupStamp]) {
+        self.mark(swarm, |backup| history::have_diverged(own, &backup.history));
+    }
+
+    fn mark(&mut self, swarm: &str, is_foreign: impl Fn(&Backup) -> bool) {
+        let all = self.backups.iter_mut().chain(&mut self.unconfirmed);
+        for backup in all.filter(|backup| backup.swarm == swarm) {
+            backup.is_foreign = is_foreign(backup);
+        }
+    }
+
+    /// The backups that a swarm has made under its present name, and then under its earlier ones.
     pub fn of_lineage<'c>(&'c self, swarms: &'c [String]) -> impl Iterator<Item = &'c Backup> {
-        swarms.iter().flat_map(|swarm| self.backups.iter().filter(move |one| one.swarm == *swarm))
+        let own = || self.backups.iter().filter(|backup| !backup.is_foreign);
+        swarms.iter().flat_map(move |swarm| own().filter(move |backup| backup.swarm == *swarm))
+    }
+
+    /// All backups of the run that has made this one.
+    pub fn of_run<'c>(&'c self, backup: &'c Backup) -> impl Iterator<Item = &'c Backup> {
+        self.backups.iter().filter(|other| other.is_of_same_run(backup))
+    }
+
+    /// The host names of the machines whose data the swarm of this backup has saved.
+    pub fn machines(&self, backup: &Backup) -> BTreeSet<&str> {
+        let hostnames = self.of_line(backup).map(|other| other.hostname.as_str());
+        hostnames.filter(|hostname| !hostname.is_empty()).collect()
+    }
+
+    /// The backups of the same swarm, without those of its copies.
+    fn of_line<'c>(&'c self, backup: &Backup) -> impl Iterator<Item = &'c Backup> {
+        self.backups.iter().filter(|other| is_of_same_line(backup, other))
     }
 
     /// The only backup whose ID begins like this.
@@ -143,19 +206,34 @@ impl Catalog {
         self.stack(backup) == plain(stack)
     }
 
-    /// The newest state of each swarm that no restore has succeeded. If there are several, only the
-    /// operator knows which one is meant: a restore may have been a drill.
+    /// The newest state of each swarm, and of each copy of one, that no restore has succeeded. If
+    /// there are several, only the operator knows which one is meant: a restore may have been a
+    /// test.
     pub fn newest_states(&self) -> Vec<&Backup> {
-        let states = || self.backups.iter().filter(|backup| backup.kind() == Kind::Swarm);
-        let mut seen = BTreeSet::new();
-        let newest = Vec::from_iter(states().filter(|state| seen.insert(&state.swarm)));
+        let mut newest: Vec<&Backup> = Vec::new();
+        for state in self.backups.iter().filter(|backup| backup.kind() == Kind::Swarm) {
+            if !newest.iter().any(|newer| is_of_same_line(newer, state)) {
+                newest.push(state);
+            }
+        }
         let is_succeeded = |state: &Backup| {
-            let cluster = split(&state.swarm).0;
-            let mut restores = newest.iter().map(|other| split(&other.swarm));
-            restores.any(|(other, at)| other == cluster && at > state.created_at)
+            let ended_at = self.of_line(state).map(|backup| backup.created_at).max();
+            let is_successor = |other: &&Backup| {
+                is_of_same_cluster(state, other) && Some(split(&other.swarm).1) > ended_at
+            };
+            newest.iter().any(is_successor)
         };
         newest.iter().copied().filter(|state| !is_succeeded(state)).collect()
     }
+}
+
+fn is_of_same_line(one: &Backup, other: &Backup) -> bool {
+    one.swarm == other.swarm && !history::have_diverged(&one.history, &other.history)
+}
+
+/// Whether the swarms of both backups descend from one, by restores or copies.
+pub fn is_of_same_cluster(one: &Backup, other: &Backup) -> bool {
+    split(&one.swarm).0 == split(&other.swarm).0
 }
 
 /// The name that a swarm gets when it is restored at this time.
@@ -191,7 +269,9 @@ fn described(snapshot: &Snapshot) -> Option<Backup> {
         kind: kind.into(),
         swarm: snapshot.hostname.strip_prefix(HOST_PREFIX)?.to_owned(),
         number: number(snapshot, "run"),
-        volume: value(snapshot, "volume").unwrap_or_default().to_owned(),
+        volume: percent_decode_str(value(snapshot, "volume").unwrap_or_default())
+            .decode_utf8_lossy()
+            .into_owned(),
         slot: number(snapshot, "slot"),
         ..Default::default()
     })
@@ -205,129 +285,11 @@ fn confirmed(backup: Backup, receipt: &Snapshot) -> Backup {
         size_bytes: number(receipt, "bytes"),
         files: number(receipt, "files"),
         shrunk_from_bytes: number(receipt, "shrunk-from"),
+        parts: number(receipt, "parts"),
+        history: value(receipt, "history").map(history::parse).unwrap_or_default(),
         ..backup
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn state(swarm: &str, created_at: i64) -> Backup {
-        Backup {
-            id: format!("{swarm}@{created_at}"),
-            kind: Kind::Swarm.into(),
-            swarm: swarm.into(),
-            number: created_at.unsigned_abs(),
-            created_at,
-            ..Default::default()
-        }
-    }
-
-    fn saved(backup: &Backup) -> [Snapshot; 2] {
-        let snapshot = |id, tags| Snapshot { id, hostname: host(&backup.swarm), tags };
-        [
-            snapshot(backup.id.clone(), tags(backup, backup.number)),
-            snapshot(format!("receipt of {}", backup.id), receipt_tags(backup, backup.number)),
-        ]
-    }
-
-    #[test]
-    fn the_stored_tags_stay_readable() {
-        let snapshot = |id: &str, tags: &str| Snapshot {
-            id: id.into(),
-            hostname: "skep-c1".into(),
-            tags: tags.split(' ').map(Into::into).collect(),
-        };
-        let snapshots = [
-            snapshot("a", "skep attempt=7 kind=files run=7 volume=data slot=2"),
-            snapshot(
-                "receipt of a",
-                "skep receipt attempt=7 time=50 bytes=10 files=3 shrunk-from=99 service=db node=n1",
-            ),
-        ];
-        let backups = Catalog::new(&snapshots).backups;
-        assert_eq!(saved(&backups[0]), snapshots);
-        assert_eq!((series(&backups[0]), backups[0].size_bytes), ((Kind::Files, "data", 2), 10));
-    }
-
-    #[test]
-    fn a_snapshot_counts_only_with_a_receipt_of_its_swarm() {
-        let ([data, _], [_, other_receipt]) = (saved(&state("c1", 5)), saved(&state("c2", 5)));
-        let foreign = Snapshot { id: "x".into(), hostname: "laptop".into(), tags: Vec::new() };
-        let catalog = Catalog::new(&[data, other_receipt, foreign]);
-        assert_eq!((catalog.backups.len(), catalog.unconfirmed.len()), (0, 1));
-    }
-
-    #[test]
-    fn a_rebuilt_swarm_succeeds_its_original_but_a_drill_does_not() {
-        for (states, expected) in [
-            (vec![("c1", 1), ("c1", 2)], vec!["c1@2"]),
-            (vec![("c1", 2), ("c1-3", 4)], vec!["c1-3@4"]),
-            (vec![("c1", 5), ("c1-3", 4)], vec!["c1@5", "c1-3@4"]),
-            (vec![("c1", 2), ("c2-3", 4)], vec!["c2-3@4", "c1@2"]),
-        ] {
-            let snapshots = states.iter().flat_map(|(swarm, at)| saved(&state(swarm, *at)));
-            let catalog = Catalog::new(&Vec::from_iter(snapshots));
-            let newest = catalog.newest_states().into_iter().map(|state| state.id.as_str());
-            assert_eq!(Vec::from_iter(newest), expected);
-        }
-        assert_eq!(restored_name("c1-9", 4), "c1-10");
-    }
-
-    fn catalog(backups: &[Backup]) -> Catalog {
-        Catalog::new(&Vec::from_iter(backups.iter().flat_map(saved)))
-    }
-
-    #[test]
-    fn a_lineage_has_no_backup_of_another_swarm() {
-        let catalog = catalog(&["c1", "c2", "c2-3", "c3"].map(|swarm| state(swarm, 1)));
-        let swarms = ["c2-3".into(), "c2".into()];
-        assert_eq!(
-            Vec::from_iter(catalog.of_lineage(&swarms).map(|backup| &backup.id)),
-            ["c2-3@1", "c2@1"]
-        );
-    }
-
-    #[test]
-    fn an_ambiguous_id_finds_no_backup() {
-        let catalog = catalog(&[state("c1", 1), state("c2", 1)]);
-        for (id, expected) in [("C1", Some("c1@1")), ("c", None), ("d", None)] {
-            assert_eq!(catalog.find(id).map(|backup| &*backup.id), expected);
-        }
-    }
-
-    #[test]
-    fn a_backup_belongs_only_to_the_stack_of_its_receipt() {
-        let stacks = ["", "blog", "shop", "shop2"];
-        for stack in stacks {
-            let backup = state("c1", 1);
-            let [data, mut receipt] = saved(&backup);
-            receipt.tags.extend(stack_tag(stack));
-            let catalog = Catalog::new(&[data, receipt]);
-            for other in stacks {
-                assert_eq!(catalog.is_of_stack(&backup, other), other == stack, "{stack} {other}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_name_cannot_add_a_tag() {
-        assert_eq!(tag("node", "a-1.b,stack=shop"), "node=a-1.b_stack_shop");
-    }
-
-    #[test]
-    fn a_snapshot_without_an_attempt_is_not_up_for_cleanup() {
-        let [mut data, _] = saved(&state("c1", 1));
-        data.tags.retain(|tag| !tag.starts_with("attempt"));
-        assert_eq!(Catalog::new(&[data]).unconfirmed, []);
-    }
-
-    #[test]
-    fn a_dump_is_taken_neither_for_files_nor_for_a_state() {
-        let dump = Backup { kind: Kind::Dump.into(), ..state("c1", 2) };
-        let catalog = catalog(&[dump, state("c1", 1)]);
-        assert_eq!(catalog.backups[0].kind(), Kind::Dump);
-        assert_eq!(catalog.newest_states(), [&state("c1", 1)]);
-    }
-}
+mod tests;

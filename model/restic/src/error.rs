@@ -24,9 +24,15 @@ pub enum ResticError {
     /// The storage refuses the credentials, or a write.
     #[error("access to the repository is denied ({0}); check the storage's keys and permissions")]
     Denied(String),
-    /// Another restic has a lock that is not stale.
+    /// The storage takes backups, and deletes none.
     #[error(
-        "the repository is locked ({0}); try again later: the lock of a dead process expires after 30 minutes"
+        "the repository refuses to delete files ({0}); if it is append-only, turn the cleanup off with \
+         'skep backup repository add --replace --cleanup-schedule off'"
+    )]
+    AppendOnly(String),
+    /// Another restic has a lock that is not known to be dead.
+    #[error(
+        "the repository is locked ({0}); try again later: a lock that another swarm or program has left expires after 30 minutes"
     )]
     Locked(String),
     /// The storage does not answer.

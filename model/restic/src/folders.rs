@@ -1,6 +1,9 @@
 //! Saves and restores a folder. A snapshot has it at its top, so that its owner and mode count.
 
-use std::{os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
 use serde::Deserialize;
 use skep_proto::skep::ResticProgress;
@@ -14,6 +17,8 @@ use crate::{
 
 /// The first version that can restore holes.
 const SPARSE_VERSION: Version = (0, 15);
+/// The first version that can leave extended attributes as they are.
+const EXCLUDE_XATTR_VERSION: Version = (0, 18);
 
 /// Gets `done_bytes` and `total_bytes` about once a second.
 pub type Progress = watch::Sender<ResticProgress>;
@@ -58,39 +63,71 @@ impl Restic {
         }
     }
 
-    /// The least space that a restore takes. Holes take none, if restic can restore them.
-    pub async fn restore_size(&self, snapshot_id: &str) -> Done<u64> {
-        let has_holes = self.version().await? >= SPARSE_VERSION;
-        let mode = if has_holes { "--mode=raw-data" } else { "--mode=restore-size" };
-        let arguments = ["stats", "--json", "--no-lock", mode, checked_id(snapshot_id)?];
-        Ok(parse::<Stats>(&self.run(&Call::new(&arguments, NO_TIMEOUT)).await?)?.total_size)
+    /// The size of the snapshot's data in the repository. No restore takes less space.
+    pub async fn stored_size(&self, snapshot_id: &str) -> Done<u64> {
+        let arguments =
+            ["stats", "--json", "--no-lock", "--mode=raw-data", checked_id(snapshot_id)?];
+        let output = self.run(&Call::new(&arguments, NO_TIMEOUT)).await?;
+        // Version 0.19.0 first prints a line of progress.
+        let last_line = output.trim_ascii().rsplit(|byte| *byte == b'\n').next();
+        Ok(parse::<Stats>(last_line.unwrap_or_default())?.total_size)
+    }
+
+    /// Restores the snapshot's top folder or file into an empty folder, and returns its path.
+    pub async fn restore_into(
+        &self,
+        snapshot_id: &str,
+        parent: &Path,
+        progress: &Progress,
+    ) -> Done<PathBuf> {
+        self.restore_below(snapshot_id, parent, None, progress).await?;
+        let entries = parent.read_dir().into_iter().flatten().flatten();
+        match &Vec::from_iter(entries)[..] {
+            [only] if only.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_file()) => {
+                Ok(only.path())
+            }
+            _ => Err(ResticError::Failed("the snapshot is not of one folder or file".into())),
+        }
     }
 
     /// Gives an empty folder the content, owner and mode of the snapshot's top folder of the same
-    /// name. Versions before 0.16 report no progress.
-    ///
-    /// It takes no lock, so that the lock of a destroyed machine cannot delay it.
+    /// name.
     pub async fn restore(&self, snapshot_id: &str, folder: &Path, progress: &Progress) -> Done {
         let (parent, name) = split(folder)?;
+        let before = times(folder);
         // Nothing else of the snapshot may appear beside the folder.
-        let include = format!("--include=/{name}");
-        let mut arguments = vec!["restore", "--json", "--no-lock", "--target=.", &include];
-        if self.version().await? >= SPARSE_VERSION {
-            arguments.push("--sparse");
+        self.restore_below(snapshot_id, parent, Some(name), progress).await?;
+        // restic also succeeds if nothing matches. Otherwise it has set the folder's metadata.
+        if times(folder).is_none_or(|after| Some(after) == before) {
+            return Err(ResticError::Failed(format!("the snapshot has no folder {name}")));
         }
+        Ok(())
+    }
+
+    /// Takes no lock, so that the lock of a destroyed machine cannot delay it. Versions before 0.16
+    /// report no progress.
+    async fn restore_below(
+        &self,
+        snapshot_id: &str,
+        parent: &Path,
+        only: Option<&str>,
+        progress: &Progress,
+    ) -> Done {
+        let version = self.version().await?;
+        let include = only.map(|name| format!("--include=/{name}"));
+        let mut arguments = vec!["restore", "--json", "--no-lock", "--target=."];
+        arguments.extend(include.as_deref());
+        arguments.extend((version >= SPARSE_VERSION).then_some("--sparse"));
+        // The files keep the labels that this machine gives them.
+        let labels = "--exclude-xattr=security.selinux";
+        arguments.extend((version >= EXCLUDE_XATTR_VERSION).then_some(labels));
         arguments.push(checked_id(snapshot_id)?);
         let call = Call {
             folder: Some(parent.to_owned()),
             stdout: Stdout::Progress(progress.clone()),
             ..Call::new(&arguments, NO_TIMEOUT)
         };
-        let before = times(folder);
-        self.run(&call).await?;
-        // restic also succeeds if nothing matches. Otherwise it has set the folder's metadata.
-        if times(folder).is_none_or(|after| Some(after) == before) {
-            return Err(ResticError::Failed(format!("the snapshot has no folder {name}")));
-        }
-        Ok(())
+        self.run(&call).await.map(drop)
     }
 
     async fn save_after(
@@ -100,7 +137,9 @@ impl Restic {
         progress: &Progress,
     ) -> Done<ResticProgress> {
         let (folder, name) = split(save.path)?;
-        let mut arguments = vec!["backup", name];
+        // The name of a host path could look like an option.
+        let name = format!("./{name}");
+        let mut arguments = vec!["backup", &name];
         match parent {
             Some(id) => arguments.extend(["--parent", checked_id(id)?]),
             // restic would choose a parent by the path, which says nothing about the data.

@@ -59,13 +59,20 @@ impl Key {
 }
 
 impl Restic {
-    /// Opens the repository, or initializes it if the storage says that there is none. Adds the key
+    /// Opens the repository, or initializes it if there is none. Adds the key
     /// of the nodes unless it exists. Each step writes a lock.
     pub async fn prepare(&self) -> Done<Prepared> {
         self.version().await?;
         let (id, is_new) = match self.id().await {
-            Err(ResticError::NoRepository) => {
-                self.run(&Call::new(&["init"], NEW_KEY_TIMEOUT)).await?;
+            // Before 0.17, restic has only the storage's own words for a missing file. `init`
+            // refuses to overwrite a repository.
+            Err(error @ (ResticError::NoRepository | ResticError::Failed(_))) => {
+                match self.run(&Call::new(&["init"], NEW_KEY_TIMEOUT)).await {
+                    Err(ResticError::Failed(_)) if error != ResticError::NoRepository => {
+                        return Err(error);
+                    }
+                    initialized => initialized?,
+                };
                 (self.id().await?, true)
             }
             id => (id?, false),

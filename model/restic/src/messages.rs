@@ -68,6 +68,10 @@ const MISSING: &[&str] = &[
     "specified bucket does not exist",
     "repository does not exist",
     "no matching id found",
+    "object not found",
+    "b2_download_file_by_name: 404",
+    "blobnotfound",
+    "object doesn't exist",
 ];
 const OPENING: &[&str] = &["unable to open config file", "stat(<config/>)"];
 const FOUND_ERRORS: &[&str] = &["repository contains errors", "loadindex returned errors"];
@@ -77,6 +81,8 @@ pub struct Messages {
     /// The working directory, if files below it may vanish.
     live_folder: Option<PathBuf>,
     has_vanished_files: bool,
+    /// Whether SELinux has kept the label that it has given to a restored file.
+    has_kept_labels: bool,
     /// The first thing that restic has left out, after which it continued.
     skipped: Option<String>,
     /// Its reason for exiting.
@@ -93,6 +99,7 @@ impl Messages {
             access,
             live_folder,
             has_vanished_files: false,
+            has_kept_labels: false,
             skipped: None,
             fatal: None,
             last_retry: None,
@@ -104,7 +111,9 @@ impl Messages {
 
     /// Takes a line. Fails if it is not worth waiting for restic's further attempts.
     pub fn add(&mut self, line: &str) -> Done {
-        if let Ok(json @ Value::Object(_)) = serde_json::from_str::<Value>(line) {
+        if line.contains("xattr.") && line.contains(" security.selinux: ") {
+            self.has_kept_labels = true;
+        } else if let Ok(json @ Value::Object(_)) = serde_json::from_str::<Value>(line) {
             self.add_json(&json);
         } else if line.contains(RETRY) {
             return self.add_retry(line);
@@ -129,10 +138,12 @@ impl Messages {
                 // Other causes, such as a full disk, are about the files and not the repository.
                 Err(match self.classify(skipped) {
                     Some(error @ (ResticError::Damaged(_) | ResticError::Unreachable(_))) => error,
+                    _ if is_undeleted(skipped) => ResticError::AppendOnly(self.cause(skipped)),
                     _ => self.failed(skipped),
                 })
             }
             _ if status.success() || is_incomplete && self.has_vanished_files => Ok(()),
+            None if self.has_kept_labels && fatal.contains("There were") => Ok(()),
             _ => Err(self.failure(status)),
         }
     }
@@ -158,6 +169,9 @@ impl Messages {
         self.last_retry = Some(line.to_owned());
         self.open_attempts += u32::from(has(line, OPENING));
         match self.classify(line) {
+            Some(ResticError::Denied(cause)) if line.starts_with("Remove(<snapshot/") => {
+                Err(ResticError::AppendOnly(cause))
+            }
             Some(
                 error @ (ResticError::NoRepository | ResticError::Denied(_) | ResticError::Full(_)),
             ) => Err(error),
@@ -220,7 +234,8 @@ impl Messages {
     }
 
     fn classify(&self, line: &str) -> Option<ResticError> {
-        let is_missing_pack = line.starts_with("pack ") && line.ends_with(": does not exist");
+        let is_missing_pack = line.starts_with("pack ") && line.ends_with(": does not exist")
+            || line.contains("<data/") && has(line, MISSING);
         Some(if has(line, WRONG_PASSWORD) {
             ResticError::WrongPassword
         } else if let Some((_, holder)) = line.split_once("repository is already locked ") {
@@ -277,8 +292,11 @@ fn has(line: &str, parts: &[&str]) -> bool {
 /// make a backup look incomplete. Snapshots that are gone or damaged must not block the others.
 fn has_skipped_snapshot(line: &str) -> bool {
     let is_unread = line.starts_with("could not load snapshot") || line.starts_with("Ignoring ");
-    let is_left = line.starts_with("unable to remove") && line.contains("from the repository");
-    is_left || is_unread && !has(line, MISSING) && !has(line, DAMAGED)
+    is_undeleted(line) || is_unread && !has(line, MISSING) && !has(line, DAMAGED)
+}
+
+fn is_undeleted(line: &str) -> bool {
+    line.starts_with("unable to remove") && line.contains("from the repository")
 }
 
 /// Older versions print the fields of Go's error instead of a message, or nothing.

@@ -16,6 +16,7 @@ use crate::{
     call::Call,
     command::{PrivateFiles, cannot_start},
     error::Done,
+    host_name,
     messages::Messages,
 };
 
@@ -54,7 +55,8 @@ impl Process {
         if let Some(folder) = &call.folder {
             command.current_dir(folder);
         }
-        let mut child = command.spawn().map_err(|error| {
+        let name = call.host_name.clone().unwrap_or_else(|| restic.host_name());
+        let mut child = host_name::spawn(&mut command, &name).map_err(|error| {
             let has_folder = call.folder.as_ref().is_none_or(|folder| folder.is_dir());
             match error.kind() {
                 io::ErrorKind::NotFound if has_folder => ResticError::NotInstalled,

@@ -19,6 +19,8 @@ use crate::{
 
 /// Keeps a command line far below the kernel's limit.
 const FORGET_BATCH: usize = 500;
+/// Bounds the time for which a cleanup keeps backups waiting. The next one repacks the rest.
+const REPACK_LIMIT: &str = "--max-repack-size=2G";
 const ID_DIGITS: usize = 64;
 
 /// What restic lists of a snapshot.
@@ -82,16 +84,17 @@ impl Restic {
             }
             self.maintain(&arguments).await?;
         }
-        self.maintain(&["prune", "--cleanup-cache"]).await
+        self.maintain(&["prune", "--cleanup-cache", REPACK_LIMIT]).await
     }
 
     /// Checks the structure, and reads part n of m of the data, counted from 1, or else all of it.
+    /// It takes no lock, so that backups continue. A cleanup meanwhile can look like damage.
     pub async fn check(&self, part: Option<(u32, u32)>) -> Done {
         let data = match part {
             Some((number, count)) => format!("--read-data-subset={number}/{count}"),
             None => "--read-data".to_owned(),
         };
-        self.maintain(&["check", &data]).await
+        self.maintain(&["check", "--no-lock", &data]).await
     }
 
     /// Completes and runs a call of `restic backup`.
@@ -111,6 +114,7 @@ impl Restic {
             total_bytes: summary.total_bytes_processed,
             files: summary.total_files_processed,
             snapshot_id: self.full_id(summary.snapshot_id).await?,
+            ..Default::default()
         })
     }
 

@@ -2244,9 +2244,12 @@ pub struct ResticAccess {
     /// PEM, for a server with a private CA.
     #[prost(string, tag = "7")]
     pub ca_certificates: ::prost::alloc::string::String,
+    /// The name of the swarm, by which it recognizes its locks. Not stored.
+    #[prost(string, tag = "8")]
+    pub lock_owner: ::prost::alloc::string::String,
 }
 /// A complete backup: a snapshot, and its receipt.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Backup {
     /// The ID of the snapshot. People see its first 8 digits.
     #[prost(string, tag = "1")]
@@ -2259,6 +2262,7 @@ pub struct Backup {
     /// Of its run. It orders the backups of one swarm, whatever the clocks say.
     #[prost(uint64, tag = "4")]
     pub number: u64,
+    /// The name of a volume, or SERVICE:/PATH for a host path, or SERVICE:dump.
     #[prost(string, tag = "5")]
     pub volume: ::prost::alloc::string::String,
     /// From 1. It tells the volumes of replicas apart that have the same name.
@@ -2275,9 +2279,21 @@ pub struct Backup {
     pub size_bytes: u64,
     #[prost(uint64, tag = "11")]
     pub files: u64,
-    /// The size of the previous backup, if this one is much smaller; otherwise 0.
+    /// The size of the last good backup, if this one is much smaller; otherwise 0.
     #[prost(uint64, tag = "12")]
     pub shrunk_from_bytes: u64,
+    /// The last leaders that had made backups when its run began. The last entry identifies the run. Empty up to 0.5.0.
+    #[prost(message, repeated, tag = "13")]
+    pub history: ::prost::alloc::vec::Vec<BackupStamp>,
+    /// The number of backups that its run has made; 0 up to 0.5.0.
+    #[prost(uint32, tag = "14")]
+    pub parts: u32,
+    /// Only in lists: it has the name of this swarm, but a copy of the swarm has made it.
+    #[prost(bool, tag = "15")]
+    pub is_foreign: bool,
+    /// Only in lists: the last drill of its service that has passed was on its run.
+    #[prost(bool, tag = "16")]
+    pub is_proven: bool,
 }
 /// Nested message and enum types in `Backup`.
 pub mod backup {
@@ -2323,6 +2339,15 @@ pub mod backup {
         }
     }
 }
+/// How many runs a leader has begun to upload.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupStamp {
+    /// Random, and new for each time that a manager leads.
+    #[prost(fixed32, tag = "1")]
+    pub writer: u32,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
 /// The part of a VolumeCommand for backups.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2347,8 +2372,68 @@ pub struct ResticCommand {
     pub task_id: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub container_id: ::prost::alloc::string::String,
+    /// For DRILL.
+    #[prost(message, optional, tag = "9")]
+    pub drill: ::core::option::Option<DrillCommand>,
 }
-/// The answer of DUMP, SAVE and FETCH is a stream of these, each after its length as a varint.
+/// Starts a container on restored backups.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DrillCommand {
+    /// A mount whose source is the volume of one of the backups gets the data of that backup.
+    #[prost(message, optional, tag = "1")]
+    pub container: ::core::option::Option<
+        super::super::docker::swarmkit::v1::ContainerSpec,
+    >,
+    #[prost(message, repeated, tag = "2")]
+    pub backups: ::prost::alloc::vec::Vec<Backup>,
+    /// Its secrets and configs.
+    #[prost(message, repeated, tag = "3")]
+    pub files: ::prost::alloc::vec::Vec<DrillFile>,
+    #[prost(message, optional, tag = "4")]
+    pub options: ::core::option::Option<DrillOptions>,
+    /// 0 for no limit.
+    #[prost(int64, tag = "5")]
+    pub memory_bytes: i64,
+    #[prost(int64, tag = "6")]
+    pub nano_cpus: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DrillFile {
+    /// Its name is an absolute path.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<super::super::docker::swarmkit::v1::FileTarget>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// In a request, an empty field gets the value of the service's label.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DrillOptions {
+    /// The shell command that must succeed; empty for the health check.
+    #[prost(string, tag = "1")]
+    pub command: ::prost::alloc::string::String,
+    /// The shell command that reads the dump from its standard input.
+    #[prost(string, tag = "2")]
+    pub load: ::prost::alloc::string::String,
+    /// How long the command or the health check may take to succeed.
+    #[prost(int64, tag = "3")]
+    pub timeout_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrillResult {
+    /// Why the service does not work on the backup; empty if it does.
+    #[prost(string, tag = "1")]
+    pub failure: ::prost::alloc::string::String,
+    /// What has succeeded, with the last line of its output.
+    #[prost(string, tag = "2")]
+    pub proof: ::prost::alloc::string::String,
+    /// From the beginning of the download until the check has succeeded.
+    #[prost(uint64, tag = "3")]
+    pub restore_millis: u64,
+}
+/// The answer of PROBE, DUMP, SAVE, FETCH and DRILL is a stream of these, each after its length as a varint.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResticProgress {
     #[prost(uint64, tag = "1")]
@@ -2361,6 +2446,12 @@ pub struct ResticProgress {
     pub snapshot_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub files: u64,
+    /// For PROBE: whether the repository is a folder on the file system that has the data.
+    #[prost(bool, tag = "5")]
+    pub is_on_same_disk: bool,
+    /// The last message of DRILL has it.
+    #[prost(message, optional, tag = "6")]
+    pub drill: ::core::option::Option<DrillResult>,
 }
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2523,6 +2614,7 @@ pub struct VolumeOperation {
     pub kind: i32,
     #[prost(enumeration = "volume_operation::Phase", tag = "3")]
     pub phase: i32,
+    /// For a backup or a restore, also host paths, as SERVICE:/PATH.
     #[prost(string, repeated, tag = "4")]
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "5")]
@@ -2573,6 +2665,9 @@ pub struct VolumeOperation {
     /// Whether an import has replaced the data. If it fails afterwards, only the tasks have not started.
     #[prost(bool, tag = "24")]
     pub is_committed: bool,
+    /// For a scheduled backup: it fails unless its copy begins by this time, in Unix seconds. 0 for no limit.
+    #[prost(int64, tag = "25")]
+    pub start_before: i64,
 }
 /// Nested message and enum types in `VolumeOperation`.
 pub mod volume_operation {
@@ -3197,6 +3292,7 @@ pub struct CancelVolumeOperationsRequest {
 pub struct VolumeCommand {
     #[prost(enumeration = "volume_command::Action", tag = "1")]
     pub action: i32,
+    /// The name of a volume. The commands of backups and restores also take SERVICE:/PATH and SERVICE:dump.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -3230,7 +3326,7 @@ pub struct VolumeCommand {
     /// For REMOVE.
     #[prost(bool, tag = "13")]
     pub purge: bool,
-    /// For PROBE, DUMP, SAVE and FETCH.
+    /// For PROBE, DUMP, SAVE, FETCH and DRILL.
     #[prost(message, optional, tag = "14")]
     pub restic: ::core::option::Option<ResticCommand>,
     /// For COMMIT: fail with FAILED_PRECONDITION if the transfer is gone, because no further attempt brings it back.
@@ -3239,7 +3335,7 @@ pub struct VolumeCommand {
     /// For UNPACK_PLAIN, FIND_PATHS and CREATE_PATHS.
     #[prost(string, repeated, tag = "16")]
     pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For FIND_LEFTOVERS.
+    /// For FIND_LEFTOVERS. PROBE has the data of the backup in volume_names.
     #[prost(string, repeated, tag = "17")]
     pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "18")]
@@ -3293,6 +3389,8 @@ pub mod volume_command {
         CreatePaths = 21,
         /// The answer is a Leftovers.
         FindLeftovers = 22,
+        /// Restores backups into temporary volumes, checks a container on them, and removes all of that.
+        Drill = 23,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3324,6 +3422,7 @@ pub mod volume_command {
                 Self::FindPaths => "ACTION_FIND_PATHS",
                 Self::CreatePaths => "ACTION_CREATE_PATHS",
                 Self::FindLeftovers => "ACTION_FIND_LEFTOVERS",
+                Self::Drill => "ACTION_DRILL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3352,6 +3451,7 @@ pub mod volume_command {
                 "ACTION_FIND_PATHS" => Some(Self::FindPaths),
                 "ACTION_CREATE_PATHS" => Some(Self::CreatePaths),
                 "ACTION_FIND_LEFTOVERS" => Some(Self::FindLeftovers),
+                "ACTION_DRILL" => Some(Self::Drill),
                 _ => None,
             }
         }
@@ -7844,6 +7944,9 @@ pub struct RepositorySettings {
     pub keep: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub check_schedule: ::prost::alloc::string::String,
+    /// Or "off".
+    #[prost(string, tag = "4")]
+    pub cleanup_schedule: ::prost::alloc::string::String,
 }
 /// Stored by a restore of the swarm. The restored swarm has a new name in repositories, so that it
 /// never deletes backups of the original one, which may still run.
@@ -7852,6 +7955,19 @@ pub struct BackupLineage {
     /// The present name first, and then the earlier ones.
     #[prost(string, repeated, tag = "1")]
     pub swarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Stored: which backups under one name this swarm has made. A copy of its machines has the same record at first, but
+/// then other leaders, so each can tell the backups of the other from its own.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupWriters {
+    #[prost(string, tag = "1")]
+    pub swarm: ::prost::alloc::string::String,
+    /// The oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub own: ::prost::alloc::vec::Vec<BackupStamp>,
+    /// Foreign backups that the operator has acknowledged.
+    #[prost(message, repeated, tag = "3")]
+    pub accepted: ::prost::alloc::vec::Vec<BackupStamp>,
 }
 /// Stored: work with the repository. The leader continues it from any phase.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7933,6 +8049,19 @@ pub struct BackupRun {
     /// Whether the message is about a command, and has nothing that the deployers of its stack may not know.
     #[prost(bool, tag = "30")]
     pub is_message_for_deployers: bool,
+    /// For a scheduled backup that stops tasks: it fails unless it begins by this time. 0 for no limit.
+    #[prost(int64, tag = "31")]
+    pub start_before: i64,
+    /// Of its service.
+    #[prost(string, tag = "32")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(enumeration = "BackupFailure", tag = "33")]
+    pub failure: i32,
+    /// Whether the repository is on the file system that has the data.
+    #[prost(bool, tag = "34")]
+    pub is_on_same_disk: bool,
+    #[prost(message, optional, tag = "35")]
+    pub drill: ::core::option::Option<Drill>,
 }
 /// Nested message and enum types in `BackupRun`.
 pub mod backup_run {
@@ -7949,13 +8078,15 @@ pub mod backup_run {
     )]
     #[repr(i32)]
     pub enum Kind {
-        /// A backup of the volumes that one task of a service mounts.
+        /// A backup of the local data of one task, or of the tasks of a data group.
         Volumes = 0,
         Swarm = 1,
         Restore = 2,
         Check = 3,
         /// Removes the backups that the retention does not keep.
         Cleanup = 4,
+        /// It has no volumes, so a leader of 0.5.0 takes it for a backup of nothing.
+        Drill = 5,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -7969,6 +8100,7 @@ pub mod backup_run {
                 Self::Restore => "KIND_RESTORE",
                 Self::Check => "KIND_CHECK",
                 Self::Cleanup => "KIND_CLEANUP",
+                Self::Drill => "KIND_DRILL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7979,6 +8111,7 @@ pub mod backup_run {
                 "KIND_RESTORE" => Some(Self::Restore),
                 "KIND_CHECK" => Some(Self::Check),
                 "KIND_CLEANUP" => Some(Self::Cleanup),
+                "KIND_DRILL" => Some(Self::Drill),
                 _ => None,
             }
         }
@@ -8003,7 +8136,7 @@ pub mod backup_run {
         Downloading = 3,
         /// An import gives the volumes the downloaded data.
         Replacing = 4,
-        /// Of a check or a cleanup.
+        /// Of a check, a cleanup or a drill.
         Running = 5,
         Done = 6,
         Failed = 7,
@@ -8058,6 +8191,7 @@ pub mod backup_run {
     pub enum Mode {
         Files = 0,
         Stop = 1,
+        /// The first volume of the run stands for the dump. The others are saved as files.
         Command = 2,
     }
     impl Mode {
@@ -8083,7 +8217,19 @@ pub mod backup_run {
         }
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Drill {
+    #[prost(uint64, tag = "1")]
+    pub slot: u64,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<DrillOptions>,
+    /// The run that it restores, once that is chosen.
+    #[prost(message, repeated, tag = "3")]
+    pub backups: ::prost::alloc::vec::Vec<Backup>,
+    #[prost(message, optional, tag = "4")]
+    pub result: ::core::option::Option<DrillResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunVolume {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -8103,9 +8249,12 @@ pub struct BackupRuns {
     /// The volumes that a restore of all leaves without their data. Each has a warning.
     #[prost(string, repeated, tag = "3")]
     pub skipped_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a warning of a restore names data that may be better than the chosen backups.
+    #[prost(bool, tag = "4")]
+    pub has_doubt: bool,
 }
-/// Stored: the schedule and the last results of one volume, or of the swarm's state, the check or the cleanup.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+/// Stored: the schedule and the last results of one volume or drill, or of the swarm's state, the check or the cleanup.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupStatus {
     #[prost(enumeration = "backup_run::Kind", tag = "1")]
     pub kind: i32,
@@ -8118,7 +8267,7 @@ pub struct BackupStatus {
     /// Empty if the volume has lost its label.
     #[prost(string, tag = "5")]
     pub schedule: ::prost::alloc::string::String,
-    /// The last good backup.
+    /// The newest complete backup. For a drill, a backup of the last run that has passed.
     #[prost(message, optional, tag = "6")]
     pub last: ::core::option::Option<Backup>,
     /// Times are Unix seconds, and 0 if there is none.
@@ -8129,7 +8278,7 @@ pub struct BackupStatus {
     pub handled_at: i64,
     #[prost(int64, tag = "9")]
     pub next_at: i64,
-    /// When two due times will have passed without a success.
+    /// When two due times will have passed since the last backup, or since the last success of other work.
     #[prost(int64, tag = "10")]
     pub overdue_at: i64,
     /// Why the last run has failed; empty after a success.
@@ -8140,7 +8289,7 @@ pub struct BackupStatus {
     /// In a row.
     #[prost(uint32, tag = "13")]
     pub failures: u32,
-    /// For the check: how many have succeeded, and whether the last result was damage.
+    /// For the check: how many have succeeded, and whether any run has met damage since all data was last read.
     #[prost(uint32, tag = "14")]
     pub checks: u32,
     #[prost(bool, tag = "15")]
@@ -8148,6 +8297,94 @@ pub struct BackupStatus {
     /// As for the message of a run.
     #[prost(bool, tag = "16")]
     pub is_error_for_deployers: bool,
+    /// Not stored.
+    #[prost(enumeration = "backup_status::Verdict", tag = "17")]
+    pub verdict: i32,
+    /// Of the error. Only a drill that passes, or the operator, ends BACKUP_FAILURE_UNUSABLE.
+    #[prost(enumeration = "BackupFailure", tag = "18")]
+    pub failure: i32,
+    /// For the swarm's state: the foreign backups that the operator has not accepted.
+    #[prost(uint32, tag = "19")]
+    pub foreign_backups: u32,
+    /// As for the last run.
+    #[prost(bool, tag = "20")]
+    pub is_on_same_disk: bool,
+    /// For a drill: of the last one that has passed.
+    #[prost(uint64, tag = "21")]
+    pub restore_millis: u64,
+    /// For a drill: the volumes of the backup that the last one has tried.
+    #[prost(string, repeated, tag = "22")]
+    pub drilled_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `BackupStatus`.
+pub mod backup_status {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Verdict {
+        /// From a leader of 0.5.0.
+        Unspecified = 0,
+        Ok = 1,
+        /// No run has succeeded yet, and none is overdue.
+        Scheduled = 2,
+        NoLabel = 3,
+        Failed = 4,
+        Overdue = 5,
+        Shrunk = 6,
+        DrillFailed = 7,
+        /// Of the check.
+        Damaged = 8,
+        MayBeDamaged = 9,
+        /// Of the swarm's state: the repository has foreign backups under the name of this swarm.
+        Foreign = 10,
+    }
+    impl Verdict {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "VERDICT_UNSPECIFIED",
+                Self::Ok => "VERDICT_OK",
+                Self::Scheduled => "VERDICT_SCHEDULED",
+                Self::NoLabel => "VERDICT_NO_LABEL",
+                Self::Failed => "VERDICT_FAILED",
+                Self::Overdue => "VERDICT_OVERDUE",
+                Self::Shrunk => "VERDICT_SHRUNK",
+                Self::DrillFailed => "VERDICT_DRILL_FAILED",
+                Self::Damaged => "VERDICT_DAMAGED",
+                Self::MayBeDamaged => "VERDICT_MAY_BE_DAMAGED",
+                Self::Foreign => "VERDICT_FOREIGN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+                "VERDICT_OK" => Some(Self::Ok),
+                "VERDICT_SCHEDULED" => Some(Self::Scheduled),
+                "VERDICT_NO_LABEL" => Some(Self::NoLabel),
+                "VERDICT_FAILED" => Some(Self::Failed),
+                "VERDICT_OVERDUE" => Some(Self::Overdue),
+                "VERDICT_SHRUNK" => Some(Self::Shrunk),
+                "VERDICT_DRILL_FAILED" => Some(Self::DrillFailed),
+                "VERDICT_DAMAGED" => Some(Self::Damaged),
+                "VERDICT_MAY_BE_DAMAGED" => Some(Self::MayBeDamaged),
+                "VERDICT_FOREIGN" => Some(Self::Foreign),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AddRepositoryRequest {
@@ -8160,7 +8397,10 @@ pub struct AddRepositoryRequest {
     pub replace: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRepositoryRequest {}
+pub struct GetRepositoryRequest {
+    #[prost(bool, tag = "1")]
+    pub with_local_data: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveRepositoryRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8185,6 +8425,107 @@ pub struct RepositorySummary {
     /// Not set if any node may have had the keys.
     #[prost(message, optional, tag = "8")]
     pub key_holders: ::core::option::Option<KeyHolders>,
+    /// Only if the request asks for it.
+    #[prost(message, repeated, tag = "9")]
+    pub local_data: ::prost::alloc::vec::Vec<LocalData>,
+}
+/// Data that tasks keep on a node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocalData {
+    /// The name of a volume, or SERVICE:/PATH. The path of an anonymous volume is that in the container.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "local_data::Kind", tag = "2")]
+    pub kind: i32,
+    #[prost(enumeration = "local_data::Coverage", tag = "3")]
+    pub coverage: i32,
+    #[prost(string, repeated, tag = "4")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `LocalData`.
+pub mod local_data {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Volume = 0,
+        HostPath = 1,
+        Anonymous = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Volume => "KIND_VOLUME",
+                Self::HostPath => "KIND_HOST_PATH",
+                Self::Anonymous => "KIND_ANONYMOUS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_VOLUME" => Some(Self::Volume),
+                "KIND_HOST_PATH" => Some(Self::HostPath),
+                "KIND_ANONYMOUS" => Some(Self::Anonymous),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Coverage {
+        NotSaved = 0,
+        /// It has had backups, and gets no more.
+        Ended = 1,
+        Declined = 2,
+        Saved = 3,
+    }
+    impl Coverage {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::NotSaved => "COVERAGE_NOT_SAVED",
+                Self::Ended => "COVERAGE_ENDED",
+                Self::Declined => "COVERAGE_DECLINED",
+                Self::Saved => "COVERAGE_SAVED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "COVERAGE_NOT_SAVED" => Some(Self::NotSaved),
+                "COVERAGE_ENDED" => Some(Self::Ended),
+                "COVERAGE_DECLINED" => Some(Self::Declined),
+                "COVERAGE_SAVED" => Some(Self::Saved),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupsRequest {
@@ -8228,6 +8569,29 @@ pub struct StartBackupRunsRequest {
     pub read_all: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartDrillsRequest {
+    /// Of services, or of their volumes. Empty for all services with backups.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<DrillOptions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptBackupsRequest {
+    /// Their backups may stay small, and their failed drills no longer count.
+    #[prost(string, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The foreign backups that the repository has now no longer stop the cleanup.
+    #[prost(bool, tag = "2")]
+    pub foreign: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptBackupsResponse {
+    /// A sentence for each problem that has ended.
+    #[prost(string, repeated, tag = "1")]
+    pub accepted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreBackupsRequest {
     /// Empty for all pinned volumes that lack their data or their node.
     #[prost(string, repeated, tag = "1")]
@@ -8235,9 +8599,10 @@ pub struct RestoreBackupsRequest {
     /// Empty for the node of each pin, or else for a suitable one.
     #[prost(string, tag = "2")]
     pub node_id: ::prost::alloc::string::String,
-    /// These three need a single volume. Without an ID, the newest backup is restored.
+    /// It chooses the run for all volumes. Without it, the newest run is restored.
     #[prost(string, tag = "3")]
     pub backup_id: ::prost::alloc::string::String,
+    /// These two need a single volume.
     #[prost(uint64, tag = "4")]
     pub slot: u64,
     #[prost(string, tag = "5")]
@@ -8247,6 +8612,12 @@ pub struct RestoreBackupsRequest {
     pub stop: bool,
     #[prost(bool, tag = "7")]
     pub dry_run: bool,
+    /// Also if volumes that were saved together get data of different times.
+    #[prost(bool, tag = "8")]
+    pub may_mix: bool,
+    /// Also restore the volumes that were saved at the same moment as the named ones.
+    #[prost(bool, tag = "9")]
+    pub together: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupRunsRequest {}
@@ -8255,6 +8626,42 @@ pub struct CancelBackupRunsRequest {
     /// Empty for all runs.
     #[prost(string, tag = "1")]
     pub volume: ::prost::alloc::string::String,
+}
+/// The causes of failures that have consequences of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackupFailure {
+    Other = 0,
+    /// Data in the repository is missing or has changed.
+    Damage = 1,
+    /// The storage refuses deletions.
+    AppendOnly = 2,
+    /// In a drill, the service did not work on the backup.
+    Unusable = 3,
+}
+impl BackupFailure {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Other => "BACKUP_FAILURE_OTHER",
+            Self::Damage => "BACKUP_FAILURE_DAMAGE",
+            Self::AppendOnly => "BACKUP_FAILURE_APPEND_ONLY",
+            Self::Unusable => "BACKUP_FAILURE_UNUSABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKUP_FAILURE_OTHER" => Some(Self::Other),
+            "BACKUP_FAILURE_DAMAGE" => Some(Self::Damage),
+            "BACKUP_FAILURE_APPEND_ONLY" => Some(Self::AppendOnly),
+            "BACKUP_FAILURE_UNUSABLE" => Some(Self::Unusable),
+            _ => None,
+        }
+    }
 }
 crate::grpc::impl_wire!(AddRepositoryRequest);
 crate::grpc::impl_wire!(RepositorySummary);
@@ -8266,6 +8673,9 @@ crate::grpc::impl_wire!(ReadBackupRequest);
 crate::grpc::impl_wire!(ReadBackupResponse);
 crate::grpc::impl_wire!(StartBackupRunsRequest);
 crate::grpc::impl_wire!(BackupRuns);
+crate::grpc::impl_wire!(StartDrillsRequest);
+crate::grpc::impl_wire!(AcceptBackupsRequest);
+crate::grpc::impl_wire!(AcceptBackupsResponse);
 crate::grpc::impl_wire!(RestoreBackupsRequest);
 crate::grpc::impl_wire!(ListBackupRunsRequest);
 crate::grpc::impl_wire!(CancelBackupRunsRequest);
@@ -8345,6 +8755,24 @@ pub mod repository_client {
                 .unary("/skep.v1.Repository/StartBackupRuns", request.into_request())
                 .await
         }
+        /// Starts a drill for each task of the services that has a backup.
+        pub async fn start_drills(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartDrillsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/StartDrills", request.into_request())
+                .await
+        }
+        /// Ends problems that only the operator can judge. Deletes nothing by itself.
+        pub async fn accept_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptBackupsRequest>,
+        ) -> Result<tonic::Response<super::AcceptBackupsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Repository/AcceptBackups", request.into_request())
+                .await
+        }
         pub async fn restore_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreBackupsRequest>,
@@ -8416,6 +8844,16 @@ pub mod repository_server {
             &self,
             request: tonic::Request<super::StartBackupRunsRequest>,
         ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+        /// Starts a drill for each task of the services that has a backup.
+        async fn start_drills(
+            &self,
+            request: tonic::Request<super::StartDrillsRequest>,
+        ) -> Result<tonic::Response<super::BackupRuns>, tonic::Status>;
+        /// Ends problems that only the operator can judge. Deletes nothing by itself.
+        async fn accept_backups(
+            &self,
+            request: tonic::Request<super::AcceptBackupsRequest>,
+        ) -> Result<tonic::Response<super::AcceptBackupsResponse>, tonic::Status>;
         async fn restore_backups(
             &self,
             request: tonic::Request<super::RestoreBackupsRequest>,
@@ -8480,6 +8918,13 @@ pub mod repository_server {
                             request,
                             |service, call| T::start_backup_runs(service, call),
                         )
+                }
+                "/skep.v1.Repository/StartDrills" => {
+                    self.0.unary(request, |service, call| T::start_drills(service, call))
+                }
+                "/skep.v1.Repository/AcceptBackups" => {
+                    self.0
+                        .unary(request, |service, call| T::accept_backups(service, call))
                 }
                 "/skep.v1.Repository/RestoreBackups" => {
                     self.0

@@ -2,6 +2,7 @@
 //! objects.
 
 mod new_machines;
+mod rehearsal;
 mod source;
 
 use std::iter;
@@ -42,8 +43,8 @@ const LOCKED: &str = "The swarm is locked: after each start of a manager, run 's
   skep backup restore --new-machines --repository s3:s3.example.org/backups --password-file password
   skep backup restore --only service/web --with-missing swarm.backup")]
 pub struct Restore {
-    /// Prove that the backup restores, in a temporary folder of the daemon; contacts nobody and
-    /// changes nothing
+    /// Prove that the backup restores, in a temporary folder of the daemon; changes nothing. With
+    /// --repository, list all data with its newest backup, and fail if some has none
     #[arg(long, conflicts_with_all = ["only", "force", "advertise_addr", "availability"])]
     rehearse: bool,
     /// Restore the swarm although managers of it still run; they keep their own state until you
@@ -82,7 +83,7 @@ impl Restore {
 
     /// Restores the swarm, or objects.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let loaded = self.source.load().await?;
+        let mut loaded = self.source.load().await?;
         let objects = loaded.objects();
         if !self.only.is_empty() {
             let options = selected::Options {
@@ -92,7 +93,12 @@ impl Restore {
             };
             return selected::restore(&mut session, objects?, options).await;
         }
-        let old_machines = if self.new_machines {
+        let listed = loaded.listed.take().filter(|_| self.rehearse);
+        let mut data = None;
+        let old_machines = if let Some((catalog, state)) = listed {
+            data = Some(rehearsal::data(&objects?, catalog, &state)?);
+            None
+        } else if self.new_machines {
             Some(OldMachines::new(objects?))
         } else {
             // The daemon decides whether the content can be used: it may be newer than this
@@ -123,9 +129,10 @@ impl Restore {
             session
                 .output
                 .line(format!("The backup restores: {}. Nothing was changed.", summary(&facts)))?;
-            return session
+            session
                 .output
-                .line(format!("Workers would look for a manager at {}.", addresses(&facts)));
+                .line(format!("Workers would look for a manager at {}.", addresses(&facts)))?;
+            return data.map_or(Ok(()), |data| rehearsal::report(&mut session.output, &data));
         }
         let reply = session.connection.restore().restore_backup(request).await;
         let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();

@@ -7,10 +7,10 @@ use skep_backup::{BackupError, Passphrase, Reader};
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_ctl_operations::repository::rows::age;
 use skep_proto::{
-    skep::{BackupFacts, ResticAccess},
+    skep::{Backup, BackupFacts, ResticAccess},
     swarmkit::StoreSnapshot,
 };
-use skep_restic::Restic;
+use skep_restic::{Restic, catalog::Catalog};
 
 use crate::{BackupFile, access::AccessFiles, direct, passphrase, unusable};
 
@@ -41,6 +41,8 @@ pub struct Loaded {
     pub content: Vec<u8>,
     /// The repository that it came from.
     pub access: Option<ResticAccess>,
+    /// What that repository has, and which of its backups this is.
+    pub listed: Option<(Catalog, Backup)>,
     /// Its name in messages.
     name: String,
 }
@@ -51,7 +53,7 @@ impl Source {
         let backup = BackupFile { passphrase_file: self.passphrase_file, file };
         let read = backup.open()?.into_content();
         let (facts, content) = read.map_err(|error| backup.unusable(error))?;
-        Ok(Loaded { facts, content, access: None, name: backup.name() })
+        Ok(Loaded { facts, content, access: None, listed: None, name: backup.name() })
     }
 
     async fn download(&self) -> Result<Loaded, Failure> {
@@ -59,9 +61,11 @@ impl Source {
         let passphrase = passphrase(self.passphrase_file.as_deref())?
             .or_else(|| Passphrase::new(access.password.as_str()));
         let restic = Restic::new(access.clone());
-        let (state, file) = direct::swarm_state(&restic, self.id.as_deref()).await?;
+        let catalog = direct::catalog(&restic).await?;
+        let (state, file) = direct::swarm_state(&restic, &catalog, self.id.as_deref()).await?;
         let name = one_line(state.short_id());
-        eprintln!("Using backup {name} from {}.", age(state.created_at));
+        let machines = one_line(&direct::machines(&catalog, &state));
+        eprintln!("Using backup {name} from {}{machines}.", age(state.created_at));
         let read =
             Reader::open(file.as_slice(), passphrase.as_ref()).and_then(Reader::into_content);
         let (facts, content) = read.map_err(|error| match error {
@@ -71,7 +75,7 @@ impl Source {
             )),
             other => unusable(&name, other),
         })?;
-        Ok(Loaded { facts, content, access: Some(access), name })
+        Ok(Loaded { facts, content, access: Some(access), listed: Some((catalog, state)), name })
     }
 }
 

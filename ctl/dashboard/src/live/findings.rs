@@ -122,7 +122,8 @@ async fn has_repository(channel: Channel, answer: &DiagnoseResponse) -> bool {
         return false;
     }
     let mut client = RepositoryClient::new(channel);
-    let reply = timeout(REPOSITORY_TIMEOUT, client.get_repository(GetRepositoryRequest {})).await;
+    let reply =
+        timeout(REPOSITORY_TIMEOUT, client.get_repository(GetRepositoryRequest::default())).await;
     matches!(reply, Ok(Ok(_)))
 }
 

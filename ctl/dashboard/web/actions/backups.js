@@ -18,6 +18,7 @@ import { serviceActions } from './services.js';
 
 const REPLACES =
   'The present data is replaced, and the tasks that use it restart. The node keeps that data for up to 7 days.';
+const TOGETHER = ' Volumes that were saved at the same moment, with their tasks stopped, are restored too.';
 
 export const hasRepository = () => Boolean(swarm.tables.protection.get('all')?.has_repository);
 
@@ -36,7 +37,7 @@ const restore = (volume, id, ...more) => ['volume', 'restore', '--detach', '--st
 export function backupActions({ ID: id, Kind: kind, Volume: volume, Created: created }) {
   if (kind !== 'files' || !deploysVolume(volume)) return [];
   const title = `Restore volume ${volume} from ${time(Date.parse(created))}`;
-  return [{ name: 'Restore', title, destroys: REPLACES, words: () => restore(volume, id) }];
+  return [{ name: 'Restore', title, destroys: REPLACES + TOGETHER, words: () => restore(volume, id, '--together') }];
 }
 
 /** A row of `skep volume ls --kept`. @param {Record<string, string>} kept @returns {Action[]} */
@@ -69,7 +70,7 @@ async function chooseBackup(volume) {
   return {
     name: 'Restore',
     title: `Restore volume ${volume}`,
-    destroys: REPLACES,
+    destroys: REPLACES + TOGETHER,
     fields: [
       {
         name: 'id',
@@ -80,7 +81,7 @@ async function chooseBackup(volume) {
         texts: options.map(text),
       },
     ],
-    words: ({ id }) => restore(volume, id),
+    words: ({ id }) => restore(volume, id, '--together'),
   };
 }
 

@@ -45,9 +45,10 @@ export function lastBackup(volume) {
 /** What its last backup or restore has done, or does. @param {Volume} volume */
 export function backupState(volume) {
   const { name, restored, last_backup: last } = volume;
-  const { run, hasFailed } = hasRepository() ? backupsOf(name) : { run: undefined, hasFailed: false };
-  if (run) return status('busy', run.Kind === 'restore' ? 'restoring' : 'backing up');
-  if (hasFailed) return status('bad', 'backup failed');
+  const { run, problem } = hasRepository() ? backupsOf(name) : { run: undefined, problem: undefined };
+  if (run?.Kind === 'restore') return status('busy', 'restoring');
+  if (problem) return status('bad', ['failed', 'overdue'].includes(problem) ? `backup ${problem}` : problem);
+  if (run) return status('busy', 'backing up');
   const isOverdue = problems().some(
     ({ kind, objects }) => kind === 'volume-backup' && objects?.some((one) => one.name === name),
   );

@@ -16,32 +16,47 @@ import { bytes, time } from '../words.js';
 
 /**
  * As `skep backup repository inspect` prints them.
- * @typedef {{Kind: string, Volume: string, Slot: number, Schedule: string, Last: {SizeBytes: number} | null,
- *   SucceededAt: string | null, NextAt: string | null, Error: string, Damaged: boolean}} Status
+ * @typedef {{Kind: string, Volume: string, Slot: number, Service: string, Schedule: string,
+ *   Last: {SizeBytes: number} | null, SucceededAt: string | null, NextAt: string | null, Error: string,
+ *   Verdict: string}} Status
+ * @typedef {{Name: string, Services: string[], Status: string}} Unsaved
  * @typedef {{Number: number, Kind: string, Phase: string, Volumes: string[], Node: string, DoneBytes: number,
  *   TotalBytes: number, Message: string, CreatedAt: string | null}} Run
- * @typedef {{URL: string, Host: string, Statuses: Status[], Runs: Run[]}} Repository
+ * @typedef {{URL: string, Host: string, Statuses: Status[], WithoutBackups: Unsaved[], Runs: Run[]}} Repository
  */
 
 const REFRESH_INTERVAL = 3_000;
 
 /** @type {Record<string, string>} */
-const KINDS = { swarm: 'State of the swarm', check: 'Check', cleanup: 'Cleanup', volume: 'Backup', restore: 'Restore' };
+const KINDS = {
+  swarm: 'State of the swarm',
+  check: 'Check',
+  cleanup: 'Cleanup',
+  volume: 'Backup',
+  restore: 'Restore',
+  drill: 'Drill',
+};
+
+/** @param {Status} row */
+const hasProblem = (row) => !['ok', 'scheduled', 'no label'].includes(row.Verdict);
 
 /** @param {string | null} text */
 const moment = (text) => (text ? Date.parse(text) : 0);
 
 /** @param {Status} row */
-function nameOf({ Kind: kind, Volume: volume, Slot: slot }) {
-  if (kind !== 'volume') return KINDS[kind] ?? kind;
-  return slot > 1 ? `${volume} (slot ${slot})` : volume;
+function nameOf({ Kind: kind, Volume: volume, Service: service, Slot: slot }) {
+  if (kind !== 'volume' && kind !== 'drill') return KINDS[kind] ?? kind;
+  const name = kind === 'drill' ? `Drill of ${service}` : volume;
+  return slot > 1 ? `${name} (slot ${slot})` : name;
 }
 
 /** @param {Status} row @returns {Action[]} */
-function actionsOf({ Kind: kind, Volume: volume, Schedule: schedule }) {
+function actionsOf({ Kind: kind, Volume: volume, Service: service, Schedule: schedule }) {
   if (!schedule || !takesChanges('administer')) return [];
   if (kind === 'volume') return [backUp(`Back up volume ${volume}`, volume)];
   if (kind === 'swarm') return [backUp('Back up the state of the swarm', '--swarm')];
+  if (kind === 'drill')
+    return [{ name: 'Drill now', title: `Drill ${service}`, words: () => ['backup', 'drill', '--detach', service] }];
   if (kind !== 'check') return [];
   return [{ name: 'Check now', title: 'Check the repository', words: () => ['backup', 'check', '--detach'] }];
 }
@@ -55,10 +70,17 @@ const STATUS_COLUMNS = [
     name: 'Next run',
     isMinor: true,
     width: '200px',
-    cell: (row) => (row.Schedule ? time(moment(row.NextAt)) : 'no label'),
+    cell: (row) => (row.Schedule ? time(moment(row.NextAt)) : 'no schedule'),
   },
-  { name: 'Error', cell: (row) => row.Error && status('bad', whole(row.Error)) },
+  { name: 'Status', cell: (row) => (hasProblem(row) ? status('bad', whole(row.Error || row.Verdict)) : row.Verdict) },
   { name: 'Actions', width: '130px', cell: (row) => rowActions(actionsOf(row)) },
+];
+
+/** @type {Column<Unsaved & {id: string}>[]} */
+const UNSAVED_COLUMNS = [
+  { name: 'Name', cell: (row) => whole(row.Name) },
+  { name: 'Services', isMinor: true, cell: (row) => whole(row.Services.join(', ')) },
+  { name: 'Status', cell: (row) => (row.Status === 'declined' ? row.Status : status('warn', row.Status)) },
 ];
 
 /** @param {Run} run */
@@ -106,13 +128,13 @@ export function runsOf(volumes) {
   return runTable(runs.filter((run) => run.Volumes.some((name) => volumes.includes(name))));
 }
 
-/** The run for this volume, and whether its last backup has failed. @param {string} volume */
+/** The run for this volume, and the verdict if its backups have a problem. @param {string} volume */
 export function backupsOf(volume) {
   /** @type {Repository | null} */
   const repository = inspect().value;
   return {
     run: repository?.Runs.find((run) => run.Volumes.includes(volume)),
-    hasFailed: repository?.Statuses.some((row) => row.Volume === volume && row.Error),
+    problem: repository?.Statuses.find((row) => row.Volume === volume && hasProblem(row))?.Verdict,
   };
 }
 
@@ -144,7 +166,11 @@ export function repositorySections() {
   const repository = value;
   // Without a repository, the error says how to add one.
   if (error || !repository) return [section('Repository', null, nothing(error || 'The leader has not answered yet.'))];
-  const statuses = repository.Statuses.map((row) => ({ ...row, id: `${row.Kind}/${row.Volume}/${row.Slot}` }));
+  const statuses = repository.Statuses.map((row) => ({
+    ...row,
+    id: `${row.Kind}/${row.Volume}/${row.Service}/${row.Slot}`,
+  }));
+  const unsaved = repository.WithoutBackups.map((row) => ({ ...row, id: row.Name }));
   return [
     section(
       'Repository',
@@ -155,6 +181,8 @@ export function repositorySections() {
       ]),
       table('Schedules', STATUS_COLUMNS, statuses, 'The leader has not planned a backup yet.'),
     ),
+    unsaved.length > 0 &&
+      section('Data without backups', null, table('Data without backups', UNSAVED_COLUMNS, unsaved)),
     repository.Runs.length > 0 && section('In progress', null, runTable(repository.Runs)),
   ];
 }

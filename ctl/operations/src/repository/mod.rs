@@ -27,7 +27,7 @@ pub fn failed(doing: impl Into<String>) -> impl FnOnce(Status) -> Failure {
     let failure = Failure::call(doing.into());
     move |status| match status.code() {
         Code::Unimplemented => failure(Status::unimplemented(
-            "this manager or the leader is too old for repositories; upgrade all managers",
+            "this manager or the leader is too old for this; upgrade all managers",
         )),
         _ => failure(status),
     }
@@ -40,7 +40,19 @@ pub fn is_absent(failure: &Failure) -> bool {
 
 /// The settings and the last results. The repository itself is not contacted.
 pub async fn summary(connection: &Connection) -> Result<RepositorySummary, Failure> {
-    let request = connection.request(GetRepositoryRequest {});
+    read_summary(connection, false).await
+}
+
+/// The same with the list of all local data.
+pub async fn summary_with_data(connection: &Connection) -> Result<RepositorySummary, Failure> {
+    read_summary(connection, true).await
+}
+
+async fn read_summary(
+    connection: &Connection,
+    with_local_data: bool,
+) -> Result<RepositorySummary, Failure> {
+    let request = connection.request(GetRepositoryRequest { with_local_data });
     let reply = connection.repository().get_repository(request).await;
     Ok(reply.map_err(failed("read the settings of the repository"))?.into_inner())
 }

@@ -31,6 +31,9 @@ pub fn print(
     if backups.windows(2).any(|pair| pair[0].swarm != pair[1].swarm) {
         columns.push(column("Swarm", "SWARM"));
     }
+    if backups.iter().any(|backup| backup.is_proven) {
+        columns.push(column("Drill", "DRILL"));
+    }
     columns.push(column("Warning", "WARNING"));
     let rows = Vec::from_iter(backups.iter().map(row));
     output.list(without_empty_last(&columns, &rows), &rows, options)
@@ -55,7 +58,8 @@ pub fn row(backup: &Backup) -> Value {
         "Service": backup.service_name,
         "Node": backup.hostname,
         "Swarm": backup.swarm,
-        "Warning": shrinkage(backup).unwrap_or_default(),
+        "Drill": if backup.is_proven { "passed" } else { "" },
+        "Warning": warning(backup).unwrap_or_default(),
     })
 }
 
@@ -69,8 +73,11 @@ pub fn age(seconds: i64) -> String {
     ago(&Timestamp { seconds, nanos: 0 }).to_lowercase()
 }
 
-/// The warning about a backup that is much smaller than the previous one.
-pub(super) fn shrinkage(backup: &Backup) -> Option<String> {
-    let previous = backup.shrunk_from_bytes;
-    (previous > 0).then(|| format!("much smaller than the previous backup ({})", bytes(previous)))
+/// Why a backup may not be the one that the user wants.
+pub(super) fn warning(backup: &Backup) -> Option<String> {
+    if backup.is_foreign {
+        return Some("foreign: a copy of this swarm has made it".to_owned());
+    }
+    let good = backup.shrunk_from_bytes;
+    (good > 0).then(|| format!("much smaller than the last good backup ({})", bytes(good)))
 }

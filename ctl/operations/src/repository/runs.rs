@@ -1,4 +1,4 @@
-//! Waits for backups, restores, checks and cleanups, with their progress on standard error.
+//! Waits for backups, restores, drills, checks and cleanups, with their progress on standard error.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::{
     failed,
-    rows::{SWARM_STATE, age, name_with_slot, shrinkage},
+    rows::{SWARM_STATE, age, name_with_slot, warning},
 };
 use crate::wait::WaitOptions;
 
@@ -111,6 +111,7 @@ fn subject(run: &BackupRun) -> String {
     match run.kind() {
         Kind::Volumes | Kind::Restore => run.names().join(", "),
         Kind::Swarm => SWARM_STATE.to_owned(),
+        Kind::Drill => format!("drill of {}", name_with_slot(&run.service_name, run.drill_slot())),
         Kind::Check | Kind::Cleanup => run.kind().word().to_owned(),
     }
 }
@@ -118,7 +119,8 @@ fn subject(run: &BackupRun) -> String {
 /// What a run is doing, such as `uploading, 1.1 GiB of 2.0 GiB`.
 pub fn progress(run: &BackupRun) -> String {
     let phase = run.phase().word();
-    let is_transfer = matches!(run.phase(), Phase::Copying | Phase::Uploading | Phase::Downloading);
+    let is_transfer = matches!(run.phase(), Phase::Copying | Phase::Uploading | Phase::Downloading)
+        || run.kind() == Kind::Drill;
     match (run.done_bytes, run.total_bytes) {
         _ if !run.message.is_empty() => format!("{phase}: {}", run.message),
         (done, _) if done == 0 || !is_transfer => phase.to_owned(),
@@ -157,11 +159,12 @@ fn print_result(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
                 let backup = backup.clone().unwrap_or_default();
                 let name = name_with_slot(name, *slot);
                 output.line(one_line(&format!("{}{}", saved(&name, &backup), downtime(run))))?;
-                warn_if_shrunk(&name, &backup);
+                warn_of_backup(&name, &backup);
             }
             Ok(())
         }
         Kind::Restore => print_restore(output, run),
+        Kind::Drill => print_drill(output, run),
         Kind::Swarm => {
             output.line(saved(SWARM_STATE, &run.swarm_backup.clone().unwrap_or_default()))
         }
@@ -170,6 +173,26 @@ fn print_result(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
             output.line(one_line(&format!("{}: {result}", subject(run))))
         }
     }
+}
+
+fn print_drill(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
+    let drill = run.drill.clone().unwrap_or_default();
+    // A leader of 0.5.0 ends a drill without running it.
+    let (Some(result), Some(backup)) = (drill.result, drill.backups.first()) else {
+        return Err(Failure::Invalid(
+            "the leader is too old for drills; upgrade all managers".into(),
+        ));
+    };
+    let size = drill.backups.iter().fold(0_u64, |sum, part| sum.saturating_add(part.size_bytes));
+    output.line(one_line(&format!(
+        "{} works on backup {} ({}, {}), restored in {:.1}s; {}",
+        name_with_slot(&run.service_name, drill.slot),
+        backup.short_id(),
+        bytes(size),
+        age(backup.created_at),
+        Duration::from_millis(result.restore_millis).as_secs_f64(),
+        result.proof
+    )))
 }
 
 /// Prints what a restore has done, or what one of a dry run would do.
@@ -190,10 +213,10 @@ pub fn print_restore(output: &mut Output, run: &BackupRun) -> Result<(), Failure
     Ok(())
 }
 
-/// Warns of a backup that is much smaller than the previous one.
-pub fn warn_if_shrunk(name: &str, backup: &Backup) {
-    if let Some(shrinkage) = shrinkage(backup) {
-        eprintln!("Warning: backup {} of {} is {shrinkage}", backup.short_id(), one_line(name));
+/// Warns of a backup that is much smaller than the last good one, or foreign.
+pub fn warn_of_backup(name: &str, backup: &Backup) {
+    if let Some(warning) = warning(backup) {
+        eprintln!("Warning: backup {} of {} is {warning}", backup.short_id(), one_line(name));
     }
 }
 

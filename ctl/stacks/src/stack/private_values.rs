@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use skep_ctl_base::connect::Connection;
 use skep_ctl_operations::diff::Difference;
-use skep_objects::labels::{AUTOSCALE_QUERY, CANARY_QUERY, VOLUME_BACKUP_COMMAND};
+use skep_objects::{
+    backups::COMMAND_LABELS,
+    labels::{AUTOSCALE_QUERY, CANARY_QUERY},
+};
 use skep_proto::skep::{DeploymentRequest, GetDeploymentFilesRequest, ProjectFiles};
 
 const HIDDEN: &str = "(hidden)";
@@ -110,7 +113,8 @@ fn is_free_text(field: &str, text: &str) -> bool {
     if let Some((_, label)) = field.split_once("Labels.") {
         let is_setting = label.starts_with("skep.") || label.starts_with("com.docker.");
         return !is_setting
-            || [VOLUME_BACKUP_COMMAND, CANARY_QUERY, AUTOSCALE_QUERY].contains(&label);
+            || COMMAND_LABELS.contains(&label)
+            || [CANARY_QUERY, AUTOSCALE_QUERY].contains(&label);
     }
     let has = |part| field.split('.').any(|word| word == part);
     ["Args", "Command", "Options"].into_iter().any(has)

@@ -7,7 +7,7 @@ use tonic::Code;
 
 /// The warning for those of the nodes that have had the keys.
 pub async fn warning(connection: &Connection, nodes: &[Node]) -> Option<String> {
-    let request = connection.request(GetRepositoryRequest {});
+    let request = connection.request(GetRepositoryRequest::default());
     let holders = match connection.repository().get_repository(request).await {
         Ok(reply) => reply.into_inner().key_holders,
         // The swarm has no repository, or the leader knows none.

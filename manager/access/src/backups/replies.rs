@@ -4,7 +4,7 @@ use skep_objects::containers::service;
 use skep_proto::{
     roles::Permission::{Deploy, View},
     skep::{
-        Backup, BackupRun, BackupRuns, BackupStatus, RepositorySummary,
+        Backup, BackupRun, BackupRuns, BackupStatus, LocalData, RepositorySummary,
         backup_run::{Kind, Phase},
     },
 };
@@ -39,9 +39,19 @@ impl Visible for BackupStatus {
             HIDDEN_CAUSE.clone_into(&mut self.error);
         }
         self.last.take_if(|last| !sees_service(scope, &last.service_name));
-        self.kind() == Kind::Volumes
-            && sees_service(scope, &self.service_name)
-            && sees_volume(scope, &self.volume)
+        self.drilled_volumes.retain(|name| sees_volume(scope, name));
+        sees_service(scope, &self.service_name)
+            && match self.kind() {
+                Kind::Volumes => sees_volume(scope, &self.volume),
+                kind => kind == Kind::Drill,
+            }
+    }
+}
+
+impl Visible for LocalData {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        self.service_names.retain(|name| sees_service(scope, name));
+        scope.may(View, None) || !self.service_names.is_empty()
     }
 }
 
@@ -50,13 +60,14 @@ impl Visible for BackupRun {
         let is_of_stack = match self.kind() {
             Kind::Volumes => sees_service(scope, &self.service_name),
             Kind::Restore => true,
-            Kind::Swarm | Kind::Check | Kind::Cleanup => false,
+            Kind::Swarm | Kind::Check | Kind::Cleanup | Kind::Drill => false,
         };
         if !is_of_stack || !self.volumes.iter().all(|volume| sees_volume(scope, &volume.name)) {
             return false;
         }
         // A command may have a password.
         self.command.clear();
+        self.stack.clear();
         self.stopped_service_names.retain(|name| sees_service(scope, name));
         if self.kind() == Kind::Restore {
             for volume in &mut self.volumes {
@@ -92,7 +103,9 @@ impl Reply for RepositorySummary {
     fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
         let mut statuses = std::mem::take(&mut self.statuses);
         statuses.retain_mut(|status| status.show(scope));
-        *self = RepositorySummary { statuses, ..Default::default() };
+        let mut local_data = std::mem::take(&mut self.local_data);
+        local_data.retain_mut(|data| data.show(scope));
+        *self = RepositorySummary { statuses, local_data, ..Default::default() };
         Ok(true)
     }
 }

@@ -208,6 +208,8 @@ rules! {
         ListBackups => needs(Deploy).checks::<skep::ListBackupsRequest>();
         ReadBackup => admin().names::<skep::ReadBackupRequest>();
         StartBackupRuns => needs(Deploy).checks::<skep::StartBackupRunsRequest>().filters::<skep::BackupRuns>();
+        StartDrills => admin().names::<skep::StartDrillsRequest>();
+        AcceptBackups => admin().names::<skep::AcceptBackupsRequest>();
         RestoreBackups => needs(Deploy).checks::<skep::RestoreBackupsRequest>().filters::<skep::BackupRuns>();
         ListBackupRuns => needs(View).filters::<skep::BackupRuns>();
         CancelBackupRuns => needs(Deploy).checks::<skep::CancelBackupRunsRequest>().filters::<skep::BackupRuns>();

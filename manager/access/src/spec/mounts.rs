@@ -4,8 +4,9 @@ use skep_objects::{
     api_role,
     backups::BackupPolicy,
     cluster_volumes::{GROUP_PREFIX, group},
-    labels,
+    data_names, labels,
     quote::bare,
+    volumes::spec_name,
 };
 use skep_proto::{
     pairing::is_docker_socket_mount,
@@ -64,7 +65,10 @@ impl Checker<'_> {
     /// exception for using the volume allows neither.
     fn backups(&self, spec: &ServiceSpec, container: &ContainerSpec) -> Checked {
         let Some(backups) = BackupPolicy::of_spec(spec) else { return Ok(()) };
-        let saved = backups.covered_volumes(spec, 1);
+        let selection = backups.select(spec.task.as_deref(), spec_name(spec), 1);
+        // An exception allows its host paths. The leader checks whom their backup would stop.
+        let mut saved = [selection.files, selection.dumped, selection.uncertain].concat();
+        saved.retain(|name| data_names::is_volume(name));
         for name in &saved {
             never(
                 !self.owns_name(name),

@@ -44,7 +44,7 @@ async fn a_full_check_clears_the_damage() {
 async fn a_check_reports_a_deleted_backup() {
     let swarm = Swarm::with_backup().await;
     swarm.nodes.repository.content().snapshots.pop();
-    assert_failed(swarm.finish(Kind::Check).await, "is the last one of data");
+    assert_failed(swarm.finish(Kind::Check).await, "was the last one of data");
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,7 +76,7 @@ async fn a_cleanup_removes_nothing_of_other_swarms_or_of_volumes_without_the_lab
     let old = Backup { number: 1, ..swarm.status(Kind::Volumes).last.unwrap() };
     let own = swarm.add_backup(&old, "", 1);
     let foreign = Backup { swarm: "other".into(), ..old.clone() };
-    let unlabelled = Backup { volume: "logs".into(), ..old };
+    let unlabelled = Backup { volume: "logs".into(), number: 2, ..old };
     let unconfirmed =
         swarm.nodes.repository.content().add("skep-other", &catalog::tags(&foreign, 2), 0);
     let kept = [

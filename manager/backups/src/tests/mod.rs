@@ -1,10 +1,13 @@
 //! Backups and restores with the real store, orchestrator and scheduler, in virtual time.
 
 mod backups;
+mod copies;
+mod drills;
 mod maintenance;
 mod repository;
 mod restores;
 mod rights;
+mod runs_as_units;
 mod saves;
 mod settings;
 mod unreadable;

@@ -64,7 +64,7 @@ async fn an_ambiguous_or_invalid_request_is_refused() {
     let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
     swarm.plan(RestoreBackupsRequest { backup_id: backup_id.clone(), ..of_data() }).await.unwrap();
     for (request, reason) in [
-        (RestoreBackupsRequest { backup_id, ..Default::default() }, "a single volume"),
+        (RestoreBackupsRequest { backup_id, ..Default::default() }, "needs the names"),
         (RestoreBackupsRequest { slot: 1, ..Default::default() }, "a single volume"),
         (
             RestoreBackupsRequest { new_name: "copy".into(), ..Default::default() },
@@ -249,6 +249,7 @@ async fn a_worker_that_has_not_seen_the_end_of_its_run_creates_no_import() {
             backups: swarm.backups.clone(),
             run,
             rng: StdRng::seed_from_u64(0),
+            writer: 0,
             interrupted_at: None,
             error_for_deployers: None,
         };
@@ -301,7 +302,8 @@ async fn only_a_newer_backup_of_the_same_volume_and_swarm_becomes_the_last_by_it
 #[tokio::test(start_paused = true)]
 async fn a_restore_on_another_node_warns_of_a_folder_that_stays() {
     let swarm = Swarm::with_backup().await;
-    swarm.create(labelled("files").mount(mount::Type::Bind, "/srv")).await;
+    let spec = labelled("files").label("skep.volume-backup.only=/mnt/data");
+    swarm.create(spec.mount(mount::Type::Bind, "/srv")).await;
     swarm.lose_first_node().await;
     assert!(swarm.restore_all().await.warnings.concat().contains("/srv, which stays on node1"));
 }
@@ -318,7 +320,9 @@ fn a_few_digits_are_no_id() {
 async fn a_restore_warns_of_newer_data_that_a_node_has_kept() {
     let swarm = Swarm::with_backup().await;
     let run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
-    for (is_removed, seconds, warnings) in [(true, i64::MAX, 1), (true, 1, 0), (false, i64::MAX, 0)]
+    let catalog = swarm.backups.catalog().await.unwrap();
+    let choice = crate::choice::Choice::new(&swarm.store.view(), catalog).unwrap();
+    for (is_removed, seconds, warnings) in [(true, i64::MAX, 1), (true, 1, 0), (false, i64::MAX, 1)]
     {
         let kept_at = Some(skep_proto::prost_types::Timestamp { seconds, nanos: 0 });
         let kept = KeptData {
@@ -332,7 +336,11 @@ async fn a_restore_warns_of_newer_data_that_a_node_has_kept() {
         let mut report = swarm.nodes.disk("node1").report();
         report.volumes.as_mut().unwrap().kept.push(kept);
         swarm.volumes.reports.put("node1".into(), report);
-        assert_eq!(swarm.backups.newer_kept_data(&run).len(), warnings);
+        let samples = swarm.volumes.reports.samples();
+        assert_eq!(
+            crate::doubts::of_run(&swarm.store.view(), &samples, &choice, &run).len(),
+            warnings
+        );
     }
 }
 

@@ -20,6 +20,9 @@ pub struct Mount {
     /// Empty unless it is a volume.
     name: String,
     destination: String,
+    pub source: PathBuf,
+    #[serde(rename = "RW")]
+    pub is_writable: bool,
 }
 
 /// Whether an engine has chosen the name of a volume.

@@ -13,7 +13,7 @@ use skep_folder_copy::{
     archive::{self, Layout},
     measure, receive, room,
 };
-use skep_objects::volumes::is_valid_name;
+use skep_objects::{data_names, volumes::is_valid_name};
 use skep_proto::skep::{
     KeptData, UploadVolumeResponse, VolumeCommand, VolumeFacts, volume_command::Action,
 };
@@ -52,7 +52,9 @@ impl Volumes {
                 output.send_data(self.leftovers(command).await?.encode_to_vec().into()).await;
                 Ok(())
             }
-            _ if !is_valid_name(name) => Err(Status::invalid_argument("invalid name of a volume")),
+            _ if !accepts(command.action(), name) => {
+                Err(Status::invalid_argument("invalid name of a volume"))
+            }
             Action::Inspect => {
                 output.send_data(self.inspect(name).await?.encode_to_vec().into()).await;
                 Ok(())
@@ -70,6 +72,8 @@ impl Volumes {
                 self.send(name, id, Round::Last, output).await?;
                 self.check_stopped(name).await
             }
+            // The last round copies it.
+            Action::Receive if self.single_file(name).await?.is_some() => Ok(()),
             Action::Receive => self.write(name, id, input, receive).await,
             Action::Unpack => {
                 let layout = layout(command);
@@ -100,7 +104,12 @@ impl Volumes {
                 }
                 Ok(())
             }
-            Action::Probe => self.probe(command).await,
+            Action::Probe => {
+                let found = self.probe(command).await?;
+                output.send_data(found.encode_length_delimited_to_vec().into()).await;
+                Ok(())
+            }
+            Action::Drill => reporting(output, &progress, self.drill(command, &progress)).await,
             Action::Dump => reporting(output, &progress, self.dump(command, &progress)).await,
             Action::Save => reporting(output, &progress, self.save(command, &progress)).await,
             Action::Fetch => reporting(output, &progress, self.fetch(command, &progress)).await,
@@ -111,9 +120,18 @@ impl Volumes {
     }
 
     pub(super) async fn inspect(&self, name: &str) -> Result<VolumeFacts, Status> {
-        let (volume, info) = (self.docker.volume(name).await?, self.docker.info().await?);
-        let folder =
-            volume.as_ref().map(|volume| volume.folder().map(Path::to_owned)).transpose()?;
+        let info = self.docker.info().await?;
+        let volume =
+            if data_names::is_volume(name) { self.docker.volume(name).await? } else { None };
+        let folder = match (&volume, data_names::path(name)) {
+            (Some(volume), _) => Some(volume.folder()?.to_owned()),
+            (None, Some(path)) => match self.host_path(path).await {
+                Err(status) if status.code() == tonic::Code::NotFound => None,
+                path => Some(path?),
+            },
+            (None, None) => None,
+        };
+        let exists = folder.is_some();
         let root = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or_default());
         // Under userns-remap, the name of the engine's folder is UID.GID.
         let is_remapped = info["SecurityOptions"]
@@ -124,7 +142,7 @@ impl Volumes {
         let id_mapping =
             root.file_name().filter(|_| is_remapped).unwrap_or_default().display().to_string();
         let size =
-            blocking(move || folder.map_or(Ok(Size::default()), |folder| measure(&folder))).await?;
+            blocking(move || folder.map_or(Ok(Size::default()), |folder| size_of(&folder))).await?;
         let containers = self.docker.containers(name).await?;
         let anonymous_volumes = super::anonymous::with_files(&containers, &root).await;
         let kept = self.kept.list().await?;
@@ -136,7 +154,7 @@ impl Volumes {
         let others =
             containers.iter().filter(|container| container.is_running() && !container.is_task());
         Ok(VolumeFacts {
-            exists: volume.is_some(),
+            exists,
             size_bytes: size.bytes,
             files: size.files,
             labels: volume.and_then(|volume| volume.labels).unwrap_or_default(),
@@ -183,6 +201,13 @@ impl Volumes {
             Round::Live => self.transfers.lock().get_or_begin(name, id),
             Round::Last => self.transfers.lock().get(name, id)?,
         };
+        if let Some(file) = self.single_file(name).await? {
+            return if round == Round::Last {
+                self.copy_file(file, &transfer).await
+            } else {
+                Ok(())
+            };
+        }
         let mut kept = transfer.sender.lock().await;
         let mut sender = match kept.take() {
             Some(sender) => sender,
@@ -276,13 +301,35 @@ impl Volumes {
         }
     }
 
+    /// The folder of a volume, or a host path.
     pub(super) async fn folder(&self, name: &str) -> Result<PathBuf, Status> {
+        if let Some(path) = data_names::path(name) {
+            return self.host_path(path).await;
+        }
         let volume = self.docker.volume(name).await?;
         Ok(volume
             .ok_or_else(|| Status::not_found(format!("it has no volume {name}")))?
             .folder()?
             .to_owned())
     }
+}
+
+/// Only the steps of backups and restores take other names than those of volumes.
+fn accepts(action: Action, name: &str) -> bool {
+    use Action::*;
+    match action {
+        Inspect | Begin | Send | SendLast | Receive | Commit | Fetch => {
+            is_valid_name(name) || data_names::path(name).is_some()
+        }
+        Dump | Save | Discard => data_names::is_valid(name),
+        _ => is_valid_name(name),
+    }
+}
+
+/// The size of a folder or a file.
+fn size_of(path: &Path) -> io::Result<Size> {
+    let found = path.metadata()?;
+    if found.is_file() { Ok(Size { bytes: found.len(), files: 1 }) } else { measure(path) }
 }
 
 /// The commands of older managers have neither option.

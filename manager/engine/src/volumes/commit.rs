@@ -33,11 +33,16 @@ impl Volumes {
             transfer => transfer?,
         };
         self.check_stopped(&name).await?;
+        if skep_objects::data_names::path(&name).is_some() {
+            return self.commit_path(transfer, transfer_id).await;
+        }
         let (is_open, restored) = match &*transfer.incoming.lock().await {
             Incoming::Open(_) => (true, None),
             Incoming::Kept(held) => (false, Some(held.kept.clone())),
             Incoming::None if command.refuse_if_lost => return Err(lost_for_good()),
-            Incoming::None | Incoming::Dump(_) | Incoming::Committed => (false, None),
+            Incoming::None | Incoming::Dump(_) | Incoming::Staged(_) | Incoming::Committed => {
+                (false, None)
+            }
         };
         if let Some(kept) = restored {
             self.check_stopped(&kept.name).await?;
@@ -66,7 +71,9 @@ impl Destination {
     /// After a failed move of the data, the transfer cannot be committed any more.
     fn fill(&self, incoming: &mut Incoming) -> io::Result<()> {
         match std::mem::take(incoming) {
-            Incoming::None | Incoming::Dump(_) => return Err(io::ErrorKind::BrokenPipe.into()),
+            Incoming::None | Incoming::Dump(_) | Incoming::Staged(_) => {
+                return Err(io::ErrorKind::BrokenPipe.into());
+            }
             Incoming::Open(target) if self.prepare()? => {
                 let spare = &self.spare.as_ref().ok_or_else(has_data)?.kept.folder;
                 folders::stage(target.path(), spare, self.former.clone())?;
@@ -103,7 +110,7 @@ impl Destination {
 }
 
 /// A manager does not retry after this code.
-fn lost_for_good() -> Status {
+pub fn lost_for_good() -> Status {
     Status::failed_precondition(lost().message())
 }
 

@@ -16,8 +16,10 @@ use skep_docker::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };
+use skep_objects::data_names;
 use tonic::Status;
 
+use super::streams::blocking;
 use crate::socket_mounts::TASK_LABEL;
 
 /// A slow disk needs this long to remove millions of files.
@@ -81,7 +83,11 @@ impl Container {
     }
 
     pub fn task_id(&self) -> Option<&str> {
-        self.labels.as_ref()?.get(TASK_LABEL).map(String::as_str)
+        self.label(TASK_LABEL)
+    }
+
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.labels.as_ref()?.get(key).map(String::as_str)
     }
 }
 
@@ -114,13 +120,30 @@ impl Docker {
         .await
     }
 
-    /// All containers that mount the volume.
+    /// All containers that mount the volume, or can write into the host path.
     pub async fn containers(&self, name: &str) -> Result<Vec<Container>, Status> {
-        let filters = encoded(&json!({ "volume": [name] }).to_string());
+        let Some(path) = data_names::path(name).map(Path::to_owned) else {
+            return self.containers_with(&json!({ "volume": [name] })).await;
+        };
+        let mut all = self.containers_with(&json!({})).await?;
+        blocking(move || {
+            let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+            let path = resolved(&path);
+            all.retain(|container| {
+                let mut written = container.mounts.iter().flatten().filter(|all| all.is_writable);
+                written.any(|mount| resolved(&mount.source).starts_with(&path))
+            });
+            Ok(all)
+        })
+        .await
+    }
+
+    pub async fn containers_with(&self, filters: &Value) -> Result<Vec<Container>, Status> {
+        let filters = encoded(&filters.to_string());
         self.read(get(&format!("/containers/json?all=1&filters={filters}"))).await
     }
 
-    /// Removes a volume or a container, never by force.
+    /// Removes a volume or a container.
     pub async fn delete(&self, path: &str) -> Result<(), Status> {
         let mut request = get(path);
         *request.method_mut() = Method::DELETE;
@@ -173,7 +196,7 @@ impl Docker {
             .map_err(|_| Status::failed_precondition(format!("cannot pull {image}: {why}")))
     }
 
-    async fn read<T: DeserializeOwned>(&self, request: Request) -> Result<T, Status> {
+    pub async fn read<T: DeserializeOwned>(&self, request: Request) -> Result<T, Status> {
         let json = self.0.call(request, TIMEOUT).await.map_err(failed)?;
         serde_json::from_slice(&json).map_err(|error| Status::internal(error.to_string()))
     }
@@ -190,7 +213,7 @@ pub fn is_generated_name(prefix: &str, name: &str) -> bool {
     })
 }
 
-fn encoded(text: &str) -> String {
+pub fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 

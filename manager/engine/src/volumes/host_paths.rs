@@ -14,7 +14,7 @@ use skep_proto::skep::{FoundPaths, found_paths::State};
 use tokio::{net::UnixStream, sync::Semaphore};
 use tonic::Status;
 
-use super::{Volumes, streams::blocking};
+use super::{Volumes, saved_paths::has_staged_data, streams::blocking};
 
 /// A network file system that hangs keeps a thread for ever, and managers ask again.
 static THREADS: Semaphore = Semaphore::const_new(16);
@@ -33,7 +33,7 @@ impl Volumes {
     }
 
     /// In a container, this process would answer about files that the engine does not mount.
-    async fn on_host<T: Send + 'static>(
+    pub(super) async fn on_host<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
@@ -61,6 +61,8 @@ fn state(path: &Path) -> io::Result<State> {
         {
             Ok(State::Missing)
         }
+        // A task must not begin on a part of a restore.
+        Ok(_) if has_staged_data(path) => Ok(State::Missing),
         Ok(found) if found.is_dir() => {
             // A folder that cannot be listed, as on NFS with root_squash, may have data.
             let is_empty = fs::read_dir(path).is_ok_and(|mut entries| {
@@ -80,6 +82,11 @@ fn create(path: &Path) -> io::Result<()> {
     if state(path)? != State::Missing {
         return Ok(());
     }
+    create_without_links(path)
+}
+
+/// Like [`create`], but also refuses a folder that exists behind a link.
+pub fn create_without_links(path: &Path) -> io::Result<()> {
     let mode = Mode::from_raw_mode(0o755);
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let (mut parent, mut walked): (OwnedFd, _) =

@@ -63,6 +63,9 @@ impl Volumes {
     pub(super) async fn refresh(&self) -> Result<Inventory, Status> {
         let inventory = self.update_report().await?;
         self.transfers.lock().expire();
+        if inventory.temporary.iter().any(|volume| !self.transfers.lock().needs(&volume.name)) {
+            self.remove_ended_drills().await;
+        }
         for Volume { name, .. } in &inventory.temporary {
             let is_needed = self.transfers.lock().needs(name);
             if !is_needed && let Err(status) = self.docker.delete(&format!("/volumes/{name}")).await

@@ -3,7 +3,7 @@
 //!
 //! New data first goes into a temporary volume (`transfers`). A `commit` exchanges the folders in
 //! one step, so a volume never has a part of a copy. Its former data is `kept` for some days.
-//! `backups` moves data between volumes and a repository.
+//! `backups` moves data between a repository and volumes, or host paths (`saved_paths`).
 
 pub(crate) mod anonymous;
 mod backups;
@@ -15,6 +15,7 @@ mod inventory;
 mod kept;
 mod leftovers;
 mod marks;
+mod saved_paths;
 mod streams;
 #[cfg(test)]
 mod testing;

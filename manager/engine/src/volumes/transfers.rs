@@ -14,6 +14,7 @@ use tonic::Status;
 use super::{
     docker::{Volume, generate_name, is_generated_name},
     kept::Held,
+    saved_paths::Staged,
 };
 
 /// The label of temporary volumes. Its value is the name of the real one.
@@ -32,8 +33,11 @@ pub enum Incoming {
     Open(Box<Target>),
     /// It is kept data that is being restored.
     Kept(Box<Held>),
-    /// This file in the temporary volume has the output of a command. It can only be saved.
+    /// This file in the temporary volume has the output of a command, or the copy of a host path
+    /// that is a file. It can only be saved.
     Dump(PathBuf),
+    /// It is the restored data of a host path, on the disk of that path.
+    Staged(Box<Staged>),
     /// The volume has it.
     Committed,
 }

@@ -1,5 +1,6 @@
-//! Backups in the swarm's repository, from the results that the leader has stored.
+//! Backups in the swarm's repository, by the verdicts on the stored results.
 
+mod drills;
 pub mod missing;
 pub mod restores;
 #[cfg(test)]
@@ -11,9 +12,14 @@ use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Title, finding::shortened, title,
 };
 use skep_input::{duration::duration_text, quantities::memory_text};
-use skep_objects::{backups::BackupPolicy, containers::service, names};
+use skep_objects::{
+    backup_verdict::{is_shrunk, judge},
+    backups::BackupPolicy,
+    containers::service,
+    names,
+};
 use skep_proto::{
-    skep::{BackupRun, BackupStatus, backup_run::Kind},
+    skep::{BackupFailure, BackupStatus, backup_run::Kind, backup_status::Verdict},
     swarmkit::Service,
 };
 use skep_resources::{ReadError, backups as records, list};
@@ -21,8 +27,6 @@ use skep_store::Tables;
 
 use crate::{Facts, LISTED_MAX, objects};
 
-/// The leader has this long to start a run at its due time, for example after an election.
-const OVERDUE_DELAY_SECONDS: i64 = 5 * 60;
 const OVERDUE_ADVICE: &str = "Two due times have passed without a success. See its schedule:";
 
 /// Failed, overdue and shrunk backups, and the age of the last good ones.
@@ -33,19 +37,25 @@ pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
         Ok(None) => return Vec::from_iter(without_repository(tables)),
         Err(error) => return vec![unreadable(error)],
     }
-    let (mut statuses, mut runs) = (records::statuses(tables), records::runs(tables));
-    statuses.retain(|status| !status.schedule.is_empty());
-    runs.retain(|run| !run.has_ended());
-    let results = Results { tables, statuses, runs, now: skep_https::seconds(facts.now) };
+    let now = skep_https::seconds(facts.now);
+    let mut statuses = records::statuses(tables);
+    judge(&mut statuses, now);
+    statuses.retain(|status| !status.schedule.is_empty() || status.kind() == Kind::Drill);
+    let results = Results { tables, statuses, now };
     let mut found =
         Vec::from_iter(results.statuses.iter().filter_map(|status| results.of_swarm(status)));
+    found.extend(results.statuses.iter().find(|status| status.foreign_backups > 0).map(foreign));
     found.extend(list::<BackupStatus>(tables, &[]).find_map(Result::err).map(unreadable));
     found.extend(results.failed_volumes().into_iter().take(LISTED_MAX));
     found.extend(results.overdue_volumes());
     found.extend(results.volumes().filter_map(|status| results.shrunk(status)).take(LISTED_MAX));
-    if !results.statuses.iter().any(|status| status.is_damaged) {
-        found.extend(results.good_volumes());
-    }
+    let drills = results.statuses.iter().filter(|status| status.kind() == Kind::Drill);
+    let mut drills =
+        Vec::from_iter(drills.filter_map(|status| drills::result(tables, status, now)));
+    drills.sort_by_key(|finding| finding.severity);
+    found.extend(drills.into_iter().take(LISTED_MAX));
+    found.extend(results.on_same_disk());
+    found.extend(results.good_volumes());
     found
 }
 
@@ -80,10 +90,8 @@ fn without_repository(tables: &Tables) -> Option<Finding> {
 
 struct Results<'t> {
     tables: &'t Tables,
-    /// Those with a schedule.
+    /// Those with a schedule, and those of drills.
     statuses: Vec<BackupStatus>,
-    /// Those that have not ended.
-    runs: Vec<BackupRun>,
     now: i64,
 }
 
@@ -125,7 +133,7 @@ impl SwarmWork {
                 command: &["backup", "prune"],
                 risk: Risk::LosesData,
             }),
-            Kind::Volumes | Kind::Restore => None,
+            Kind::Volumes | Kind::Restore | Kind::Drill => None,
         }
     }
 }
@@ -135,28 +143,35 @@ impl Results<'_> {
     fn of_swarm(&self, status: &BackupStatus) -> Option<Finding> {
         let SwarmWork { id, subject, failed, overdue, command, risk } =
             SwarmWork::of(status.kind())?;
-        if status.is_damaged {
-            return Some(damage(status));
-        }
-        // No cleanup runs in a damaged repository.
-        if status.kind() == Kind::Cleanup && self.statuses.iter().any(|other| other.is_damaged) {
+        // These have their own findings, and stop the cleanup.
+        let stops_cleanup = |other: &BackupStatus| other.is_damaged || other.foreign_backups > 0;
+        if status.kind() == Kind::Cleanup && self.statuses.iter().any(stops_cleanup) {
             return None;
         }
         let last = match status.succeeded_at {
             0 => format!("no {subject} has succeeded yet"),
             at => format!("the last good {subject} was {} ago", age(self.now, at)),
         };
-        let finding = if !status.error.is_empty() {
-            let what = format!("the {subject} has failed; {last}");
-            Finding::problem(id, failed, what).quote(&retry_advice(status))
-        } else if self.is_overdue(status) {
-            Finding::problem(id, overdue, last).advice(Risk::None, OVERDUE_ADVICE)
-        } else {
-            let what = match status.succeeded_at {
-                0 => format!("the first {subject} is due in {}", age(self.now, status.next_at)),
-                _ => last,
-            };
-            return (status.kind() != Kind::Cleanup).then(|| Finding::fine(id, what));
+        let finding = match status.verdict() {
+            Verdict::Damaged => return Some(damage(status)),
+            Verdict::Failed if status.failure() == BackupFailure::AppendOnly => {
+                return Some(append_only(status));
+            }
+            Verdict::Failed => {
+                let what = format!("the {subject} has failed; {last}");
+                Finding::problem(id, failed, what).quote(&retry_advice(status))
+            }
+            Verdict::Overdue => {
+                Finding::problem(id, overdue, last).advice(Risk::None, OVERDUE_ADVICE)
+            }
+            _ if status.kind() == Kind::Cleanup => return None,
+            Verdict::Scheduled => {
+                let what =
+                    format!("the first {subject} is due in {}", age(self.now, status.next_at));
+                return Some(Finding::fine(id, what));
+            }
+            Verdict::Ok => return Some(Finding::fine(id, last)),
+            _ => return None,
         };
         let start = Action::skep(risk, ActionKind::RunBackup, command.iter().copied());
         Some(finding.actions([show_backups(), start]))
@@ -165,7 +180,7 @@ impl Results<'_> {
     /// One finding for each cause, because a repository that is down fails all backups.
     fn failed_volumes(&self) -> Vec<Finding> {
         let mut by_cause: BTreeMap<&str, Vec<&BackupStatus>> = BTreeMap::new();
-        for status in self.volumes().filter(|status| !status.error.is_empty()) {
+        for status in self.with_verdict(Verdict::Failed) {
             by_cause.entry(&status.error).or_default().push(status);
         }
         let finding = |failed: Vec<&BackupStatus>| {
@@ -182,7 +197,7 @@ impl Results<'_> {
     }
 
     fn overdue_volumes(&self) -> Option<Finding> {
-        let overdue = Vec::from_iter(self.volumes().filter(|status| self.is_overdue(status)));
+        let overdue = Vec::from_iter(self.with_verdict(Verdict::Overdue));
         if overdue.is_empty() {
             return None;
         }
@@ -195,26 +210,29 @@ impl Results<'_> {
     }
 
     fn shrunk(&self, status: &BackupStatus) -> Option<Finding> {
-        let last = status.last.as_ref().filter(|last| last.shrunk_from_bytes > 0)?;
+        let last = status.last.as_ref().filter(|_| is_shrunk(status))?;
         let [size, before] = [last.size_bytes, last.shrunk_from_bytes]
             .map(|bytes| memory_text(bytes.try_into().unwrap_or(i64::MAX)));
         let title = title!("the last backup is much smaller");
         let what = format!(
-            "the last backup of volume {} has {size}, and the previous one had {before}",
+            "the last backup of volume {} has {size}, and the last good one had {before}",
             volume_name(status)
         );
-        let finding = Finding::warning(Id::BackupShrunk, title, what).advice(
-            Risk::LosesData,
-            "If data was lost, restore an earlier backup with 'skep volume restore'. List them:",
+        let advice = format!(
+            "The earlier backups stay until the size recovers. If the smaller size is right, run \
+             'skep backup accept {}'. Otherwise correct the cause. List the backups:",
+            status.volume
         );
+        let finding = Finding::problem(Id::BackupShrunk, title, what).advice(Risk::None, advice);
         let action = Action::skep(Risk::None, ActionKind::Run, ["backup", "ls", &status.volume]);
         Some(self.with_objects(finding.actions([action]), &[status]))
     }
 
     /// The oldest backup comes first, because the list is cut.
     fn good_volumes(&self) -> Option<Finding> {
-        let is_good = |status: &&BackupStatus| status.error.is_empty() && !self.is_overdue(status);
-        let mut good = Vec::from_iter(self.volumes().filter(is_good));
+        let mut good = Vec::from_iter(
+            self.with_verdict(Verdict::Ok).chain(self.with_verdict(Verdict::Scheduled)),
+        );
         good.sort_by_key(|status| status.last.as_ref().map(|last| last.created_at));
         let what = format!("backups are on schedule for volume {}", self.with_ages(&good));
         (!good.is_empty()).then(|| self.with_objects(Finding::fine(Id::VolumeBackup, what), &good))
@@ -224,12 +242,22 @@ impl Results<'_> {
         self.statuses.iter().filter(|status| status.kind() == Kind::Volumes)
     }
 
-    /// A run that has not ended has its own timeout, and a failure has its own finding.
-    fn is_overdue(&self, status: &BackupStatus) -> bool {
-        status.error.is_empty()
-            && status.overdue_at > 0
-            && self.now > status.overdue_at.saturating_add(OVERDUE_DELAY_SECONDS)
-            && !self.runs.iter().any(|run| run.is_for(status))
+    fn with_verdict(&self, verdict: Verdict) -> impl Iterator<Item = &BackupStatus> {
+        self.volumes().filter(move |status| status.verdict() == verdict)
+    }
+
+    fn on_same_disk(&self) -> Option<Finding> {
+        let exposed = Vec::from_iter(self.volumes().filter(|status| status.is_on_same_disk));
+        let names = shortened(&Vec::from_iter(exposed.iter().map(|status| volume_name(status))));
+        let title = title!("the repository is on the disk of the data");
+        let what = format!(
+            "the repository is on the same disk as {names}, so both would be lost together"
+        );
+        let finding = Finding::warning(Id::BackupSameDisk, title, what).advice(
+            Risk::None,
+            "Change to a repository on another machine with 'skep backup repository add --replace'.",
+        );
+        (!exposed.is_empty()).then(|| self.with_objects(finding, &exposed))
     }
 
     /// The volumes, each with the age of its last good backup.
@@ -257,8 +285,7 @@ impl Results<'_> {
 }
 
 fn damage(check: &BackupStatus) -> Finding {
-    let what = "the last check has found damage in the repository, so a restore may fail, also of \
-                newer backups";
+    let what = "damage was found in the repository, so a restore may fail, also of newer backups";
     let advice = format!(
         "Repair it with restic, or add another repository. Until a check succeeds, no backups are \
          deleted. The result: {}. Check again:",
@@ -267,6 +294,29 @@ fn damage(check: &BackupStatus) -> Finding {
     let title = title!("the repository has damaged data");
     let finding = Finding::problem(Id::BackupDamage, title, what).quote(&advice);
     finding.actions([Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "check"])])
+}
+
+fn append_only(cleanup: &BackupStatus) -> Finding {
+    let title = title!("the repository refuses to delete backups");
+    let what = "the repository refuses to delete expired backups, so it keeps growing";
+    let advice = format!("The cause: {}.", cleanup.error.trim_end_matches('.'));
+    Finding::warning(Id::BackupCleanup, title, what).quote(&advice)
+}
+
+fn foreign(state: &BackupStatus) -> Finding {
+    let title = title!("a copy of this swarm makes backups under its name");
+    let what = format!(
+        "the repository has backups under the name of this swarm that it has not made ({}), so no \
+         backups are deleted",
+        state.foreign_backups
+    );
+    let finding = Finding::problem(Id::BackupForeign, title, what).advice(
+        Risk::None,
+        "A copy of a manager's disk was started, or this machine is such a copy. On the copy, run \
+         'skep backup repository rm'. Then run 'skep backup accept --foreign' on the original. A \
+         restore takes a foreign backup only by its ID. List them:",
+    );
+    finding.actions([Action::skep(Risk::None, ActionKind::Run, ["backup", "ls"])])
 }
 
 /// Only administrators see the advice of these findings, so the error must be nowhere else.

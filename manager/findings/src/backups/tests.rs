@@ -3,8 +3,8 @@ use skep_objects::labels::{BACKUP, LOCAL_DATA, VOLUME_BACKUP};
 use skep_proto::{
     prost_types::{self, Timestamp},
     skep::{
-        Backup, BackupRepository, LocalVolume, PinnedData, RunVolume, VolumeLock, VolumeOperation,
-        VolumePin, backup_run::Phase, pinned_data::State, volume_operation,
+        Backup, BackupRepository, BackupRun, LocalVolume, PinnedData, RunVolume, VolumeLock,
+        VolumeOperation, VolumePin, backup_run::Phase, pinned_data::State, volume_operation,
     },
     swarmkit::{
         ContainerSpec, Mount, ReplicatedService, ServiceSpec, Task, TaskSpec, TaskState,
@@ -86,6 +86,7 @@ fn good(kind: Kind) -> BackupStatus {
         schedule: "@daily".into(),
         succeeded_at: NOW - HOUR,
         overdue_at: NOW + HOUR,
+        last: (kind == Kind::Swarm).then(Backup::default),
         ..Default::default()
     }
 }
@@ -143,11 +144,11 @@ async fn failures_with_one_cause_are_one_finding_that_has_the_cause_only_in_its_
 }
 
 #[tokio::test]
-async fn a_backup_is_not_overdue_while_it_runs_or_without_its_label() {
+async fn a_backup_is_overdue_whatever_runs_but_not_without_its_label() {
     for (late_seconds, schedule, phase, expected) in [
         (60, "@daily", Phase::Done, &["volume-backup Fine"][..]),
         (HOUR, "@daily", Phase::Done, &["volume-backup Problem"]),
-        (HOUR, "@daily", Phase::Uploading, &["volume-backup Fine"]),
+        (HOUR, "@daily", Phase::Uploading, &["volume-backup Problem"]),
         (HOUR, "", Phase::Done, &[]),
     ] {
         let swarm = Swarm::with_backups(&["db"]).await;
@@ -174,8 +175,41 @@ async fn a_much_smaller_backup_is_reported() {
     status.last.as_mut().unwrap().shrunk_from_bytes = 1 << 30;
     swarm.save(status).await;
     let found = swarm.check(backups);
-    assert!(found[0].detail.ends_with("has 1KiB, and the previous one had 1GiB"), "{found:?}");
-    assert_eq!(brief(found), ["backup-shrunk Warning", "volume-backup Fine"]);
+    assert!(found[0].detail.ends_with("has 1KiB, and the last good one had 1GiB"), "{found:?}");
+    assert_eq!(brief(found), ["backup-shrunk Problem"]);
+}
+
+#[tokio::test]
+async fn a_failed_drill_is_a_problem_also_without_a_schedule_and_its_volume_is_not_fine() {
+    let swarm = Swarm::with_backups(&["db"]).await;
+    swarm.save(saved("db")).await;
+    let mut drill = BackupStatus {
+        kind: Kind::Drill.into(),
+        schedule: String::new(),
+        overdue_at: 0,
+        drilled_volumes: vec!["db_data".into()],
+        volume: String::new(),
+        ..saved("db")
+    };
+    swarm.save(drill.clone()).await;
+    assert_eq!(brief(swarm.check(backups)), ["backup-drill Fine", "volume-backup Fine"]);
+    drill.error = "no rows".into();
+    drill.set_failure(BackupFailure::Unusable);
+    swarm.save(drill).await;
+    assert_eq!(brief(swarm.check(backups)), ["backup-drill Problem"]);
+}
+
+#[tokio::test]
+async fn foreign_backups_a_shared_disk_and_a_refused_deletion_are_reported() {
+    let swarm = Swarm::with_backups(&["db"]).await;
+    let mut cleanup = BackupStatus { error: "403".into(), ..good(Kind::Cleanup) };
+    cleanup.set_failure(BackupFailure::AppendOnly);
+    swarm.save(cleanup).await;
+    assert_eq!(brief(swarm.check(backups)), ["backup-cleanup Warning"]);
+    swarm.save(BackupStatus { foreign_backups: 2, ..good(Kind::Swarm) }).await;
+    swarm.save(BackupStatus { is_on_same_disk: true, ..saved("db") }).await;
+    let expected = ["backup-foreign Problem", "backup-same-disk Warning", "volume-backup Fine"];
+    assert_eq!(brief(swarm.check(backups)), expected);
 }
 
 #[tokio::test]
@@ -205,14 +239,15 @@ async fn volumes_with_data_are_named_unless_a_label_has_decided() {
         (plain, unused(), false),
         (plain, LocalVolume { pin: Some(pin()), ..unused() }, true),
         ((VOLUME_BACKUP, "off"), with_data(), false),
-        ((VOLUME_BACKUP, "files"), with_data(), false),
         ((LOCAL_DATA, "disposable"), with_data(), false),
         ((BACKUP, "true"), with_data(), false),
     ] {
         let (swarm, listed) = (Swarm::new().await, [volume]);
         swarm.create("db", label).await;
         let severity = || {
-            missing::without_backup(&swarm.store.view(), &listed).pop().map(|found| found.severity)
+            missing::without_backup(&swarm.store.view(), &Reports::default().samples(), &listed)
+                .pop()
+                .map(|found| found.severity)
         };
         assert_eq!(severity(), is_named.then_some(Severity::Note), "{label:?} {listed:?}");
         swarm.save(BackupRepository::default()).await;
@@ -234,7 +269,11 @@ async fn a_lost_label_is_a_problem_until_it_is_set_again_or_turned_off() {
         swarm.save(BackupStatus { schedule: String::new(), ..saved("db") }).await;
         let view = swarm.store.view();
         let listed = skep_volumes::listing::all(&view, &Reports::default().samples());
-        assert_eq!(brief(missing::without_backup(&view, &listed)), expected, "{label:?}");
+        assert_eq!(
+            brief(missing::without_backup(&view, &Reports::default().samples(), &listed)),
+            expected,
+            "{label:?}"
+        );
     }
 }
 

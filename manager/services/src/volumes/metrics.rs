@@ -5,7 +5,8 @@ use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
-use skep_proto::skep::backup_run::Kind;
+use skep_objects::backup_verdict::judge;
+use skep_proto::skep::{backup_run::Kind, backup_status::Verdict};
 use skep_resources::backups;
 use skep_store::Tables;
 use skep_usage::Samples;
@@ -17,7 +18,7 @@ struct ByVolume {
     node_id: String,
 }
 
-/// Only the kind `volume` has a volume and a slot.
+/// Only the kinds `volume` and `drill` have a volume and a slot. A drill has its service there.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByStatus {
     kind: String,
@@ -26,15 +27,15 @@ struct ByStatus {
 }
 
 /// Adds the metrics.
-pub fn register(registry: &mut Registry, tables: &Tables, samples: &Samples) {
+pub fn register(registry: &mut Registry, tables: &Tables, samples: &Samples, now: i64) {
     register_volumes(registry, tables, samples);
     if matches!(backups::repository(tables), Ok(Some(_))) {
-        register_repository(registry, tables);
+        register_repository(registry, tables, now);
     }
 }
 
-fn register_repository(registry: &mut Registry, tables: &Tables) {
-    let [succeeded, failing, overdue, size, damaged] = [
+fn register_repository(registry: &mut Registry, tables: &Tables, now: i64) {
+    let [succeeded, failing, overdue, size, damaged, ok, restore] = [
         (
             "skep_repository_last_success_seconds",
             "When a run last succeeded, in seconds since 1970",
@@ -45,26 +46,34 @@ fn register_repository(registry: &mut Registry, tables: &Tables) {
             "When two due times will have passed without a success",
         ),
         ("skep_repository_backup_bytes", "The size of the last good backup"),
-        ("skep_repository_damaged", "1 if the last check has found damage"),
+        ("skep_repository_damaged", "1 if damage was found, until a check succeeds"),
+        ("skep_repository_ok", "1 if the verdict is ok, or the first run is not overdue yet"),
+        ("skep_repository_restore_seconds", "How long the last drill that has passed took"),
     ]
     .map(|(name, help)| {
         let family = Family::<ByStatus, Gauge>::default();
         registry.register(name, help, family.clone());
         family
     });
-    let runs = backups::open_runs(tables);
     let mut statuses = backups::statuses(tables);
-    statuses.retain(|status| !status.schedule.is_empty());
+    judge(&mut statuses, now);
+    statuses.retain(|status| !status.schedule.is_empty() || status.kind() == Kind::Drill);
     for status in statuses {
         let kind = status.kind().word().to_owned();
-        let labels = ByStatus { kind, volume: status.volume.clone(), slot: status.slot };
+        let is_drill = status.kind() == Kind::Drill;
+        let volume = if is_drill { &status.service_name } else { &status.volume }.clone();
+        let labels = ByStatus { kind, volume, slot: status.slot };
+        let is_ok = matches!(status.verdict(), Verdict::Ok | Verdict::Scheduled);
+        ok.get_or_create(&labels).set(is_ok.into());
+        if is_drill && status.last.is_some() {
+            restore.get_or_create(&labels).set(status.restore_millis.div_ceil(1000).cast_signed());
+        }
         succeeded.get_or_create(&labels).set(status.succeeded_at);
         failing.get_or_create(&labels).set((!status.error.is_empty()).into());
-        // A run that has not ended has its own timeout.
-        if status.overdue_at > 0 && !runs.iter().any(|run| run.is_for(&status)) {
+        if status.overdue_at > 0 {
             overdue.get_or_create(&labels).set(status.overdue_at);
         }
-        if let Some(last) = &status.last {
+        if let Some(last) = status.last.as_ref().filter(|_| !is_drill) {
             size.get_or_create(&labels).set(last.size_bytes.try_into().unwrap_or(i64::MAX));
         }
         if status.kind() == Kind::Check {

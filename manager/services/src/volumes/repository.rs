@@ -5,10 +5,11 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use skep_backups::Backups;
 use skep_proto::skep::{
-    AddRepositoryRequest, BackupRuns, CancelBackupRunsRequest, GetRepositoryRequest,
-    ListBackupRunsRequest, ListBackupsRequest, ListBackupsResponse, ReadBackupRequest,
-    ReadBackupResponse, RemoveRepositoryRequest, RepositorySummary, RestoreBackupsRequest,
-    StartBackupRunsRequest, repository_server::Repository,
+    AcceptBackupsRequest, AcceptBackupsResponse, AddRepositoryRequest, BackupRuns,
+    CancelBackupRunsRequest, GetRepositoryRequest, ListBackupRunsRequest, ListBackupsRequest,
+    ListBackupsResponse, ReadBackupRequest, ReadBackupResponse, RemoveRepositoryRequest,
+    RepositorySummary, RestoreBackupsRequest, StartBackupRunsRequest, StartDrillsRequest,
+    repository_server::Repository,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::backups::runs;
@@ -52,8 +53,16 @@ impl Repository for RepositoryService {
         Ok(Response::new(self.current().await?.add(request.into_inner()).await?))
     }
 
-    async fn get_repository(&self, _: Request<GetRepositoryRequest>) -> Reply<RepositorySummary> {
-        Ok(Response::new(self.current().await?.summary()?))
+    async fn get_repository(
+        &self,
+        request: Request<GetRepositoryRequest>,
+    ) -> Reply<RepositorySummary> {
+        let current = self.current().await?;
+        let mut summary = current.summary()?;
+        if request.get_ref().with_local_data {
+            summary.local_data = current.local_data().await?;
+        }
+        Ok(Response::new(summary))
     }
 
     async fn remove_repository(
@@ -88,6 +97,18 @@ impl Repository for RepositoryService {
         let current = self.current().await?;
         let rights = self.rights(&request)?;
         Ok(Response::new(current.start(request.get_ref(), rights.as_deref()).await?))
+    }
+
+    async fn start_drills(&self, request: Request<StartDrillsRequest>) -> Reply<BackupRuns> {
+        Ok(Response::new(self.current().await?.start_drills(request.get_ref()).await?))
+    }
+
+    async fn accept_backups(
+        &self,
+        request: Request<AcceptBackupsRequest>,
+    ) -> Reply<AcceptBackupsResponse> {
+        let accepted = self.current().await?.accept(request.get_ref()).await?;
+        Ok(Response::new(AcceptBackupsResponse { accepted }))
     }
 
     async fn restore_backups(&self, request: Request<RestoreBackupsRequest>) -> Reply<BackupRuns> {

@@ -1,5 +1,5 @@
 //! Failures of managers and their recovery: each test follows the instructions in
-//! `docs/operations/recovery.md` or `docs/operations/backup.md`.
+//! `docs/operations/recovery.md` or `docs/guides/restores.md`.
 
 mod backup;
 mod certificates;

@@ -23,7 +23,13 @@ use super::{
     runner::{IDLE_INTERVAL, Runner},
     transitions::enter,
 };
-use crate::{Volumes, error::Result, nodes::no_input, plan::total_bytes, users};
+use crate::{
+    Volumes,
+    error::{Result, refuse},
+    nodes::no_input,
+    plan::total_bytes,
+    users,
+};
 
 /// The most rounds while the tasks run.
 const LIVE_ROUNDS_MAX: usize = 4;
@@ -71,6 +77,7 @@ impl Runner {
 
     async fn begin(&mut self) -> Result<Vec<VolumeFacts>> {
         self.await_turn().await?;
+        self.write(|tx, operation| check_window(operation.start_before, tx.now().seconds)).await?;
         self.discard().await;
         let sources = self.volumes.check_nodes(&self.operation).await?;
         self.check_source().await?;
@@ -217,6 +224,14 @@ impl Runner {
             }
         }
     }
+}
+
+/// Refuses a scheduled backup that would stop tasks long after its quiet time.
+pub fn check_window(start_before: i64, now: i64) -> Result<()> {
+    if start_before == 0 || now <= start_before {
+        return Ok(());
+    }
+    refuse("it could not start within 2 hours of its due time, and does not stop tasks later")
 }
 
 /// Passes one round from the source to the target. It has succeeded when both say so.

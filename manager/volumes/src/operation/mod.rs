@@ -34,6 +34,7 @@ use skep_store::{By, Selector, Tables, Tx};
 use skep_work::{Activity, Policy, Workers};
 use tokio::time::sleep;
 
+pub use self::copy::check_window;
 use self::{job::WaitingTask, runner::Runner, worker::OperationWorker};
 use crate::{
     Volumes,

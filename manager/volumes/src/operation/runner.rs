@@ -96,6 +96,7 @@ impl Runner {
             };
             let message = format!("{error}{}", whereabouts(tx, operation));
             job::fail_waiting_tasks(tx, operation, &message)?;
+            transitions::await_whole_import(tx, operation)?;
             let phase =
                 if *error == VolumeError::Cancelled { Phase::Cancelled } else { Phase::Failed };
             transitions::unlock(tx, operation, phase)?;
@@ -284,6 +285,12 @@ fn whereabouts(tables: &Tables, operation: &VolumeOperation) -> String {
             operation.to_hostname
         ),
         (Kind::Import, Phase::Starting) => "; the volume has the imported data".to_owned(),
+        (Kind::Import, Phase::Stopped)
+            if !operation.changes_node() && operation.volumes.len() > 1 =>
+        {
+            "; some volumes may have the new data, so their tasks wait for another restore"
+                .to_owned()
+        }
         (Kind::Import, Phase::Stopped) if !operation.changes_node() => {
             "; the volume has either all of the old data or all of the new".to_owned()
         }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
     containers::{is_running, service, tasks_of},
+    data_names::is_volume,
     names,
     task::{ended_by_itself, id, is_of_job, is_wanted, state, status_error},
     volumes::{mounts_any, must_stop},
@@ -117,8 +118,8 @@ fn could_not_start(task: &Task) -> bool {
 /// The obstacle with the shortest timeout.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     let host = &operation.to_hostname;
-    if !operation.volumes.iter().all(|name| pins::is_pinned_on(tables, name, &operation.to_node_id))
-    {
+    let mut volumes = operation.volumes.iter().filter(|name| is_volume(name));
+    if !volumes.all(|name| pins::is_pinned_on(tables, name, &operation.to_node_id)) {
         return Some(Obstacle {
             text: format!("its tasks did not start on {host}"),
             timeout: Duration::ZERO,

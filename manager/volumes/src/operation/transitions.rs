@@ -1,10 +1,11 @@
 //! The writes of an operation. Each changes its phase, its locks and its pins together.
 
 use skep_objects::{
+    data_names::is_volume,
     task::{id, is_alive, is_of_job, is_on_worker},
     volumes::{STOP_LABEL, mounts_any, service_name},
 };
-use skep_placement::{copies, pins, update_waiting_tasks};
+use skep_placement::{copies, paths, pinned_data::raised, pins, update_waiting_tasks};
 use skep_proto::{
     ids::TaskId,
     skep::{
@@ -21,6 +22,7 @@ use skep_store::Tx;
 use super::{marks, tasks_on};
 use crate::{
     error::{Result, VolumeError, refuse},
+    identity::set_data,
     plan::checks,
     users::{self, service_names},
 };
@@ -75,6 +77,22 @@ pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     unlock(tx, operation, Phase::Starting)
 }
 
+/// After a failure between the commits of several volumes, they may have data of different times.
+/// Their tasks wait until a restore has succeeded.
+pub fn await_whole_import(tx: &mut Tx, operation: &VolumeOperation) -> Result<()> {
+    let is_committing = (operation.kind(), operation.phase()) == (Kind::Import, Phase::Stopped);
+    if !is_committing || operation.changes_node() || operation.volumes.len() < 2 {
+        return Ok(());
+    }
+    for name in &operation.volumes {
+        if let Some(pin) = pins::get(tx, name, &operation.node_id).unreadable_as_absent() {
+            // With the same generation, the node's mark would count as the right data again.
+            set_data(tx, &pin, raised(pin.data.as_ref(), State::Awaited, tx.now()))?;
+        }
+    }
+    Ok(())
+}
+
 /// Lets the tasks start, and goes to this phase.
 pub fn unlock(tx: &mut Tx, operation: &mut VolumeOperation, phase: Phase) -> Result<()> {
     for name in &operation.volumes {
@@ -89,7 +107,7 @@ pub fn unlock(tx: &mut Tx, operation: &mut VolumeOperation, phase: Phase) -> Res
 }
 
 pub fn lock(tx: &mut Tx, operation: &VolumeOperation, job_id: &str) -> Result<()> {
-    for name in &operation.volumes {
+    for name in operation.volumes.iter().filter(|name| is_volume(name)) {
         let lock = Some(VolumeLock { purpose: operation.purpose(), job_id: job_id.to_owned() });
         let pin = VolumePin { lock, ..own_pin(tx, name, &operation.node_id)? };
         pins::update(tx, &pin)?;
@@ -105,6 +123,10 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
     let ids: Vec<TaskId> = followers.filter_map(|user| id(&user.task)).collect();
     replace_tasks(tx, &ids, &operation.purpose())?;
     for name in &operation.volumes {
+        if !is_volume(name) {
+            to.parse().map_or(Ok(()), |to| paths::saved::relocate(tx, name, from, to))?;
+            continue;
+        }
         let pin = own_pin(tx, name, from)?;
         pins::relocate(tx, &pin, to.parse().ok())?;
         marks::raise(tx, name, to, State::Raised)?;

@@ -4,15 +4,17 @@ use std::{collections::BTreeSet, time::UNIX_EPOCH};
 
 use skep_objects::{
     cron::is_scheduled,
+    data_names::is_volume,
+    node::machines,
     quote::bare,
     service::{is_being_updated, is_global, is_job},
     task::id,
     update_phase::UpdatePhase,
-    volumes::other_data,
+    volumes::{binds, other_data},
 };
-use skep_placement::{copies, existing::nodes_in_use, pins};
+use skep_placement::{copies, existing::nodes_in_use, keeps_its_nodes, pins};
 use skep_proto::{
-    local_data::needs_local_data,
+    local_data::{is_local_data, needs_local_data},
     skep::{VolumeOperation, volume_operation::Kind},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
@@ -50,7 +52,7 @@ impl Volumes {
 /// The operation must be about the copy that tasks use, and must not replace another such copy.
 pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
     let VolumeOperation { node_id, hostname, to_node_id, to_hostname, .. } = operation;
-    for name in &operation.volumes {
+    for name in operation.volumes.iter().filter(|name| is_volume(name)) {
         let in_use = nodes_in_use(tables, name);
         if pins::is_pinned(tables, name) && !pins::is_pinned_on(tables, name, node_id) {
             return refuse(format!(
@@ -89,6 +91,7 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
         if is_being_updated(&user.service) && operation.kind() != Kind::Import {
             return Err(unfinished_update(user, operation));
         }
+        check_returns_to_path(tables, user, operation)?;
         if let Some(why) = blocked::reason(tables, &user.task) {
             return refuse(format!("{} could not start again: {why}", user.name()));
         }
@@ -111,6 +114,28 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
         }
     }
     Ok(users)
+}
+
+/// A host path has no pin that would bring a task back to it.
+fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperation) -> Result<()> {
+    let is_stopped_for = |path: &str| {
+        operation.volumes.iter().any(|name| skep_objects::data_names::contains(name, path))
+    };
+    let written =
+        binds(&user.task).find(|mount| is_local_data(mount) && is_stopped_for(&mount.source));
+    let may_leave = || {
+        !is_global(&user.service)
+            && !keeps_its_nodes(tables, &user.service)
+            && machines(tables).nth(1).is_some()
+    };
+    match written.filter(|_| may_leave()) {
+        Some(mount) => refuse(format!(
+            "{} writes to {} too, and could start again on another node; give it the label skep.sticky=true",
+            user.name(),
+            bare(&mount.source)
+        )),
+        None => Ok(()),
+    }
 }
 
 /// A backup does not wait for the operator, because the other backups of its node wait for it.

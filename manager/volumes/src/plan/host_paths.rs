@@ -1,6 +1,6 @@
 //! Asks whether the target of a move has the host paths that the moving tasks read.
 
-use skep_objects::{host_paths, quote::bare};
+use skep_objects::{data_names, host_paths, quote::bare};
 use skep_placement::paths::rules::Answer;
 use skep_proto::{
     skep::{VolumeOperation, found_paths::State},
@@ -25,7 +25,9 @@ impl Volumes {
         let view = self.store.view();
         let users = users::with_groups(&view, volumes, node_id);
         let specs = users.iter().filter_map(|user| user.service.spec.as_ref());
-        let paths = host_paths::merged(specs.flat_map(host_paths::of_spec));
+        let mut paths = host_paths::merged(specs.flat_map(host_paths::of_spec));
+        // A restore brings these.
+        paths.retain(|needed| !volumes.iter().any(|name| data_names::contains(name, &needed.path)));
         if paths.is_empty() {
             return Ok(());
         }

@@ -7,6 +7,7 @@ mod moves;
 mod room;
 
 use skep_diagnosis::finding::shortened;
+use skep_objects::data_names::is_volume;
 use skep_placement::{existing::nodes_in_use, pins, update_waiting_tasks};
 use skep_proto::skep::{
     ImportVolumeRequest, SnapshotVolumeRequest, VolumeOperation, VolumeOperations,
@@ -130,7 +131,7 @@ pub fn create(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
         if operations(tx).iter().any(is_in_the_way) {
             check_idle(tx, name)?;
         }
-        if !pins::is_pinned(tx, name) {
+        if is_volume(name) && !pins::is_pinned(tx, name) {
             for node_id in nodes_in_use(tx, name).iter().chain([&operation.node_id]) {
                 add_own_pin(tx, name, node_id)?;
             }

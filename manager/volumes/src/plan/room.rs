@@ -43,6 +43,10 @@ fn check_volume(
 ) -> Result<()> {
     let VolumeOperation { hostname, to_hostname, .. } = operation;
     if !source.exists && operation.kind() != Kind::Import {
+        if let Some(path) = skep_objects::data_names::path(name) {
+            let path = path.display();
+            return refuse(format!("node {hostname} lacks the host path {path}; mount its disk"));
+        }
         return refuse(format!(
             "node {hostname} has no volume {name}; if it is not needed, unpin it"
         ));
@@ -86,7 +90,9 @@ fn check_room(
         _ => return Ok(()),
     };
     let advice = match operation.kind() {
-        Kind::Snapshot => "scale its services to 0, and export it without --stop",
+        Kind::Snapshot if !operation.is_for_backup => {
+            "scale its services to 0, and export it without --stop"
+        }
         _ => "free some space there",
     };
     refuse(format!("{} has room for {lack}; {advice}", operation.to_hostname))

@@ -14,6 +14,8 @@ pub struct FakeNodes {
     /// This command fails with this status, or never ends.
     pub fault: Mutex<Option<(Action, Option<Status>)>>,
     pub repository: Arc<FakeRepository>,
+    /// The last drill, and what each one fails with.
+    pub drill: Mutex<(DrillCommand, String)>,
     disks: Mutex<BTreeMap<String, Disk>>,
 }
 
@@ -165,6 +167,12 @@ impl FakeNodes {
                 let snapshot_id = content.add(&restic.host, &restic.tags, writes);
                 let total_bytes = writes << 20;
                 return Ok(ResticProgress { snapshot_id, total_bytes, ..Default::default() });
+            }
+            Action::Drill => {
+                let (last, failure) = &mut *self.drill.lock();
+                *last = restic.drill.clone().unwrap();
+                let drill = Some(DrillResult { failure: failure.clone(), ..Default::default() });
+                return Ok(ResticProgress { drill, ..Default::default() });
             }
             _ => None,
         };

@@ -23,6 +23,7 @@ fn spec(labels: &[&str]) -> ServiceSpec {
         mount(Type::Volume, "wal-{{.Task.Slot}}", "/wal"),
         mount(Type::Volume, "wal-{{.Task.Slot}}", "/again"),
         mount(Type::Bind, "/srv", "/srv"),
+        mount(Type::Bind, "/run/app", "/run"),
     ];
     let container = ContainerSpec { mounts, ..Default::default() };
     let task = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
@@ -48,40 +49,53 @@ fn the_other_labels_have_defaults() {
         keep: Retention { last: 3, daily: 7, weekly: 4, monthly: 6, ..Default::default() },
         timeout: Duration::from_secs(12 * 60 * 60),
         max_downtime: Duration::from_secs(15 * 60),
-        sources: vec!["data-{{.Task.Slot}}".into()],
+        drill_schedule: String::new(),
+        drill: DrillOptions { timeout_seconds: 120, ..Default::default() },
+        selected: vec!["data-{{.Task.Slot}}".into()],
+        dumped: Vec::new(),
+        saves_files: true,
     };
     assert_eq!(BackupPolicy::of_spec(&spec(&["= Stop ", ".only=/data"])), Some(expected));
 }
 
+/// The files, the data of the dump, and the uncertain data.
+fn selected(spec: &ServiceSpec, task: Option<&TaskSpec>) -> [String; 3] {
+    let policy = BackupPolicy::of_spec(spec);
+    let all = policy.map(|policy| policy.select(task, "db", 2)).unwrap_or_default();
+    [all.files, all.dumped, all.uncertain].map(|names| names.join(" "))
+}
+
 #[test]
-fn the_labels_choose_the_volumes() {
+fn the_labels_choose_the_data() {
     for (labels, expected) in [
-        (&["=files"][..], &["data-2", "wal-2"][..]),
-        (&["=stop", ".only=/data"], &["data-2"]),
-        (&["=stop", ".only=/wal/, /data"], &["wal-2", "data-2"]),
-        (&[".command=dump", ".schedule=@hourly"], &["data-2"]),
-        (&["=command", ".command=dump", ".only=/wal,/data"], &["wal-2"]),
-        (&["=off", ".command=dump", ".keep=last=1"], &[]),
-        (&["=false"], &[]),
-        (&[], &[]),
+        (&["=files"][..], ["data-2 wal-2 db:/srv", "", ""]),
+        (&["=stop", ".only=/data"], ["data-2", "", ""]),
+        (&["=stop", ".only=/wal/, /srv"], ["wal-2 db:/srv", "", ""]),
+        (&[".command=dump", ".schedule=@hourly"], ["", "", "data-2 wal-2 db:/srv"]),
+        (&["=command", ".command=dump", ".only=/wal,/data"], ["", "wal-2 data-2", ""]),
+        (&[".command=dump", ".dump-of=/data,/wal"], ["db:/srv", "data-2 wal-2", ""]),
+        (&[".command=dump", ".dump-of=/data", ".only=/srv"], ["db:/srv", "data-2", ""]),
+        (&["=off", ".command=dump", ".keep=last=1"], [""; 3]),
+        (&["=false"], [""; 3]),
+        (&[], [""; 3]),
     ] {
         let spec = spec(labels);
         assert_eq!(ServiceSettings::of(&spec).validate(), Ok(()), "{labels:?}");
         assert_eq!(warnings::of_spec(&spec), [""; 0], "{labels:?}");
-        let task = Task { spec: spec.task.clone(), slot: 2, ..Default::default() };
-        let saved = BackupPolicy::of_spec(&spec).map(|policy| policy.volumes(&task));
-        assert_eq!(saved.unwrap_or_default(), expected, "{labels:?}");
+        assert_eq!(selected(&spec, spec.task.as_deref()), expected, "{labels:?}");
     }
 }
 
 #[test]
-fn a_volume_that_only_an_old_task_mounts_is_not_saved() {
-    let task = Task { spec: spec(&[]).task, slot: 1, ..Default::default() };
-    let mut updated = spec(&["=stop"]);
-    if let Some(Runtime::Container(container)) = &mut updated.task.as_mut().unwrap().runtime {
-        container.mounts.truncate(2);
+fn data_that_only_an_old_task_mounts_is_not_saved() {
+    for (label, expected) in [("=stop", ["data-2", "", ""]), (".command=dump", ["", "data-2", ""])]
+    {
+        let mut updated = spec(&[label]);
+        if let Some(Runtime::Container(container)) = &mut updated.task.as_mut().unwrap().runtime {
+            container.mounts.truncate(2);
+        }
+        assert_eq!(selected(&updated, spec(&[]).task.as_deref()), expected);
     }
-    assert_eq!(BackupPolicy::of_spec(&updated).unwrap().volumes(&task), ["data-1"]);
 }
 
 #[test]
@@ -96,7 +110,10 @@ fn wrong_labels_are_refused_with_advice() {
         (&["=files", ".only=data"], "only: write the paths"),
         (&["=files", ".only=/data,"], "only: write the paths"),
         (&["=files", ".only=/seed"], "at \"/seed\"; write a path such as \"/data\""),
-        (&["=files", ".only=/srv"], "at \"/srv\""),
+        (&["=files", ".only=/run"], "at \"/run\""),
+        (&["=files", ".dump-of=/data"], "dump-of: it has no effect without"),
+        (&["=stop", ".drill-load=psql"], "drill-load: it has no effect without"),
+        (&[".command=dump", ".drill=@weekly"], "drill-load: it is missing"),
         (&["=files", ".timeout=0"], "timeout: write at least 1s"),
         (&["=stop", ".max-downtime=0"], "max-downtime: write at least 1s"),
         (&["=off", ".keep=7"], "keep: write counts for last"),

@@ -371,8 +371,8 @@ settings! {
     }
 
     VOLUME_BACKUP = "skep.volume-backup", volume_backup: Option<Mode> = backups::parse_mode {
-        help: "Back up the volumes to the swarm's repository: their files while the tasks run, \
-            after a short stop, or the output of a command; makes the service sticky",
+        help: "Back up the volumes and host paths to the swarm's repository: their files while the \
+            tasks run, after a short stop, or the output of a command; makes the service sticky",
         form: Named("files|stop|command|off"),
         option: option("volume-backup", "Backups"),
         since: Since::Repository,
@@ -389,6 +389,14 @@ settings! {
         validate: Some(volume_backups),
         used_if: Some(|_, service| backup_mode(service) == Some(Mode::Command)),
         without_skep: "get no backups of their command's output",
+    }
+
+    VOLUME_BACKUP_DUMP_OF = "skep.volume-backup.dump-of", volume_backup_dump_of: Vec<String> = backups::parse_targets {
+        help: "Mounts whose data the dump has; the other ones are then saved as files",
+        form: Named("PATH,…"),
+        option: option("volume-backup-dump-of", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
     }
 
     VOLUME_BACKUP_SCHEDULE = "skep.volume-backup.schedule", volume_backup_schedule: String = parse::text {
@@ -410,7 +418,7 @@ settings! {
     }
 
     VOLUME_BACKUP_ONLY = "skep.volume-backup.only", volume_backup_only: Vec<String> = backups::parse_targets {
-        help: "Back up only the volumes at these paths, instead of all writable ones",
+        help: "Back up only the mounts at these paths, instead of all writable ones",
         form: Named("PATH,…"),
         option: option("volume-backup-only", "Backups"),
         since: Since::Repository,
@@ -431,6 +439,39 @@ settings! {
         form: Named("DURATION"),
         default: "15m",
         option: option("volume-backup-max-downtime", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_DRILL = "skep.volume-backup.drill", volume_backup_drill: String = parse::text {
+        help: "Schedule of drills, which start the image on a restored backup, without a network",
+        form: Named("SCHEDULE"),
+        option: option("volume-backup-drill", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_DRILL_COMMAND = "skep.volume-backup.drill-command", volume_backup_drill_command: String = parse::text {
+        help: "Shell command that must succeed in a drill, instead of the health check",
+        form: Named("COMMAND"),
+        option: option("volume-backup-drill-command", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_DRILL_LOAD = "skep.volume-backup.drill-load", volume_backup_drill_load: String = parse::text {
+        help: "Shell command that loads the dump from its standard input in a drill",
+        form: Named("COMMAND"),
+        option: option("volume-backup-drill-load", "Backups"),
+        since: Since::Repository,
+        validate: Some(volume_backups),
+    }
+
+    VOLUME_BACKUP_DRILL_TIMEOUT = "skep.volume-backup.drill-timeout", volume_backup_drill_timeout: Duration = parse::time_limit {
+        help: "Fail a drill whose command or health check has not succeeded after this time",
+        form: Named("DURATION"),
+        default: "2m",
+        option: option("volume-backup-drill-timeout", "Backups"),
         since: Since::Repository,
         validate: Some(volume_backups),
     }

@@ -15,6 +15,7 @@ use crate::{Members, Question};
 
 pub mod request;
 pub mod rules;
+pub mod saved;
 
 /// The paths that decide the node of a task. The first task of a data group decides for all.
 pub(crate) fn needed(tables: &Tables, service: &Service, task: &Task) -> Vec<HostPath> {

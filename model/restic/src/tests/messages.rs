@@ -136,3 +136,35 @@ fn a_cause_has_no_secret() {
     let error = messages.result(ExitStatus::from_raw(1 << 8)).unwrap_err();
     assert_eq!(error.to_string(), "restic has failed: rest:https://me:***@host/");
 }
+
+#[test]
+fn old_versions_have_the_words_of_each_storage_for_a_missing_repository() {
+    for cause in ["conn.Object: Object Not Found", "Stat: b2_download_file_by_name: 404: "] {
+        let stderr = format!("Fatal: unable to open config file: {cause}");
+        assert_eq!(result(1, &stderr, false), Err(ResticError::NoRepository));
+    }
+}
+
+#[test]
+fn only_the_labels_of_selinux_may_fail_in_a_restore() {
+    let label =
+        "ignoring error for /_data/a: xattr.LRemove /_data/a security.selinux: permission denied";
+    let other = "ignoring error for /_data/b: xattr.LSet /_data/b user.a: permission denied";
+    let with = |lines: &[&str]| {
+        result(1, &format!("{}\nFatal: There were 2 errors", lines.join("\n")), false)
+    };
+    assert_eq!(with(&[label, label]), Ok(()));
+    with(&[label, other]).unwrap_err();
+}
+
+#[test]
+fn a_refused_deletion_and_a_missing_pack_have_their_own_causes() {
+    for stderr in [
+        "Remove(<snapshot/8f>) returned error, retrying after 1s: blob not removed, server response: 403 Forbidden (403)",
+        "unable to remove snapshot/8f from the repository",
+    ] {
+        assert!(matches!(result(0, stderr, false), Err(ResticError::AppendOnly(_))), "{stderr}");
+    }
+    let stderr = "ignoring error for /_data/a: ReadFull(<data/8f>): open /r/data/8f: no such file or directory\nFatal: There were 1 errors";
+    assert!(matches!(result(1, stderr, false), Err(ResticError::Damaged(_))));
+}

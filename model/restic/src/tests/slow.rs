@@ -4,6 +4,7 @@ use std::{
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
+    process::Stdio,
     time::Duration,
 };
 
@@ -12,9 +13,14 @@ use futures::TryStreamExt as _;
 use skep_proto::skep::{ResticAccess, ResticProgress};
 use skep_testkit::requirements::{missing_programs, skipped};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    io::AsyncReadExt as _,
+    time::{sleep, timeout},
+};
 
-use crate::{Prepared, Progress, Restic, ResticError, Save, Source, catalog::TAG};
+use crate::{
+    Prepared, Progress, Restic, ResticError, Save, Source, catalog::TAG, host_name::HostName,
+};
 
 async fn repository() -> Option<(TempDir, Prepared)> {
     if skipped(missing_programs("tests of repositories", &["restic"])) {
@@ -94,7 +100,7 @@ async fn a_folder_comes_back_unless_the_repository_is_damaged() {
     let saved = restic.save_folder(&save, &progress).await.unwrap();
     assert_eq!((saved.snapshot_id.len(), saved.files, saved.total_bytes), (64, 1, 7));
 
-    assert!(restic.restore_size(&saved.snapshot_id).await.unwrap() > 0);
+    assert!(restic.stored_size(&saved.snapshot_id).await.unwrap() > 0);
     restic.restore(&saved.snapshot_id, &copy, &progress).await.unwrap();
     assert_eq!(fs::read_to_string(copy.join("file")).unwrap(), "content");
     assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o710);
@@ -121,11 +127,47 @@ async fn a_command_that_is_dropped_removes_its_lock() {
     let progress = Progress::new(ResticProgress::default());
     let checking = async {
         until(|| progress.borrow().done_bytes > 0).await;
-        restic.check(Some((1, 4))).await
+        assert_eq!(restic.check(Some((1, 4))).await, Ok(()));
+        restic.forget(&[]).await
     };
     tokio::select! {
         saved = restic.save_folder(&save, &progress) => panic!("{saved:?}"),
         checked = checking => assert!(matches!(checked, Err(ResticError::Locked(_))), "{checked:?}"),
     }
     until(|| entries(&root.path().join("repository/locks")).is_empty()).await;
+}
+
+#[tokio::test]
+async fn of_two_dead_processes_on_this_machine_only_ours_loses_its_lock() {
+    let Some((root, prepared)) = repository().await else { return };
+    if skipped(crate::host_name::boot().is_none().then(|| "own host names need root".to_owned())) {
+        return;
+    }
+    let path = root.path().join("zeros");
+    fs::File::create(&path).unwrap().set_len(1 << 40).unwrap();
+    let locks = || entries(&root.path().join("repository/locks")).len();
+    let restic = Restic::new(prepared.access);
+    for host_name in [restic.host_name(), HostName::OfMachine] {
+        let (mut command, _files) = restic.command().unwrap();
+        command.args(["backup", "--json"]).arg(&path).stdout(Stdio::piped());
+        let mut child = crate::host_name::spawn(&mut command, &host_name).unwrap();
+        // It reports progress when it has its lock.
+        child.stdout.as_mut().unwrap().read_u8().await.unwrap();
+        child.kill().await.unwrap();
+        let result = restic.forget(&[]).await;
+        let is_ours = host_name != HostName::OfMachine;
+        assert_eq!((result.is_ok(), locks()), (is_ours, usize::from(!is_ours)), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn unlock_under_the_name_of_a_dead_machine_sees_none_of_our_processes() {
+    if skipped(crate::host_name::boot().is_none().then(|| "own host names need root".to_owned())) {
+        return;
+    }
+    let mut command = tokio::process::Command::new("sh");
+    command.args(["-c", "echo $(uname -n) $$"]).stdout(Stdio::piped());
+    let child = crate::host_name::spawn(&mut command, &HostName::OfDeadMachine("skep-a".into()));
+    assert_eq!(child.unwrap().wait_with_output().await.unwrap().stdout, b"skep-a 1\n");
+    assert_ne!(crate::host_name::of_machine(), "skep-a");
 }

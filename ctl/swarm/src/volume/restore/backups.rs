@@ -1,10 +1,11 @@
 //! Lets the leader fill volumes from the repository.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io::IsTerminal as _};
 
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
+    console::is_captured,
     errors::{Failure, one_line},
     output::{Column, bytes, column},
     session::Session,
@@ -15,7 +16,10 @@ use skep_ctl_operations::repository::{
     runs, slow_request,
 };
 use skep_diagnosis::finding::{counted, shortened};
-use skep_proto::skep::{BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume};
+use skep_objects::data_names;
+use skep_proto::skep::{
+    BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume, backup_run::Phase,
+};
 
 use super::Restore;
 use crate::volume::{confirm, kept, warn};
@@ -31,8 +35,19 @@ const COLUMNS: &[Column] = &[
 
 /// Restores the volumes that are named.
 pub async fn restore(session: &mut Session, options: &Restore) -> Result<(), Failure> {
+    // A script gets the same warnings, and the node keeps the replaced data.
+    let mut shown = Vec::new();
+    if !options.dry_run && !options.yes && std::io::stdin().is_terminal() && !is_captured() {
+        let plan = send(&session.connection, options, true).await?;
+        if plan.has_doubt {
+            plan.warnings.iter().for_each(|text| warn(text));
+            plan.runs.iter().try_for_each(|run| runs::print_restore(&mut session.output, run))?;
+            confirm("Restore this anyway?", "nothing was restored")?;
+            shown = plan.warnings;
+        }
+    }
     let started = send(&session.connection, options, options.dry_run).await?;
-    started.warnings.iter().for_each(|text| warn(text));
+    started.warnings.iter().filter(|text| !shown.contains(text)).for_each(|text| warn(text));
     if options.dry_run {
         return started
             .runs
@@ -94,6 +109,8 @@ async fn send(
         new_name: options.new_name.clone().unwrap_or_default(),
         stop: options.stop || options.all,
         dry_run,
+        may_mix: options.mix,
+        together: options.together,
     };
     let what = if options.all { "the volumes".to_owned() } else { options.volumes.join(", ") };
     let reply = connection.repository().restore_backups(slow_request(connection, request)).await;
@@ -110,6 +127,19 @@ async fn finish(
     // A restore can also fail after it has replaced data.
     for run in ended.iter().filter(|run| run.has_ended() && !options.wait.is_quiet()) {
         kept::print_hints(&session.connection, &run.names(), run.transfer_id).await;
+        let paths = run.volumes.iter().filter_map(|volume| data_names::path(&volume.name));
+        for path in paths.filter(|_| run.phase() == Phase::Done && run.from_node_id.is_empty()) {
+            let replaced = data_names::replaced_path(path, run.transfer_id);
+            eprintln!(
+                "{}",
+                one_line(&format!(
+                    "Note: if {} had files, they are now in {} on {}; delete them when you no longer need them",
+                    path.display(),
+                    replaced.display(),
+                    run.hostname
+                ))
+            );
+        }
     }
     result
 }

@@ -9,7 +9,7 @@ use skep_ctl_base::{
     output::bytes,
     session::Session,
 };
-use skep_ctl_operations::repository::{self, failed, rows::age, runs::warn_if_shrunk};
+use skep_ctl_operations::repository::{self, failed, rows::age, runs::warn_of_backup};
 use skep_proto::skep::{Backup, ReadBackupRequest, backup::Kind};
 
 use super::Restore;
@@ -23,9 +23,20 @@ pub async fn find(connection: &Connection, options: &Restore) -> Result<Option<B
     backups.retain(|backup| {
         backup.id.starts_with(&id) && options.slot.is_none_or(|slot| slot == backup.slot)
     });
-    let Some(newest) = backups.first().filter(|backup| backup.kind() == Kind::Dump) else {
-        return Ok(None);
-    };
+    let is_meant =
+        |backup: &&Backup| backup.kind() == Kind::Dump && (!backup.is_foreign || !id.is_empty());
+    let Some(newest) = backups.first().filter(is_meant) else { return Ok(None) };
+    if let Some(other) = backups
+        .iter()
+        .filter(|other| other.created_at > newest.created_at)
+        .max_by_key(|other| other.created_at)
+    {
+        let Backup { hostname, .. } = other;
+        crate::volume::warn(&format!(
+            "another line of this swarm has saved {volume} later, on {hostname}; '--id {}' writes that",
+            other.short_id()
+        ));
+    }
     let why = if !id.is_empty() && backups.len() > 1 {
         format!("several backups have an ID that begins with {id}; give more digits")
     } else if backups.iter().any(|backup| backup.slot != newest.slot) {
@@ -56,7 +67,7 @@ pub async fn write(session: &mut Session, options: &Restore, dump: &Backup) -> R
     if is_captured() {
         return Err(Failure::Invalid(format!("{what} goes to a file; run this in a terminal")));
     }
-    warn_if_shrunk(&dump.volume, dump);
+    warn_of_backup(&dump.volume, dump);
     if options.dry_run {
         return session.output.line(format!("The {what} would be written"));
     }

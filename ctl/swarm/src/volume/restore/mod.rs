@@ -34,6 +34,7 @@ const TARGET: &str = "Where to restore it";
 #[command(after_help = "Examples:
   skep volume restore --stop shop_db
   skep volume restore --id 5f0c2a91 --as shop_db_monday shop_db
+  skep volume restore --stop shop_web:/srv/media
   skep volume restore --output dump.sql shop_db
   skep volume restore --kept --stop shop_db
   skep volume restore --all")]
@@ -47,7 +48,7 @@ pub struct Restore {
     /// Only check the request, and print what it would do
     #[arg(long)]
     dry_run: bool,
-    /// With --all: do not ask for confirmation
+    /// Do not ask for confirmation, with --all or if other data may be newer
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -63,6 +64,12 @@ pub struct Restore {
     /// Bring back the data that an import, a restore, a move or a removal has taken from the volume
     #[arg(long, help_heading = SOURCE, conflicts_with_all = ["slot", "new_name", "output"])]
     kept: bool,
+    /// Also restore the volumes and host paths that were saved at the same moment
+    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["all", "kept", "list", "mix", "new_name"])]
+    together: bool,
+    /// Restore a volume without the others that were saved at the same moment
+    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["all", "kept", "list"])]
+    mix: bool,
     /// Slot of the replica, if several have a volume of this name
     #[arg(long, help_heading = SOURCE, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     slot: Option<u64>,
@@ -70,13 +77,13 @@ pub struct Restore {
     /// suitable one]
     #[arg(long, help_heading = TARGET, value_name = "NODE", add = NameArg::NODE)]
     node: Option<String>,
-    /// Restore the backup into a new volume of this name
+    /// Restore the backup into a new volume of this name, or a host path into this path
     #[arg(long = "as", help_heading = TARGET, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     new_name: Option<String>,
     /// Write a dump to this file, which appears only when it is complete [default: standard output]
     #[arg(short, long, help_heading = TARGET, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Names of the volumes
+    /// Names of the volumes, or host paths as SERVICE:/PATH
     #[arg(required_unless_present = "all", value_parser = NonEmptyStringValueParser::new())]
     volumes: Vec<String>,
 }
@@ -89,12 +96,15 @@ impl Restore {
         if self.all {
             return backups::restore_all(&mut session, self).await;
         }
-        if self.volumes.len() > 1 && (self.id.is_some() || self.option_for_backups().is_some()) {
-            return Err(Failure::Usage("--id, --slot, --as and --output need one volume".into()));
+        if self.volumes.len() > 1 && self.option_for_backups().is_some() {
+            return Err(Failure::Usage("--slot, --as and --output need one volume".into()));
         }
         if let Some(reason) = self.why_kept_data(&session.connection).await? {
             if let Some(option) = self.option_for_backups() {
                 return Err(Failure::Invalid(format!("{option} is for backups, but {reason}")));
+            }
+            if self.volumes.len() > 1 && self.id.is_some() {
+                return Err(Failure::Usage("the ID of kept data needs one volume".into()));
             }
             return kept_data::restore(&mut session, self).await;
         }

@@ -32,7 +32,9 @@ pub fn service_spec(spec: &Option<ServiceSpec>) -> Checked<&ServiceSpec> {
 /// Labels that the managers read.
 fn labels(spec: &ServiceSpec) -> Checked {
     let checked = ServiceSettings::of(spec).validate().and_then(|()| {
-        labels::read(spec, labels::VOLUME_BACKUP_SCHEDULE, Schedule::from_text).map(drop)
+        [labels::VOLUME_BACKUP_SCHEDULE, labels::VOLUME_BACKUP_DRILL]
+            .into_iter()
+            .try_for_each(|label| labels::read(spec, label, Schedule::from_text).map(drop))
     });
     match checked.and_then(|()| skep_cron::Policy::of_job(spec)) {
         Ok(_) => Ok(()),

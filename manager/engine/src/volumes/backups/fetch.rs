@@ -1,18 +1,18 @@
-//! Restores a snapshot into a temporary volume.
+//! Restores a snapshot into a temporary volume, or beside a host path.
 
 use std::{future::pending, path::Path, time::Duration};
 
 use skep_folder_copy::{Target, measure, room};
 use skep_proto::skep::{ResticProgress, VolumeCommand};
-use skep_restic::Progress;
+use skep_restic::{Progress, Restic};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Done, OpenFolder, details, refused};
+use super::{Done, OpenFolder, details, unreadable};
 use crate::volumes::{
     Volumes,
     streams::blocking,
-    transfers::{Incoming, lost},
+    transfers::{Incoming, Transfer, lost},
 };
 
 /// The folder is measured again after this time, and after this multiple of the time that it took.
@@ -29,11 +29,15 @@ impl Volumes {
         let details = details(command)?;
         let (restic, id) = (self.restic(details), &details.snapshot_id);
         let transfer = self.transfers.lock().begin_again(&command.name, command.transfer_id);
+        if let Some(path) = skep_objects::data_names::path(&command.name) {
+            return self.fetch_path(&restic, id, path, &transfer, progress).await;
+        }
         let path = self.create_temporary(&command.name, &transfer).await?;
         let folder = OpenFolder::open(path.clone()).await?;
-        self.check_fits(restic.restore_size(id).await.map_err(refused)?, &path).await?;
+        // The download reports why the size is unknown.
+        self.check_fits(restic.stored_size(id).await.unwrap_or(0), &path).await?;
         let restored = tokio::select! {
-            restored = restic.restore(id, &path, progress) => restored.map_err(refused),
+            restored = restic.restore(id, &path, progress) => restored.map_err(unreadable),
             status = self.until_disk_is_full(&path) => Err(status),
             never = keep_measuring(&path, progress) => never,
         };
@@ -49,11 +53,31 @@ impl Volumes {
         })
         .await?;
         *transfer.incoming.lock().await = Incoming::Open(target.into());
-        let last = progress.borrow().clone();
-        Ok(ResticProgress { done_bytes: last.done_bytes.max(last.total_bytes), ..last })
+        Ok(completed(progress))
     }
 
-    /// Refuses a snapshot that cannot fit, for which kept data would be deleted in vain.
+    async fn fetch_path(
+        &self,
+        restic: &Restic,
+        id: &str,
+        path: &Path,
+        transfer: &Transfer,
+        progress: &Progress,
+    ) -> Done<ResticProgress> {
+        let mut staged = self.stage(path).await?;
+        let folder = staged.folder.clone();
+        staged.data = Some(tokio::select! {
+            restored = restic.restore_into(id, &folder, progress) => restored.map_err(unreadable)?,
+            status = self.until_disk_is_full(&folder) => return Err(status),
+            never = keep_measuring(&folder, progress) => never,
+        });
+        blocking(move || Ok(rustix::fs::syncfs(std::fs::File::open(folder)?)?)).await?;
+        *transfer.incoming.lock().await = Incoming::Staged(staged.into());
+        Ok(completed(progress))
+    }
+
+    /// Refuses a snapshot that cannot fit even if it is compressed, for which kept data would be
+    /// deleted in vain.
     async fn check_fits(&self, bytes: u64, folder: &Path) -> Done {
         let folder = folder.to_owned();
         let kept = self.kept.measure(&self.kept.list().await?).await;
@@ -67,6 +91,11 @@ impl Volumes {
             bytes.div_ceil(1 << 20)
         )))
     }
+}
+
+fn completed(progress: &Progress) -> ResticProgress {
+    let last = progress.borrow().clone();
+    ResticProgress { done_bytes: last.done_bytes.max(last.total_bytes), ..last }
 }
 
 /// For the versions of restic that report no progress.

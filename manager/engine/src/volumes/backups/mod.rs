@@ -1,7 +1,9 @@
 //! The commands for backups. restic runs on this machine, and gets its access with each command.
 
 mod changes;
+mod drill;
 mod dump;
+mod exec;
 mod fetch;
 mod save;
 #[cfg(test)]
@@ -19,6 +21,7 @@ use prost::Message as _;
 use skep_client::containers::FrameSender;
 use skep_folder_copy::is_full;
 use skep_node::node::NodeFiles;
+use skep_objects::data_names;
 use skep_proto::skep::{ResticCommand, ResticProgress, VolumeCommand};
 use skep_restic::{Progress, Restic, ResticError};
 use tokio::time::sleep;
@@ -34,8 +37,28 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 type Done<T = ()> = Result<T, Status>;
 
 impl Volumes {
-    pub(super) async fn probe(&self, command: &VolumeCommand) -> Done {
-        self.restic(details(command)?).probe().await.map_err(refused)
+    pub(super) async fn probe(&self, command: &VolumeCommand) -> Done<ResticProgress> {
+        let details = details(command)?;
+        self.restic(details).probe().await.map_err(refused)?;
+        let url = details.access.as_ref().map_or("", |access| &access.url);
+        let repository = PathBuf::from(url.strip_prefix("local:").unwrap_or(url));
+        if !repository.is_absolute() {
+            return Ok(ResticProgress::default());
+        }
+        let mut folders = Vec::new();
+        for name in command.volume_names.iter().filter(|name| data_names::is_valid(name)) {
+            folders.extend(self.folder(name).await.ok());
+        }
+        if folders.is_empty() {
+            folders.extend(self.docker.info().await?["DockerRootDir"].as_str().map(PathBuf::from));
+        }
+        let compare = move || {
+            let device = repository.metadata()?.dev();
+            Ok(folders
+                .iter()
+                .any(|folder| folder.metadata().is_ok_and(|data| data.dev() == device)))
+        };
+        Ok(ResticProgress { is_on_same_disk: blocking(compare).await?, ..Default::default() })
     }
 
     fn restic(&self, details: &ResticCommand) -> Restic {
@@ -117,5 +140,16 @@ fn details(command: &VolumeCommand) -> Done<&ResticCommand> {
 }
 
 fn refused(error: ResticError) -> Status {
-    Status::failed_precondition(error.to_string())
+    match error {
+        ResticError::Damaged(_) => Status::data_loss(error.to_string()),
+        _ => Status::failed_precondition(error.to_string()),
+    }
+}
+
+/// The error of a download. The leader has just seen the snapshot, so a missing one is damage.
+fn unreadable(error: ResticError) -> Status {
+    match error {
+        ResticError::NoSnapshot => Status::data_loss(error.to_string()),
+        _ => refused(error),
+    }
 }

@@ -1,4 +1,4 @@
-//! Saves a volume, its copy, or a dump as a snapshot.
+//! Saves a volume or a host path, its copy, or a dump as a snapshot.
 
 use std::path::{Path, PathBuf};
 
@@ -63,7 +63,7 @@ impl Volumes {
         let (path, is_dump) = match &*transfer.incoming.lock().await {
             Incoming::Open(target) => (target.path().to_owned(), false),
             Incoming::Dump(file) => (file.clone(), true),
-            Incoming::None | Incoming::Kept(_) | Incoming::Committed => return Err(lost()),
+            _ => return Err(lost()),
         };
         let temporary = self.docker.volume(&transfer.temporary_name).await?.ok_or_else(lost)?;
         let folder = OpenFolder::open(temporary.folder()?.to_owned()).await?;
@@ -99,7 +99,11 @@ impl Volumes {
     }
 }
 
+/// A host path has no mark.
 async fn check_mark(folder: &Path, command: &VolumeCommand) -> Done {
+    if skep_objects::data_names::path(&command.name).is_some() {
+        return Ok(());
+    }
     let folder = folder.to_owned();
     let mark = blocking(move || marks::read(&folder)).await?;
     if mark.is_some() && mark == command.expected_mark {

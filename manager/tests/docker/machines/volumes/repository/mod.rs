@@ -1,6 +1,8 @@
 //! Backups of PostgreSQL in a repository on a real S3 server.
 
+mod drills;
 mod faults;
+mod host_paths;
 mod rebuild;
 mod released;
 
@@ -11,7 +13,6 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use super::host_paths;
 use crate::docker::machines::machine::{IMAGE, Machine};
 
 const ACCESS: &str = "--password-file password --env-file s3.env";
@@ -55,7 +56,7 @@ fn add_repository(manager: &Machine, storage: &Minio) {
 
 /// The service `db` of a Compose file.
 pub fn database_service() -> Value {
-    let mounts = host_paths().map(|path| format!("{path}:{path}:ro"));
+    let mounts = super::host_paths().map(|path| format!("{path}:{path}:ro"));
     json!({
         "image": IMAGE,
         "command": ["/bin/sh", "-c", SERVER.replace('$', "$$")],

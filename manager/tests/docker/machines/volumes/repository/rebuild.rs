@@ -16,7 +16,7 @@ use crate::docker::machines::{
 };
 
 const TUTORIAL: &str = include_str!("../../../../../../docs/start/tutorial.md");
-const MANUAL: &str = include_str!("../../../../../../docs/guides/backups.md");
+const MANUAL: &str = include_str!("../../../../../../docs/guides/restores.md");
 const SHOP: &str = "shop.example.org";
 const SECRET: &str = "the password of the database";
 

@@ -1,0 +1,172 @@
+//! What a rebuild would find for each volume and host path of a saved state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    output::{Column, Output, bytes, column},
+};
+use skep_ctl_operations::repository::rows::{age, name_with_slot};
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    backups::{BackupPolicy, Selection, is_declined, written_data},
+    data_names, labels,
+    settings::ServiceSettings,
+    volumes::{of_slot, slots, spec_name},
+};
+use skep_proto::{
+    skep::{Backup, BackupLineage, BackupWriters, backup::Kind},
+    swarmkit::{ServiceSpec, StoreSnapshot, service_spec::Mode},
+};
+use skep_resources::{Typed, backups::slot_of, decode};
+use skep_restic::catalog::Catalog;
+
+use crate::volumes;
+
+const COLUMNS: &[Column] = &[
+    column("Name", "DATA"),
+    column("Backup", "BACKUP"),
+    column("Created", "CREATED"),
+    column("Size", "SIZE"),
+    column("Status", "STATUS"),
+];
+
+/// The data by its name and slot.
+pub type Data = BTreeMap<(String, u64), Found>;
+
+/// What a rebuild would have of one volume or host path.
+pub enum Found {
+    Backup(Box<Backup>),
+    /// The labels say that it needs no backup in the repository.
+    Declined,
+    Nothing,
+}
+
+/// The backups that the restored swarm would choose from.
+struct Saved<'s> {
+    backups: Vec<&'s Backup>,
+    catalog: &'s Catalog,
+}
+
+/// All data of the replicated services in this state, as a rebuild would find it.
+pub fn data(
+    objects: &StoreSnapshot,
+    mut catalog: Catalog,
+    state: &Backup,
+) -> Result<Data, Failure> {
+    for writers in records::<BackupWriters>(objects)? {
+        catalog.mark_diverged(&writers.swarm, &writers.own);
+    }
+    let lineage = records::<BackupLineage>(objects)?.pop().map(|lineage| lineage.swarms);
+    let swarms = lineage.unwrap_or_else(|| vec![state.swarm.clone()]);
+    let saved = Saved { backups: catalog.of_lineage(&swarms).collect(), catalog: &catalog };
+    let pins = volumes::pins(objects);
+    let specs = Vec::from_iter(objects.services.iter().filter_map(|service| service.spec.as_ref()));
+    let jobs = specs.iter().filter(|spec| ServiceSettings::of(spec).backup.get() == Some(true));
+    let of_jobs =
+        BTreeSet::from_iter(jobs.flat_map(|job| of_slot(job, 1)).map(|volume| volume.name));
+
+    let mut data = Data::new();
+    for spec in specs.iter().filter(|spec| matches!(spec.mode, Some(Mode::Replicated(_)))) {
+        for slot in slots(spec) {
+            let task = spec.task.as_deref();
+            let policy = BackupPolicy::of_spec(spec);
+            let selection =
+                policy.map(|all| all.select(task, spec_name(spec), slot)).unwrap_or_default();
+            for name in written_data(task, spec_name(spec), slot).into_iter().map(|all| all.name) {
+                // Replicas on one node share their data.
+                let mut pinned = pins.iter().filter(|pin| pin.name == name).map(slot_of);
+                let slot = if pinned.clone().any(|pinned| pinned == slot) {
+                    slot
+                } else {
+                    pinned.next().unwrap_or(1)
+                };
+                let found = match saved.newest(spec, &selection, &name, slot) {
+                    _ if is_declined(spec) || selection.declined.contains(&name) => Found::Declined,
+                    Some(backup) => Found::Backup(backup.clone().into()),
+                    None if of_jobs.contains(&name) => Found::Declined,
+                    None => Found::Nothing,
+                };
+                let known = data.entry((name, slot)).or_insert(Found::Nothing);
+                if matches!(found, Found::Backup(_)) || matches!(known, Found::Nothing) {
+                    *known = found;
+                }
+            }
+        }
+    }
+    Ok(data)
+}
+
+impl Saved<'_> {
+    fn newest(
+        &self,
+        spec: &ServiceSpec,
+        selection: &Selection,
+        name: &str,
+        slot: u64,
+    ) -> Option<&Backup> {
+        let stack = labels::text(spec, labels::STACK);
+        let apart = data_names::of_dump(spec_name(spec));
+        let has_data = |backup: &&&Backup| match (backup.kind(), data_names::path(name)) {
+            (Kind::Dump, _) => {
+                selection.dumped.iter().any(|dumped| dumped == name)
+                    && (selection.dump_name() == Some(&backup.volume) || backup.volume == apart)
+            }
+            // Another service of the stack may save the path.
+            (_, Some(path)) => {
+                data_names::contains(&backup.volume, path)
+                    && (data_names::service(&backup.volume) == Some(spec_name(spec))
+                        || stack.is_some_and(|stack| self.catalog.is_of_stack(backup, stack)))
+            }
+            (_, None) => backup.volume == name,
+        };
+        self.backups.iter().filter(|backup| backup.slot == slot).find(has_data).copied()
+    }
+}
+
+fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
+    let stored = objects.resources.iter().filter(|resource| resource.kind == T::KIND);
+    let records: Result<_, _> = stored.map(decode).collect();
+    records
+        .map_err(|error| Failure::Invalid(format!("cannot list the data of the backup: {error}")))
+}
+
+/// Prints the list. Fails if some data has no backup, or only a much smaller one.
+pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
+    if data.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    output.table(COLUMNS, data.iter().map(|(key, found)| row(key, found)))?;
+    let is_gap = |found: &Found| match found {
+        Found::Backup(backup) => backup.shrunk_from_bytes > 0,
+        Found::Declined => false,
+        Found::Nothing => true,
+    };
+    let gaps = data.iter().filter(|(_, found)| is_gap(found));
+    let gaps = Vec::from_iter(gaps.map(|((name, slot), _)| name_with_slot(name, *slot)));
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "a rebuild would lack the data of {}; see 'skep backup status', and run 'skep backup run'",
+        shortened(&gaps)
+    ))))
+}
+
+fn row((name, slot): &(String, u64), found: &Found) -> Value {
+    let (backup, status) = match found {
+        Found::Backup(backup) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
+        Found::Backup(backup) => (Some(backup), backup.kind().word()),
+        Found::Declined => (None, "declined"),
+        Found::Nothing => (None, "no backup"),
+    };
+    json!({
+        "Name": name_with_slot(name, *slot),
+        "Backup": backup.map_or("", |backup| backup.short_id()),
+        "Created": backup.map(|backup| age(backup.created_at)).unwrap_or_default(),
+        "Size": backup.map(|backup| bytes(backup.size_bytes)).unwrap_or_default(),
+        "Status": status,
+    })
+}

@@ -1,0 +1,245 @@
+//! Months of backups, with the leader's real store and control loops. Raft and the network take no
+//! part, because their timers would make a month too slow, and the clock skips idle time.
+//!
+//! Each night, faults begin or end, the backups and the cleanup run, and the `rules` are checked.
+//! Finally the faults end, a machine is lost, and its services must come back from their backups.
+
+mod applications;
+mod faults;
+mod machines;
+mod rules;
+mod storage;
+mod swarm;
+
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use skep_ca::Clock;
+use skep_control::control::service as services;
+use skep_host::simulated::{self, SimulatedHost, SimulatedListener, SimulatedStream};
+use skep_objects::{
+    containers::{is_running, service, tasks_of},
+    time::unix_seconds,
+    volumes::spec_name,
+};
+use skep_proto::skep::{
+    AddRepositoryRequest, BackupRun, ResticAccess, RestoreBackupsRequest,
+    backup_run::{Mode, Phase},
+};
+use skep_resources::backups::open_runs;
+use tokio::time::sleep;
+
+use self::{
+    applications::Application,
+    faults::Fault,
+    machines::{Dump, Machines},
+    storage::Storage,
+    swarm::{Swarm, TICK},
+};
+use crate::{Violation, plan::pick, timeline};
+
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+/// Midnight of a day in 2027.
+const START_SECONDS: i64 = 20_833 * DAY;
+/// Nights with backups. Up to two weeks lie between them, in which the swarm is switched off.
+const NIGHTS: usize = 24;
+/// The leader looks for due runs this often.
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(400);
+
+struct History {
+    rng: StdRng,
+    clock: Clock,
+    production: Swarm,
+    clone: Option<Swarm>,
+    applications: Vec<Application>,
+    /// For each application, the moment of the newest good backup so far.
+    newest_good: Vec<i64>,
+    /// The faults that this seed has.
+    faults: Vec<Fault>,
+}
+
+/// Runs the history of a seed.
+pub fn run(seed: u64) -> Result<(), Violation> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().map_err(Violation::new)?;
+    let history = async { History::start(StdRng::seed_from_u64(seed)).await?.run().await };
+    let result = simulated::enter(Arc::new(NoDevices), || runtime.block_on(history));
+    let result = timeline::take_panic().map_or(result, |panic| Err(Violation::new(panic)));
+    if let Err(violation) = &result {
+        timeline::record("violation", violation);
+    }
+    timeline::stop();
+    result
+}
+
+impl History {
+    async fn start(mut rng: StdRng) -> Result<History, Violation> {
+        let clock = Clock::manual(UNIX_EPOCH + Duration::from_secs(START_SECONDS.unsigned_abs()));
+        tokio::spawn(keep_time(clock.clone()));
+        let production =
+            Swarm::new(clock.clone(), Machines::new(Storage::default()), &mut rng).await;
+        let (specs, applications) = applications::random(&mut rng);
+        let faults = Fault::random_subset(&mut rng);
+        timeline::record("plan", format_args!("{applications:?} {faults:?}"));
+        for spec in specs {
+            let id = spec_name(&spec).replace('_', "");
+            let created = production.store().update(|tx| services::insert(tx, id, &spec)).await;
+            created.map_err(Violation::new)?;
+            sleep(4 * TICK).await;
+        }
+        let access = ResticAccess {
+            url: "/backups".into(),
+            password: "secret".into(),
+            ..Default::default()
+        };
+        let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
+        production.backups.add(request).await.map_err(Violation::new)?;
+        let newest_good = vec![0; applications.len()];
+        let mut history =
+            History { rng, clock, production, clone: None, applications, newest_good, faults };
+        history.settle().await?;
+        history.production.events.lock().clear();
+        Ok(history)
+    }
+
+    async fn run(mut self) -> Result<(), Violation> {
+        for _ in 0..NIGHTS {
+            let days = pick(&mut self.rng, &[1, 1, 1, 2, 7, 14]);
+            self.change_faults().await?;
+            self.night(days).await?;
+        }
+        self.repair().await?;
+        self.night(1).await?;
+        self.check_progress(&["shop_db", "media_app", "blog_db", "blog_worker"])?;
+        self.lose_machine().await
+    }
+
+    /// The backups at 03:00, the cleanup at 05:30, and the drills and retries at 13:00.
+    async fn night(&mut self, days_later: i64) -> Result<(), Violation> {
+        let midnight = (self.now() / DAY + days_later) * DAY;
+        let mut is_calm = true;
+        for minutes in [180, 190, 330, 780] {
+            let has_waiting_runs = !open_runs(&self.production.store().view()).is_empty();
+            if minutes == 190 && !has_waiting_runs && self.rng.random_bool(0.8) {
+                continue;
+            }
+            self.skip_to(midnight + minutes * 60);
+            is_calm &= !self.interrupt().await;
+            self.settle().await?;
+            self.check_tasks(false)?;
+            self.check_kept()?;
+        }
+        let state = self.storage().state();
+        is_calm &= !state.is_down && state.room.is_none();
+        drop(state);
+        if is_calm {
+            self.check_progress(&["shop_db", "media_app"])?;
+        }
+        self.check_verdicts().await
+    }
+
+    /// Waits until the due runs have ended, apart from a dump that hangs and those behind it.
+    async fn settle(&mut self) -> Result<(), Violation> {
+        sleep(SCHEDULE_INTERVAL + TICK).await;
+        let hangs = *self.production.machines.dump.lock() == Dump::Hangs;
+        let is_hanging =
+            |run: &BackupRun| hangs && (run.mode(), run.phase()) == (Mode::Command, Phase::Copying);
+        let mut calm_ticks = 0;
+        for _ in 0..SETTLE_TIMEOUT.div_duration_f64(TICK) as u32 {
+            let swarms = [&self.production].into_iter().chain(&self.clone);
+            let mut open = swarms.flat_map(|swarm| open_runs(&swarm.store().view()));
+            let is_busy = open.any(|run| !is_hanging(&run) && (run.started_at > 0 || !hangs));
+            calm_ticks = if is_busy { 0 } else { calm_ticks + 1 };
+            // The queue looks at waiting runs every 5 s.
+            if calm_ticks > if hangs { 11 } else { 0 } {
+                return Ok(());
+            }
+            sleep(TICK).await;
+        }
+        Err(violation!(
+            "progress: runs do not end: {:?}",
+            open_runs(&self.production.store().view())
+        ))
+    }
+
+    /// `recovery`: after `skep volume restore --all`, the services with backups of files run again.
+    async fn lose_machine(&mut self) -> Result<(), Violation> {
+        // In half of the histories, the last night has failed in the middle of a run.
+        if self.rng.random_bool(0.5) {
+            self.storage().state().room = Some(self.rng.random_range(2..12));
+            self.night(1).await?;
+            self.storage().state().room = None;
+        }
+        let name = pick(&mut self.rng, &["shop_db", "media_app"]);
+        let lost = self.node_of(name).ok_or_else(|| violation!("{name} does not run"))?;
+        timeline::record("fault", format_args!("{lost} is lost with {name}"));
+        self.production.replace_machine(&lost, "node3").await;
+        sleep(SCHEDULE_INTERVAL).await;
+        let request = RestoreBackupsRequest { stop: true, ..Default::default() };
+        let plan = self.production.backups.restore(&request, None).await.map_err(Violation::new)?;
+        timeline::record("operator", format_args!("restore --all: {:?}", plan.warnings));
+        self.settle().await?;
+        if let Some(down) =
+            ["shop_db", "media_app"].into_iter().find(|name| self.node_of(name).is_none())
+        {
+            return Err(violation!("recovery: {down} does not run; {:?}", plan.warnings));
+        }
+        self.check_tasks(true)
+    }
+
+    /// The node of a service's running task.
+    fn node_of(&self, name: &str) -> Option<String> {
+        let view = self.production.store().view();
+        let running = tasks_of(&view, service(&view, name)?).find(|task| is_running(task));
+        running.map(|task| task.node_id.clone())
+    }
+
+    fn storage(&self) -> &Storage {
+        &self.production.machines.storage
+    }
+
+    fn now(&self) -> i64 {
+        unix_seconds(self.clock.now())
+    }
+
+    fn skip_to(&self, time: i64) {
+        self.clock.advance(Duration::from_secs((time - self.now()).try_into().unwrap_or(0)));
+        timeline::set_now(Duration::from_secs(self.now().abs_diff(START_SECONDS)));
+    }
+}
+
+async fn keep_time(clock: Clock) {
+    loop {
+        sleep(TICK).await;
+        clock.advance(TICK);
+        timeline::set_now(Duration::from_secs(unix_seconds(clock.now()).abs_diff(START_SECONDS)));
+    }
+}
+
+/// With it, blocking work runs on the one thread.
+struct NoDevices;
+
+impl SimulatedHost for NoDevices {
+    fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<Box<dyn SimulatedStream>>> {
+        async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
+    }
+
+    fn listen(&self, _: &str) -> io::Result<Box<dyn SimulatedListener>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn before_disk_operation(&self) -> BoxFuture<'static, ()> {
+        async {}.boxed()
+    }
+
+    fn after_disk_operation(&self) -> BoxFuture<'static, ()> {
+        async {}.boxed()
+    }
+}

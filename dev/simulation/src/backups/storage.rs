@@ -1,0 +1,186 @@
+//! A repository whose snapshots have contents, and that can be full, down or damaged.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use parking_lot::{Mutex, MutexGuard};
+use skep_backups::{Repositories, SwarmState};
+use skep_proto::skep::ResticAccess;
+use skep_restic::{Prepared, ResticError, Snapshot};
+use skep_volumes::VolumeError;
+use tokio::time::sleep;
+
+type Done<T> = Result<T, ResticError>;
+
+/// Which swarm has written something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Line {
+    #[default]
+    Production,
+    Clone,
+}
+
+/// What a volume, a host path or a dump has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Content {
+    pub line: Line,
+    /// When the application has last written it, in Unix milliseconds. 0 if it is empty.
+    pub moment: i64,
+    /// Whether it is the few bytes of a dump that has failed unnoticed.
+    pub is_broken: bool,
+}
+
+impl Content {
+    pub fn size_bytes(self) -> u64 {
+        match self {
+            Content { moment: 0, .. } => 0,
+            Content { is_broken: true, .. } => 20,
+            _ => 8 << 20,
+        }
+    }
+}
+
+pub struct Stored {
+    pub snapshot: Snapshot,
+    /// The volume or host path whose data it has; empty for receipts and states.
+    pub data_of: String,
+    pub content: Content,
+    pub is_damaged: bool,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub stored: Vec<Stored>,
+    /// How many more snapshots fit; `None` for any number.
+    pub room: Option<usize>,
+    pub is_down: bool,
+    /// Whether a read by production has met the damage.
+    pub is_damage_known: bool,
+    saved: u32,
+}
+
+/// The storage, as one of the swarms reaches it.
+#[derive(Clone, Default)]
+pub struct Storage {
+    state: Arc<Mutex<State>>,
+    line: Line,
+}
+
+impl Storage {
+    pub fn for_clone(&self) -> Storage {
+        Storage { state: self.state.clone(), line: Line::Clone }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub fn open(&self) -> Done<MutexGuard<'_, State>> {
+        let state = self.state();
+        if state.is_down { Err(ResticError::Unreachable("it is down".into())) } else { Ok(state) }
+    }
+
+    pub fn add(
+        &self,
+        host: &str,
+        tags: &[String],
+        data_of: &str,
+        content: Content,
+    ) -> Done<String> {
+        let mut state = self.open()?;
+        if let Some(room) = &mut state.room {
+            *room = room.checked_sub(1).ok_or_else(|| ResticError::Full("no space".into()))?;
+        }
+        state.saved += 1;
+        let id = format!("{:08x}", state.saved);
+        let snapshot = Snapshot { id: id.clone(), hostname: host.into(), tags: tags.to_vec() };
+        state.stored.push(Stored { snapshot, data_of: data_of.into(), content, is_damaged: false });
+        Ok(id)
+    }
+
+    pub fn download(&self, id: &str) -> Done<Content> {
+        let mut state = self.open()?;
+        let stored = state.find(id).ok_or(ResticError::NoSnapshot)?;
+        if !stored.is_damaged {
+            return Ok(stored.content);
+        }
+        state.is_damage_known |= self.line == Line::Production;
+        Err(ResticError::Damaged("a pack".into()))
+    }
+}
+
+impl State {
+    pub fn find(&self, id: &str) -> Option<&Stored> {
+        self.stored.iter().find(|stored| stored.snapshot.id == id)
+    }
+}
+
+#[tonic::async_trait]
+impl Repositories for Storage {
+    async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
+        Ok(Prepared { id: "id".into(), is_new: true, node_access: access.clone(), access })
+    }
+
+    async fn remove_node_keys(&self, _: ResticAccess, _: &str, _: &str) -> Done<()> {
+        Ok(())
+    }
+
+    async fn snapshots(&self, _: ResticAccess) -> Done<Vec<Snapshot>> {
+        let listed = self.open()?.stored.iter().map(|stored| stored.snapshot.clone()).collect();
+        // Backups can end meanwhile.
+        sleep(Duration::from_millis(300)).await;
+        Ok(listed)
+    }
+
+    async fn save(
+        &self,
+        _: ResticAccess,
+        host: &str,
+        tags: &[String],
+        _: &str,
+        _: Bytes,
+    ) -> Done<String> {
+        sleep(Duration::from_millis(300)).await;
+        self.add(host, tags, "", Content { line: self.line, ..Default::default() })
+    }
+
+    fn read(&self, _: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
+        stream::iter([self.download(id).map(|_| Bytes::new())]).boxed()
+    }
+
+    /// A leader can die after a part of it.
+    async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
+        for part in ids.chunks(ids.len().div_ceil(3).max(1)) {
+            self.open()?.stored.retain(|stored| !part.contains(&stored.snapshot.id));
+            sleep(Duration::from_millis(500)).await;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, _: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
+        let is_read = |id: &String| {
+            let number = u32::from_str_radix(id, 16).unwrap_or(0);
+            part.is_none_or(|(read, parts)| number % parts + 1 == read)
+        };
+        let state = self.open()?;
+        let ids = state.stored.iter().map(|stored| stored.snapshot.id.clone());
+        let read = Vec::from_iter(ids.filter(is_read));
+        drop(state);
+        read.iter().try_for_each(|id| self.download(id).map(drop))
+    }
+}
+
+#[tonic::async_trait]
+impl SwarmState for Storage {
+    async fn seal(&self, _: &str) -> Result<Bytes, VolumeError> {
+        Ok("state".into())
+    }
+
+    async fn verify(&self, _: Vec<u8>, _: &str) -> Result<(), VolumeError> {
+        Ok(())
+    }
+}

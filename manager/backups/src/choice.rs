@@ -1,0 +1,109 @@
+//! Which backup a restore or a drill takes. Pure.
+
+use skep_objects::{backups::BackupPolicy, containers::service};
+use skep_placement::pins;
+use skep_proto::skep::{Backup, RestoreBackupsRequest, RunVolume, backup::Kind, backup_run::Mode};
+use skep_resources::backups::lineage;
+use skep_restic::catalog::Catalog;
+use skep_store::Tables;
+use skep_volumes::{Result, refuse};
+
+use crate::{
+    repository::find,
+    sources::{self, Source},
+};
+
+/// The backups that a swarm may choose from.
+pub struct Choice {
+    pub catalog: Catalog,
+    pub swarms: Vec<String>,
+    pub sources: Vec<Source>,
+}
+
+/// The volumes of a run that a restore leaves with data of another time.
+pub struct Mix {
+    pub left_out: Vec<String>,
+    /// Whether they were saved at one moment, so that the service may rely on that.
+    pub is_harmful: bool,
+}
+
+impl Choice {
+    pub fn new(tables: &Tables, catalog: Catalog) -> Result<Choice> {
+        Ok(Choice { catalog, swarms: lineage(tables)?, sources: sources::all(tables) })
+    }
+
+    fn of_volume<'c>(&'c self, name: &str) -> impl Iterator<Item = &'c Backup> {
+        self.catalog.of_lineage(&self.swarms).filter(move |backup| backup.volume == name)
+    }
+
+    pub fn source(&self, name: &str, slot: u64) -> Option<&Source> {
+        self.sources.iter().find(|source| source.has(name, slot))
+    }
+
+    /// The backup of the newest complete run that this swarm has made.
+    pub fn newest(&self, name: &str, slot: u64) -> Option<&Backup> {
+        let of_slot = || self.of_volume(name).filter(|backup| backup.slot == slot);
+        of_slot().find(|backup| !lacks_part(self, backup)).or_else(|| of_slot().next())
+    }
+
+    /// The backup of a named volume that a request means.
+    pub fn requested(&self, name: &str, request: &RestoreBackupsRequest) -> Result<Backup> {
+        if !request.backup_id.is_empty() {
+            let named = find(&self.catalog, &request.backup_id)?;
+            let mut of_run = [named].into_iter().chain(self.catalog.of_run(named));
+            return match of_run.find(|backup| backup.volume == name) {
+                Some(backup) => Ok(backup.clone()),
+                None => refuse(format!(
+                    "backup {} is not one of volume {name}; see 'skep backup ls'",
+                    named.short_id()
+                )),
+            };
+        }
+        let is_meant = |slot: &u64| request.slot == 0 || *slot == request.slot;
+        let mut slots = self.of_volume(name).map(|backup| backup.slot).filter(is_meant);
+        let Some(newest) = slots.next().and_then(|slot| self.newest(name, slot)) else {
+            return refuse(format!(
+                "volume {name} has no backup; see 'skep backup ls --all-swarms'"
+            ));
+        };
+        if slots.any(|slot| slot != newest.slot) {
+            return refuse(format!(
+                "several replicas have a volume {name}; choose one with --slot"
+            ));
+        }
+        Ok(newest.clone())
+    }
+
+    /// `None` if the chosen backups include all of this one's run that the swarm still uses.
+    pub fn mix(&self, tables: &Tables, backup: &Backup, chosen: &[&RunVolume]) -> Option<Mix> {
+        let is_chosen = |part: &Backup| {
+            let mut backups = chosen.iter().filter_map(|volume| volume.backup.as_ref());
+            backups.any(|other| other.volume == part.volume && other.is_of_same_run(part))
+        };
+        let is_used = |part: &Backup| {
+            pins::is_pinned(tables, &part.volume) || self.source(&part.volume, part.slot).is_some()
+        };
+        let parts = self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files);
+        let left_out = parts.filter(|part| is_used(part) && !is_chosen(part));
+        let mut left_out = Vec::from_iter(left_out.map(|part| part.volume.clone()));
+        left_out.sort();
+        left_out.dedup();
+        let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
+        let is_harmful = policy.is_none_or(|policy| policy.mode == Mode::Stop);
+        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful })
+    }
+}
+
+/// Up to 0.5.0, a receipt did not say how many parts its run has. Such a run is incomplete if it
+/// lacks a volume that is saved with this one, and that an earlier run has.
+fn lacks_part(choice: &Choice, backup: &Backup) -> bool {
+    if backup.parts > 0 || backup.kind() != Kind::Files {
+        return false;
+    }
+    let together = choice.source(&backup.volume, backup.slot).map_or(&[][..], Source::files);
+    together.iter().any(|other| {
+        let saved = || choice.of_volume(&other.name).filter(|part| part.slot == other.slot);
+        !saved().any(|part| part.is_of_same_run(backup))
+            && saved().any(|part| part.swarm == backup.swarm && part.number < backup.number)
+    })
+}

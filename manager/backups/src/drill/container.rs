@@ -1,0 +1,191 @@
+//! The container of a drill: that of the service, with nothing that leads to live data. Pure.
+
+use std::path::Path;
+
+use skep_objects::{
+    data_names,
+    host_paths::is_of_system,
+    one_off::fill_templates,
+    quote::bare,
+    service::is_being_updated,
+    volumes::{mounts_any, name as volume_name},
+};
+use skep_proto::{
+    skep::{Backup, DrillCommand, DrillFile, DrillOptions, backup::Kind},
+    swarmkit::{
+        Config, ContainerSpec, FileTarget, Mount, Secret, config_reference,
+        mount::{Type, VolumeOptions},
+        secret_reference,
+    },
+};
+use skep_resources::{blocked, swarm_images::pull_options};
+use skep_store::Tables;
+use skep_volumes::{
+    Result, refuse,
+    users::{self, User},
+};
+
+use crate::{choice::Choice, sources::Source};
+
+/// Files of the system that a container may need in order to start.
+const HARMLESS_PATHS: [&str; 4] = ["/etc/group", "/etc/localtime", "/etc/passwd", "/etc/timezone"];
+/// A shorter secret would hide ordinary words.
+const SECRET_CHARS_MIN: usize = 4;
+
+/// The newest backups of the task's data. Those of its own source come first.
+pub fn backups(choice: &Choice, source: &Source, user: &User) -> Result<Vec<Backup>> {
+    let is_mounted = |name: &String| mounts_any(&user.task, std::slice::from_ref(name));
+    let dump = &source.run.volumes[..source.run.volumes.len() - source.files().len()];
+    let own = dump.iter().chain(source.files().iter().filter(|file| is_mounted(&file.name)));
+    let is_neighbour = |other: &&Source| {
+        (&other.run.stack, &other.run.node_id) == (&source.run.stack, &source.run.node_id)
+    };
+    let shared = choice.sources.iter().filter(is_neighbour).flat_map(Source::files);
+    // A dump is loaded into empty volumes.
+    let dumped = user.selection().map(|all| all.dumped).unwrap_or_default();
+    let shared = shared.filter(|file| is_mounted(&file.name) && !dumped.contains(&file.name));
+
+    let mut backups: Vec<Backup> = Vec::new();
+    for (volume, is_own) in own.map(|one| (one, true)).chain(shared.map(|one| (one, false))) {
+        let newest = choice.newest(&volume.name, volume.slot);
+        // A deployer must not read the backups of a removed stack that had this name.
+        match newest.filter(|backup| choice.catalog.is_of_stack(backup, &source.run.stack)) {
+            Some(backup) if backups.contains(backup) => {}
+            Some(backup) => backups.push(backup.clone()),
+            None if is_own => {
+                return refuse(format!("{} has no backup yet; run 'skep backup run'", volume.name));
+            }
+            None => {}
+        }
+    }
+    Ok(backups)
+}
+
+/// It has the present spec, whose author has also written the commands of the labels.
+pub fn command(
+    tables: &Tables,
+    user: &User,
+    backups: Vec<Backup>,
+    options: DrillOptions,
+) -> Result<DrillCommand> {
+    let name = user.name();
+    if is_being_updated(&user.service) {
+        return refuse(format!("an update of {name} has not ended, so its image may not work"));
+    }
+    if let Some(why) = blocked::reason(tables, &user.task) {
+        return refuse(format!("{name} may not start: {why}"));
+    }
+    if backups.iter().any(|backup| backup.kind() == Kind::Dump) && options.load.is_empty() {
+        return refuse(
+            "its backup is a dump; give the command that loads it from its standard input, with \
+             --load or the label skep.volume-backup.drill-load",
+        );
+    }
+    let task = user.service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+    let Some(mut container) = task.and_then(|task| task.container()).cloned() else {
+        return refuse(format!("{name} runs no container"));
+    };
+    fill_templates(&mut container, name, user.task.slot);
+    container.pull_options = pull_options(tables, &container);
+    container.mounts =
+        container.mounts.iter().filter_map(|all| isolated(tables, user, all, &backups)).collect();
+    let limits = task.and_then(|task| task.resources.as_ref()?.limits.clone()).unwrap_or_default();
+    Ok(DrillCommand {
+        files: files(tables, &container)?,
+        container: Some(container),
+        backups,
+        options: Some(options),
+        memory_bytes: limits.memory_bytes,
+        nano_cpus: limits.nano_cpus,
+    })
+}
+
+/// A mount gets its backup. Otherwise it stays if it has only files that no task writes, and else
+/// becomes an empty volume. `None` for the sockets and the folders of the system.
+fn isolated(tables: &Tables, user: &User, mount: &Mount, backups: &[Backup]) -> Option<Mount> {
+    let as_volume = |source: &str, subpath: String| Mount {
+        r#type: Type::Volume.into(),
+        source: source.to_owned(),
+        target: mount.target.clone(),
+        readonly: mount.readonly,
+        volume_options: Some(VolumeOptions { subpath, ..Default::default() }),
+        ..Default::default()
+    };
+    let mut files = backups.iter().filter(|backup| backup.kind() == Kind::Files);
+    let empty = as_volume("", String::new());
+    match mount.r#type() {
+        Type::Tmpfs => Some(mount.clone()),
+        Type::Bind if is_of_system(&mount.source) => {
+            (mount.readonly && HARMLESS_PATHS.contains(&&*mount.source)).then(|| mount.clone())
+        }
+        Type::Bind => {
+            let restored = files.find_map(|backup| {
+                let below =
+                    Path::new(&mount.source).strip_prefix(data_names::path(&backup.volume)?);
+                Some(as_volume(&backup.volume, below.ok()?.display().to_string()))
+            });
+            let name = data_names::of_path(user.name(), &mount.source);
+            let is_constant = mount.readonly && !is_written(tables, user, &name);
+            Some(restored.unwrap_or(if is_constant { mount.clone() } else { empty }))
+        }
+        Type::Volume => {
+            let name = volume_name(mount, user.name(), user.task.slot);
+            let is_restored = |name: &String| files.any(|backup| backup.volume == *name);
+            let is_constant = |name: &String| mount.readonly && !is_written(tables, user, name);
+            let subpath = mount.volume_options.clone().unwrap_or_default().subpath;
+            let kept = name.clone().filter(is_restored).or_else(|| name.filter(is_constant));
+            Some(kept.map_or(empty, |name| as_volume(&name, subpath)))
+        }
+        Type::Npipe | Type::Cluster => Some(empty),
+    }
+}
+
+/// Whether a task on the node writes there, and so may have live data or a socket there.
+fn is_written(tables: &Tables, user: &User, name: &str) -> bool {
+    let node_id = user.node.map(|node| node.to_string()).unwrap_or_default();
+    users::of_volumes(tables, &[name.to_owned()], &node_id).iter().any(|other| {
+        let mut binds = skep_objects::volumes::binds(&other.task);
+        other.volumes.iter().any(|volume| volume.name == name && !volume.is_read_only)
+            || binds.any(|mount| !mount.readonly && data_names::contains(name, &mount.source))
+    })
+}
+
+/// The secrets and configs, at the paths that an engine gives them.
+fn files(tables: &Tables, container: &ContainerSpec) -> Result<Vec<DrillFile>> {
+    let file = |folder: &str, target: &FileTarget, data: Option<Vec<u8>>, name: &str| {
+        let Some(data) = data else {
+            return refuse(format!(
+                "a drill cannot provide {}, which is gone or has a driver or a template",
+                bare(name)
+            ));
+        };
+        let name = Path::new(folder).join(&target.name).display().to_string();
+        Ok(DrillFile { target: Some(FileTarget { name, ..target.clone() }), data: data.into() })
+    };
+    let mut files = Vec::new();
+    for reference in &container.secrets {
+        let Some(secret_reference::Target::File(target)) = &reference.target else { continue };
+        let spec =
+            tables.get_text::<Secret>(&reference.secret_id).and_then(|one| one.spec.as_ref());
+        let plain = spec.filter(|spec| spec.driver.is_none() && spec.templating.is_none());
+        let data = plain.map(|spec| spec.data.to_vec());
+        files.push(file("/run/secrets", target, data, &reference.secret_name)?);
+    }
+    for reference in &container.configs {
+        let Some(config_reference::Target::File(target)) = &reference.target else { continue };
+        let spec =
+            tables.get_text::<Config>(&reference.config_id).and_then(|one| one.spec.as_ref());
+        let data = spec.filter(|spec| spec.templating.is_none()).map(|spec| spec.data.to_vec());
+        files.push(file("/", target, data, &reference.config_name)?);
+    }
+    Ok(files)
+}
+
+/// The output of the container goes into findings and notifications.
+pub fn hide_secrets(text: &mut String, files: &[DrillFile]) {
+    for value in files.iter().filter_map(|file| std::str::from_utf8(&file.data).ok()) {
+        if value.trim().len() >= SECRET_CHARS_MIN {
+            *text = text.replace(value.trim(), "***");
+        }
+    }
+}

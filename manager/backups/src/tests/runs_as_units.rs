@@ -1,0 +1,145 @@
+//! What one run has, and that no restore takes a part of it unless it is told to.
+
+use skep_proto::swarmkit::mount::Type;
+
+use super::*;
+use crate::sources;
+
+const STOP: &str = "skep.volume-backup=stop";
+const FILES: &str = "skep.volume-backup=files";
+const DUMP: &str = "skep.volume-backup.command=dump";
+
+/// The data of each run, for services on one node.
+async fn runs_of(specs: Vec<Spec>) -> Vec<String> {
+    let swarm = testing::Swarm::new().await;
+    swarm.nodes.disk("node1").paths.extend(["/srv/a", "/srv/a/b"].map(|path| (path.into(), true)));
+    for spec in specs {
+        swarm.create(spec.on("node1")).await;
+    }
+    sources::all(&swarm.store.view()).iter().map(|source| source.run.names().join(" ")).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_data_group_with_one_policy_is_one_run() {
+    let with = |label| {
+        vec![
+            member("shop_app").label(STOP).volume("shop_a").mount(Type::Bind, "/srv/a/b"),
+            member("shop_db").label(label).volume("shop_b").mount(Type::Bind, "/srv/a"),
+            of_project("shop_other").label(STOP).volume("shop_c"),
+        ]
+    };
+    assert_eq!(runs_of(with(STOP)).await, ["shop_a shop_b shop_db:/srv/a", "shop_c"]);
+    assert_eq!(runs_of(with(FILES)).await.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_and_the_files_of_its_volume_are_both_saved() {
+    for label in [STOP, FILES] {
+        let specs = vec![
+            of_project("shop_app").label(DUMP).volume("shop_a"),
+            of_project("shop_worker").label(label).volume("shop_a"),
+        ];
+        assert_eq!(runs_of(specs).await, ["shop_a", "shop_app:dump"]);
+    }
+}
+
+/// Backups as 0.5.0 has made them: run 1 has `data` and `wal`, and run 2 only `data`.
+async fn with_half_a_run(mode: &str) -> Swarm {
+    let swarm = Swarm::with_repository(labelled(mode).volume("wal")).await;
+    for (number, volume, attempt) in [(1, "data", 1), (1, "wal", 2), (2, "data", 3)] {
+        let backup = Backup {
+            swarm: "cluster".into(),
+            number,
+            volume: volume.into(),
+            slot: 1,
+            service_name: "db".into(),
+            ..Default::default()
+        };
+        swarm.add_backup(&backup, "", attempt);
+    }
+    swarm
+}
+
+/// The volumes that a restore would fill, each with its run.
+async fn planned(swarm: &Swarm, request: RestoreBackupsRequest) -> Result<Vec<String>> {
+    let request = RestoreBackupsRequest { stop: true, dry_run: true, ..request };
+    let volumes =
+        swarm.backups.restore(&request, None).await?.runs.into_iter().flat_map(|run| run.volumes);
+    Ok(volumes.map(|volume| format!("{} {}", volume.name, volume.backup.unwrap().number)).collect())
+}
+
+fn of_data() -> RestoreBackupsRequest {
+    RestoreBackupsRequest { volumes: vec!["data".into()], ..Default::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_volume_of_a_stopped_service_is_restored_alone_only_on_request() {
+    let swarm = with_half_a_run("stop").await;
+    assert_refused(planned(&swarm, of_data()).await, "add --together");
+    let together = RestoreBackupsRequest { together: true, ..of_data() };
+    assert_eq!(planned(&swarm, together).await.unwrap(), ["data 1", "wal 1"]);
+    let mixed = RestoreBackupsRequest { may_mix: true, ..of_data() };
+    assert_eq!(planned(&swarm, mixed).await.unwrap(), ["data 1"]);
+    assert_eq!(planned(&with_half_a_run("files").await, of_data()).await.unwrap(), ["data 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_leaves_out_a_volume_whose_partner_still_has_data() {
+    let swarm = with_half_a_run("stop").await;
+    swarm.create(labelled("stop").volume("wal").replicas(0)).await;
+    swarm.nodes.disk("node1").prune();
+    pass(20).await;
+    let plan = swarm.restore_all().await;
+    assert_eq!((plan.runs.len(), plan.skipped_volumes), (0, vec!["data".to_owned()]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_backup_does_not_stop_its_service_outside_of_its_window() {
+    let spec = labelled("stop").label("skep.volume-backup.schedule=30 8 * * *");
+    let swarm = Swarm::with_repository(spec).await;
+    // The run waits for the probe of the repository, and the date moves on.
+    *swarm.nodes.fault.lock() = Some((Action::Probe, Some(Status::unavailable("away"))));
+    swarm.clock.advance(Duration::from_secs(1800));
+    pass(30).await;
+    let number = runs(&swarm.store.view()).pop().filter(|run| run.concerns("data")).unwrap().number;
+    swarm.clock.advance(Duration::from_secs(3 * 3600));
+    *swarm.nodes.fault.lock() = None;
+    assert_failed(swarm.end_of(number).await, "within 2 hours");
+    assert_eq!(swarm.starts("db"), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cleanup_that_is_turned_off_has_no_schedule_and_is_refused() {
+    let swarm = Swarm::with_backup().await;
+    let settings =
+        Some(RepositorySettings { cleanup_schedule: " OFF".into(), ..Default::default() });
+    let access = swarm.backups.access().ok();
+    swarm.backups.add(AddRepositoryRequest { access, settings, replace: true }).await.unwrap();
+    pass(20).await;
+    assert!(statuses(&swarm.store.view()).iter().all(|status| status.kind() != Kind::Cleanup));
+    let request = StartBackupRunsRequest { kind: Kind::Cleanup.into(), ..Default::default() };
+    assert_refused(swarm.backups.start(&request, None).await, "turned off");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployer_restores_no_host_path() {
+    struct OfAll;
+    impl skep_volumes::Rights for OfAll {
+        fn may_use_backup(&self, _: &skep_store::Tables, _: &str, _: &str) -> bool {
+            true
+        }
+
+        fn check_volume_change(&self, _: &skep_store::Tables, _: &str) -> Result<()> {
+            Ok(())
+        }
+    }
+    let swarm = testing::Swarm::new().await;
+    for (kind, is_allowed) in [(Kind::Volumes, true), (Kind::Restore, false)] {
+        let volumes = vec![RunVolume { name: "db:/srv".into(), ..Default::default() }];
+        let run = BackupRun { kind: kind.into(), volumes, ..Default::default() };
+        assert_eq!(
+            crate::rights::check_run(&swarm.store.view(), Some(&OfAll), &run).is_ok(),
+            is_allowed
+        );
+    }
+}

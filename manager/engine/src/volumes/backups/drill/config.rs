@@ -1,0 +1,209 @@
+//! The engine's configuration of a drill's container, and the commands that check it.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use serde_json::{Value, json};
+use skep_proto::{
+    skep::DrillCommand,
+    swarmkit::{ContainerSpec, Mount, mount::Type},
+};
+
+/// Where the container has the dump.
+pub const DUMP_PATH: &str = "/.skep-dump";
+
+/// The backups on this disk.
+#[derive(Clone)]
+pub struct Restored {
+    /// The folder or file of each volume and host path.
+    pub data: BTreeMap<String, PathBuf>,
+    pub dump: Option<PathBuf>,
+}
+
+/// A command that succeeds if the service works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Check {
+    pub name: &'static str,
+    pub words: Vec<String>,
+}
+
+impl Check {
+    /// Only the last command of a pipe counts, as with `… | grep -q`. All output is kept.
+    pub fn of_command(command: &str) -> Option<Check> {
+        let words = ["/bin/sh", "-c", r#"/bin/sh -c "$1" >&2"#, "sh", command].map(str::to_owned);
+        (!command.is_empty()).then(|| Check { name: "the command", words: words.into() })
+    }
+
+    /// The health check of the service, or else of its image. The drill runs it itself, because the
+    /// engine would wait for its interval.
+    pub fn of_health(spec: &ContainerSpec, image: &Value) -> Option<Check> {
+        let words = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).ok();
+        let of_spec =
+            spec.healthcheck.clone().map(|check| check.test).filter(|test| !test.is_empty());
+        let test = of_spec.or_else(|| words(&image["Config"]["Healthcheck"]["Test"]))?;
+        let shell =
+            words(&image["Config"]["Shell"]).unwrap_or_else(|| vec!["/bin/sh".into(), "-c".into()]);
+        let words = match test.split_first().filter(|(_, rest)| !rest.is_empty())? {
+            (kind, rest) if kind == "CMD" => rest.to_vec(),
+            (kind, rest) if kind == "CMD-SHELL" => [&shell, rest].concat(),
+            _ => return None,
+        };
+        Some(Check { name: "the health check", words })
+    }
+}
+
+/// `binds` are further read-only files, in the form of `docker run --volume`.
+pub fn of_container(
+    command: &DrillCommand,
+    restored: &Restored,
+    binds: Vec<String>,
+    labels: Value,
+) -> io::Result<Value> {
+    let spec = command.container.clone().unwrap_or_default();
+    let mut mounts: Vec<Value> =
+        spec.mounts.iter().map(|all| mount(all, restored)).collect::<io::Result<_>>()?;
+    mounts.extend(restored.dump.as_deref().map(|dump| bind(dump, DUMP_PATH, true)));
+    let ulimits = spec
+        .ulimits
+        .iter()
+        .map(|one| json!({ "Name": one.name, "Soft": one.soft, "Hard": one.hard }));
+    // Without a network, the container's own name would not resolve.
+    let hostname = if spec.hostname.is_empty() || spec.hostname.contains("{{") {
+        "localhost"
+    } else {
+        &spec.hostname
+    };
+    let unless_empty = |words: &[String]| (!words.is_empty()).then(|| words.to_vec());
+    Ok(json!({
+        "Image": spec.image,
+        "Entrypoint": unless_empty(&spec.command),
+        "Cmd": unless_empty(&spec.args),
+        "Env": spec.env,
+        "User": spec.user,
+        "WorkingDir": spec.dir,
+        "Hostname": hostname,
+        "OpenStdin": spec.open_stdin,
+        "Labels": labels,
+        "Healthcheck": { "Test": ["NONE"] },
+        "HostConfig": {
+            "NetworkMode": "none",
+            "ExtraHosts": [format!("{hostname}:127.0.0.1")],
+            "Mounts": mounts,
+            "Binds": binds,
+            "GroupAdd": spec.groups,
+            "ReadonlyRootfs": spec.read_only,
+            "Init": spec.init,
+            "CapAdd": spec.capability_add,
+            "CapDrop": spec.capability_drop,
+            "Sysctls": spec.sysctls,
+            "Ulimits": Vec::from_iter(ulimits),
+            "PidsLimit": spec.pids_limit,
+            "SecurityOpt": Vec::from_iter(
+                spec.privileges.is_some_and(|all| all.no_new_privileges).then_some("no-new-privileges")
+            ),
+            "Memory": command.memory_bytes,
+            "NanoCpus": command.nano_cpus,
+            // If the machine runs out of memory, the drill ends before the live service does.
+            "OomScoreAdj": 1000,
+            "LogConfig": { "Type": "json-file", "Config": { "max-size": "1m" } },
+        },
+    }))
+}
+
+fn mount(mount: &Mount, restored: &Restored) -> io::Result<Value> {
+    let Mount { source, target, readonly, .. } = mount;
+    let subpath = mount.volume_options.as_ref().map_or("", |options| &options.subpath);
+    Ok(match (mount.r#type(), restored.data.get(source)) {
+        (Type::Tmpfs, _) => {
+            let options = mount.tmpfs_options.clone().unwrap_or_default();
+            let options = json!({ "SizeBytes": options.size_bytes, "Mode": options.mode });
+            json!({ "Type": "tmpfs", "Target": target, "TmpfsOptions": options })
+        }
+        (Type::Volume, Some(data)) => bind(&below(data, subpath)?, target, *readonly),
+        (Type::Volume, None) if source.is_empty() => json!({ "Type": "volume", "Target": target }),
+        // Whatever the leader has sent, live data is never writable.
+        (Type::Volume, None) => json!({
+            "Type": "volume",
+            "Source": source,
+            "Target": target,
+            "ReadOnly": true,
+            "VolumeOptions": { "NoCopy": true, "Subpath": subpath },
+        }),
+        _ => bind(Path::new(source), target, true),
+    })
+}
+
+fn bind(source: &Path, target: &str, is_read_only: bool) -> Value {
+    json!({ "Type": "bind", "Source": source.to_string_lossy(), "Target": target, "ReadOnly": is_read_only })
+}
+
+/// A link in the restored data must not lead the engine to other files of the host.
+fn below(data: &Path, subpath: &str) -> io::Result<PathBuf> {
+    let data = data.canonicalize()?;
+    let path =
+        if subpath.is_empty() { Ok(data.clone()) } else { data.join(subpath).canonicalize() };
+    path.ok().filter(|path| path.starts_with(&data)).ok_or_else(|| {
+        io::Error::other(format!("the backup has no {subpath}, or that is a link to the outside"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{HealthConfig, mount::VolumeOptions};
+
+    use super::*;
+
+    fn config(source: &str, subpath: &str, data: &Path) -> io::Result<Value> {
+        let mount = Mount {
+            r#type: Type::Volume.into(),
+            source: source.into(),
+            volume_options: Some(VolumeOptions { subpath: subpath.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let container = Some(ContainerSpec { mounts: vec![mount], ..Default::default() });
+        let restored = Restored { data: [("data".into(), data.into())].into(), dump: None };
+        let command = DrillCommand { container, ..Default::default() };
+        Ok(of_container(&command, &restored, Vec::new(), Value::Null)?["HostConfig"].take())
+    }
+
+    #[test]
+    fn the_container_has_no_network_and_can_write_only_to_restored_data() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().canonicalize().unwrap();
+        let restored = config("data", "", &data).unwrap();
+        assert_eq!(restored["NetworkMode"], "none");
+        assert_eq!(restored["Mounts"][0], bind(&data, "", false));
+        assert_eq!(config("live", "", &data).unwrap()["Mounts"][0]["ReadOnly"], true);
+    }
+
+    #[test]
+    fn a_link_in_the_backup_mounts_nothing_of_the_host() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("inside")).unwrap();
+        std::os::unix::fs::symlink("/etc", root.path().join("link")).unwrap();
+        for (subpath, is_valid) in
+            [("inside", true), ("link", false), ("..", false), ("/etc", false)]
+        {
+            assert_eq!(config("data", subpath, root.path()).is_ok(), is_valid, "{subpath}");
+        }
+    }
+
+    #[test]
+    fn the_health_check_of_the_service_comes_before_that_of_its_image() {
+        let image = json!({ "Config": { "Healthcheck": { "Test": ["CMD-SHELL", "a b"] } } });
+        for (test, expected) in [
+            (&[][..], Some("/bin/sh,-c,a b")),
+            (&["CMD", "c", "d"], Some("c,d")),
+            (&["NONE"], None),
+        ] {
+            let test = test.iter().map(|word| (*word).to_owned()).collect();
+            let healthcheck = Some(HealthConfig { test, ..Default::default() });
+            let check =
+                Check::of_health(&ContainerSpec { healthcheck, ..Default::default() }, &image);
+            assert_eq!(check.map(|check| check.words.join(",")).as_deref(), expected);
+        }
+    }
+}

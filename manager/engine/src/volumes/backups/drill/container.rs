@@ -1,0 +1,166 @@
+//! The container of a drill. It is no task, so the swarm gives it no address and no route.
+
+use std::{
+    fs::{self, DirBuilder, Permissions},
+    io,
+    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde_json::{Value, json};
+use skep_client::demux::Demux;
+use skep_docker::server::engine::{get, post};
+use skep_proto::skep::{DrillCommand, DrillFile};
+use skep_restic::Progress;
+use tracing::debug;
+
+use super::{
+    super::{
+        Done,
+        exec::{self, Exit, one_line},
+    },
+    config::{Restored, of_container},
+};
+use crate::volumes::{
+    Volumes,
+    docker::{Docker, failed, generate_name, is_generated_name},
+    streams::blocking,
+};
+
+/// Its value is the name of the drill's temporary volume.
+const LABEL: &str = "skep.drill";
+const NAME_PREFIX: &str = "skep-drill-";
+/// Secrets stay in memory, as those of tasks do.
+const SECRETS_FOLDER: &str = "/dev/shm";
+const LOG_LINES: u32 = 5;
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// What has become of a command.
+pub enum Ran {
+    Command(Exit),
+    /// With the exit code and the last output of the container.
+    ContainerExited(String),
+}
+
+pub struct Container {
+    docker: Docker,
+    name: String,
+}
+
+impl Container {
+    pub async fn start(
+        docker: &Docker,
+        command: &DrillCommand,
+        restored: &Restored,
+        temporary_name: &str,
+    ) -> Done<Container> {
+        let container = Container { docker: docker.clone(), name: generate_name(NAME_PREFIX) };
+        let name = &container.name;
+        let folder = secrets_folder(name);
+        let binds = command.files.iter().enumerate().map(|(index, file)| {
+            let target = file.target.as_ref().map_or("", |target| &target.name);
+            format!("{}/{index}:{target}:ro,Z", folder.display())
+        });
+        let binds = Vec::from_iter(binds);
+        let labels = json!({ LABEL: temporary_name });
+        let (order, restored) = (command.clone(), restored.clone());
+        let config = blocking(move || of_container(&order, &restored, binds, labels)).await?;
+        docker.read::<Value>(post(&format!("/containers/create?name={name}"), &config)).await?;
+        // Only now, so that the files are removed with the container.
+        let files = command.files.clone();
+        blocking(move || write_files(&folder, &files)).await?;
+        let start = post(&format!("/containers/{name}/start"), &json!({}));
+        docker.0.call(start, CALL_TIMEOUT).await.map_err(failed)?;
+        Ok(container)
+    }
+
+    pub async fn run(&self, words: &[String]) -> Done<Ran> {
+        let progress = Progress::default();
+        let exit = exec::run(&self.docker, &self.name, words, tokio::io::sink(), &progress).await;
+        if exit.as_ref().is_ok_and(|exit| exit.code == 0) {
+            return exit.map(Ran::Command);
+        }
+        // The engine reports the end of a container a moment after it has refused the command.
+        if !exit.as_ref().is_ok_and(|exit| exit.code < 126) {
+            let wait = post(&format!("/containers/{}/wait", self.name), &json!({}));
+            let _ = self.docker.0.call(wait, Duration::from_secs(3)).await;
+        }
+        match self.end().await? {
+            Some(end) => Ok(Ran::ContainerExited(end)),
+            None => exit.map(Ran::Command),
+        }
+    }
+
+    pub async fn remove(self) -> Done {
+        remove(&self.docker, &self.name).await
+    }
+
+    /// `None` while it runs.
+    async fn end(&self) -> Done<Option<String>> {
+        let name = &self.name;
+        let state =
+            self.docker.read::<Value>(get(&format!("/containers/{name}/json"))).await?["State"]
+                .take();
+        if state["Running"] == true {
+            return Ok(None);
+        }
+        if state["OOMKilled"] == true {
+            return Err(tonic::Status::resource_exhausted(
+                "the container of the drill ran out of memory",
+            ));
+        }
+        let logs = get(&format!("/containers/{name}/logs?stdout=1&stderr=1&tail={LOG_LINES}"));
+        let mut frames = self.docker.0.call(logs, CALL_TIMEOUT).await.unwrap_or_default();
+        let mut demux = Demux::default();
+        let mut output = Vec::new();
+        while let Some((_, piece)) = demux.next(&mut frames) {
+            output.extend_from_slice(&piece);
+        }
+        let output = one_line(&output);
+        let separator = if output.is_empty() { "" } else { ": " };
+        Ok(Some(format!("the container exited with code {}{separator}{output}", state["ExitCode"])))
+    }
+}
+
+impl Volumes {
+    /// Removes the containers of drills that no longer run. The next pass repeats a failed removal.
+    pub(in crate::volumes) async fn remove_ended_drills(&self) {
+        let all = self.docker.containers_with(&json!({ "label": [LABEL] })).await;
+        for container in all.unwrap_or_default() {
+            // A spec can give its tasks the label, but not the name.
+            let is_ours = is_generated_name(NAME_PREFIX, container.name()) && !container.is_task();
+            let is_needed =
+                container.label(LABEL).is_some_and(|name| self.transfers.lock().needs(name));
+            if is_ours
+                && !is_needed
+                && let Err(status) = remove(&self.docker, container.name()).await
+            {
+                debug!(%status, "cannot remove the container of a drill");
+            }
+        }
+    }
+}
+
+async fn remove(docker: &Docker, name: &str) -> Done {
+    let folder = secrets_folder(name);
+    blocking(move || if folder.try_exists()? { fs::remove_dir_all(folder) } else { Ok(()) })
+        .await?;
+    docker.delete(&format!("/containers/{name}?force=1&v=1")).await
+}
+
+fn secrets_folder(container_name: &str) -> PathBuf {
+    Path::new(SECRETS_FOLDER).join(container_name)
+}
+
+fn write_files(folder: &Path, files: &[DrillFile]) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(folder)?;
+    for (index, file) in files.iter().enumerate() {
+        let path = folder.join(index.to_string());
+        let target = file.target.clone().unwrap_or_default();
+        fs::write(&path, &file.data)?;
+        chown(&path, target.uid.parse().ok(), target.gid.parse().ok())?;
+        fs::set_permissions(&path, Permissions::from_mode(target.mode & 0o777))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,274 @@
+//! The node's side of a drill.
+//!
+//! 1. Get the image, find the check, and refuse if the disk lacks room.
+//! 2. Restore the backups into one temporary volume.
+//! 3. Start a `container` on them. For a dump, load it into that container.
+//! 4. Repeat the check until it succeeds, the container exits, or the time is up.
+//!
+//! An error means that the drill could not be run. If the service does not work on the backup, the
+//! result says so. What a drill leaves when it is interrupted goes with its temporary volume.
+
+mod config;
+mod container;
+mod cut_dump;
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde_json::Value;
+use skep_docker::server::engine::get;
+use skep_folder_copy::room;
+use skep_input::duration::duration_text;
+use skep_proto::skep::{
+    Backup, DrillCommand, DrillResult, ResticProgress, VolumeCommand, backup::Kind,
+};
+use skep_restic::{Progress, Restic};
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::Status;
+
+use self::{
+    config::{Check, DUMP_PATH, Restored},
+    container::{Container, Ran},
+};
+use super::{Done, ROOM_INTERVAL, details, exec, unreadable};
+use crate::volumes::{Volumes, docker::encoded, streams::blocking, transfers::Transfer};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The waits before each attempt to load a dump. An image that creates a new database often starts
+/// a temporary server for that, which looks ready and then stops.
+const LOAD_DELAYS: [Duration; 3] =
+    [Duration::from_secs(2), Duration::from_secs(8), Duration::from_secs(30)];
+/// A load that has failed after a longer time has reached the real server.
+const RELOAD_TIME_MAX: Duration = Duration::from_secs(60);
+/// A loaded dump takes about twice its size, beside the dump itself.
+const DUMP_ROOM_FACTOR: u64 = 3;
+/// A drill ends before the disk reaches its reserve, at which the node would delete kept data.
+const ROOM_MARGIN_BYTES: u64 = 64 << 20;
+
+enum Outcome {
+    /// With what has succeeded.
+    Passed(String),
+    /// With why the service does not work on the backup.
+    Failed(String),
+}
+
+struct Drill<'d> {
+    volumes: &'d Volumes,
+    command: &'d DrillCommand,
+    transfer: &'d Transfer,
+    health_check: Option<Check>,
+    check: Check,
+    timeout: Duration,
+}
+
+impl Volumes {
+    pub(in crate::volumes) async fn drill(
+        &self,
+        command: &VolumeCommand,
+        progress: &Progress,
+    ) -> Done<ResticProgress> {
+        let details = details(command)?;
+        let order =
+            details.drill.as_ref().ok_or_else(|| Status::invalid_argument("it has no drill"))?;
+        let (health_check, check) = self.checks(order).await?;
+        let transfer = self.transfers.lock().begin_again(&command.name, command.transfer_id);
+        let folder = self.create_temporary(&command.name, &transfer).await?;
+        self.check_drill_room(&order.backups, &folder).await?;
+
+        let seconds = order.options.as_ref().map_or(0, |options| options.timeout_seconds);
+        let timeout = Duration::from_secs(seconds.clamp(1, u32::MAX.into()).cast_unsigned());
+        let drill = Drill {
+            volumes: self,
+            command: order,
+            transfer: &transfer,
+            health_check,
+            check,
+            timeout,
+        };
+        let restic = self.restic(details);
+        let began = Instant::now();
+        let outcome = tokio::select! {
+            outcome = drill.run(&restic, &folder, progress) => outcome,
+            status = until_room_is_short(&folder) => Err(status),
+        };
+        let restore_millis = began.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+
+        drop(self.transfers.lock().take(&command.name, command.transfer_id));
+        drop(transfer);
+        self.refresh().await?;
+        let result = match outcome? {
+            Outcome::Passed(proof) => DrillResult { proof, restore_millis, ..Default::default() },
+            Outcome::Failed(failure) => DrillResult { failure, ..Default::default() },
+        };
+        Ok(ResticProgress { drill: Some(result), ..Default::default() })
+    }
+
+    /// The health check, and the check that decides.
+    async fn checks(&self, order: &DrillCommand) -> Done<(Option<Check>, Check)> {
+        let spec = order.container.clone().unwrap_or_default();
+        self.docker
+            .pull(&spec.image, &spec.pull_options.clone().unwrap_or_default().registry_auth)
+            .await?;
+        let image: Value =
+            self.docker.read(get(&format!("/images/{}/json", encoded(&spec.image)))).await?;
+        let health_check = Check::of_health(&spec, &image);
+        let command = order.options.as_ref().map_or("", |options| &options.command);
+        let check = Check::of_command(command).or_else(|| health_check.clone()).ok_or_else(|| {
+            Status::failed_precondition(
+                "the service has no health check; give a command that succeeds only on good data, \
+                 with --command or the label skep.volume-backup.drill-command",
+            )
+        })?;
+        Ok((health_check, check))
+    }
+
+    /// The live data tells how much of a sparse file takes space.
+    async fn check_drill_room(&self, backups: &[Backup], folder: &Path) -> Done {
+        let mut needed = ROOM_MARGIN_BYTES;
+        for backup in backups {
+            let bytes = if backup.kind() == Kind::Dump {
+                backup.size_bytes.saturating_mul(DUMP_ROOM_FACTOR)
+            } else {
+                let live = self.inspect(&backup.volume).await.ok().filter(|live| live.exists);
+                live.map_or(backup.size_bytes, |live| live.size_bytes.min(backup.size_bytes))
+            };
+            needed = needed.saturating_add(bytes);
+        }
+        let folder = folder.to_owned();
+        let free = blocking(move || room(&folder)).await?.bytes;
+        if needed <= free {
+            return Ok(());
+        }
+        Err(Status::resource_exhausted(format!(
+            "its disk has room for {} MiB, and the drill needs {} MiB; free some space there",
+            free >> 20,
+            needed.div_ceil(1 << 20)
+        )))
+    }
+}
+
+impl Drill<'_> {
+    async fn run(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Outcome> {
+        let restored = self.restore(restic, folder, progress).await?;
+        let Some(dump) = restored.dump.clone() else {
+            let container = self.start(&restored).await?;
+            return self.until_passed(&container, &self.check).await;
+        };
+        if let Some(failure) = blocking(move || cut_dump::find(&dump)).await? {
+            return Ok(Outcome::Failed(failure));
+        }
+        let mut failure = String::new();
+        for delay in LOAD_DELAYS {
+            let container = self.start(&restored).await?;
+            if let Some(check) = &self.health_check {
+                // It may need the data, so the load is tried anyway.
+                let _ = timeout_at(
+                    Instant::now() + RELOAD_TIME_MAX,
+                    self.until_passed(&container, check),
+                )
+                .await;
+            }
+            sleep(delay).await;
+            let began = Instant::now();
+            match self.load(&container).await? {
+                Outcome::Passed(_) => return self.until_passed(&container, &self.check).await,
+                Outcome::Failed(why) => failure = why,
+            }
+            container.remove().await?;
+            if began.elapsed() > RELOAD_TIME_MAX {
+                break;
+            }
+        }
+        Ok(Outcome::Failed(failure))
+    }
+
+    async fn restore(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Restored> {
+        let mut restored = Restored { data: BTreeMap::new(), dump: None };
+        for (index, backup) in self.command.backups.iter().enumerate() {
+            let parent = folder.join(index.to_string());
+            let created = parent.clone();
+            blocking(move || fs::create_dir(created)).await?;
+            let path =
+                restic.restore_into(&backup.id, &parent, progress).await.map_err(unreadable)?;
+            if backup.kind() == Kind::Dump {
+                // The user of the container reads it. The folder above it is private.
+                let dump: PathBuf = restored.dump.insert(path).clone();
+                blocking(move || fs::set_permissions(dump, Permissions::from_mode(0o444))).await?;
+            } else {
+                restored.data.insert(backup.volume.clone(), path);
+            }
+        }
+        Ok(restored)
+    }
+
+    async fn start(&self, restored: &Restored) -> Done<Container> {
+        Container::start(
+            &self.volumes.docker,
+            self.command,
+            restored,
+            &self.transfer.temporary_name,
+        )
+        .await
+    }
+
+    async fn load(&self, container: &Container) -> Done<Outcome> {
+        let load = self.command.options.as_ref().map_or("", |options| &options.load);
+        let words = exec::shell(&format!(r#"run "$1" < {DUMP_PATH} >&2"#), load);
+        match container.run(&words).await? {
+            Ran::Command(exit) if exit.code == 0 => Ok(Outcome::Passed(exit.output)),
+            Ran::Command(exit) if exit.has_not_run() => {
+                Err(Status::failed_precondition(format!("the command that loads the dump {exit}")))
+            }
+            Ran::Command(exit) => {
+                Ok(Outcome::Failed(format!("the command that loads the dump {exit}")))
+            }
+            Ran::ContainerExited(end) => Ok(Outcome::Failed(end)),
+        }
+    }
+
+    async fn until_passed(&self, container: &Container, check: &Check) -> Done<Outcome> {
+        let Check { name, words } = check;
+        let deadline = Instant::now() + self.timeout;
+        let mut last = "has not ended".to_owned();
+        while let Ok(ran) = timeout_at(deadline, container.run(words)).await {
+            match ran? {
+                Ran::Command(exit) if exit.code == 0 && exit.output.is_empty() => {
+                    return Ok(Outcome::Passed(format!("{name} has succeeded")));
+                }
+                Ran::Command(exit) if exit.code == 0 => {
+                    return Ok(Outcome::Passed(format!("{name} has printed: {}", exit.output)));
+                }
+                Ran::Command(exit) if exit.has_not_run() => {
+                    return Err(Status::failed_precondition(format!("{name} {exit}")));
+                }
+                Ran::Command(exit) => last = exit.to_string(),
+                Ran::ContainerExited(end) => return Ok(Outcome::Failed(end)),
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+        Ok(Outcome::Failed(format!(
+            "{name} has not succeeded within {}; it {last}",
+            duration_text(self.timeout)
+        )))
+    }
+}
+
+async fn until_room_is_short(folder: &Path) -> Status {
+    loop {
+        let folder = folder.to_owned();
+        match blocking(move || room(&folder)).await {
+            Ok(free) if free.bytes >= ROOM_MARGIN_BYTES / 2 => sleep(ROOM_INTERVAL).await,
+            Ok(_) => {
+                return Status::resource_exhausted(
+                    "the drill has ended, because its disk was filling up",
+                );
+            }
+            Err(status) => return status,
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! A project with host paths and two volumes comes back on a new machine, with every file.
+
+use super::{ACCESS, BUCKET, add_repository, is_skipped, start_storage, write, write_access};
+use crate::docker::machines::{
+    machine::{IMAGE, Machine},
+    volumes::{form_swarm, wait_for_reports},
+};
+
+const FILL: &str = "for folder in /data /logs /media; do
+  mkdir -p $folder/sub/empty && head -c 300000 /dev/urandom > $folder/sub/file && ln -s sub/file $folder/link
+  ln $folder/sub/file $folder/hard && chown -R 70:71 $folder && chmod 750 $folder
+done; echo saved > /settings";
+/// The names, types, owners, modes, link counts and contents of all files.
+const LIST: &str = "find /data /logs /media /settings | sort | xargs stat -c \"%N %F %u %g %a %h\"
+  find /data /logs /media /settings -type f | sort | xargs md5sum";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_with_host_paths_is_rebuilt_from_nothing_and_restored_in_place() {
+    if is_skipped() {
+        return;
+    }
+    let Some(machines) = Machine::start(2).await else { return };
+    let [old, new] = &machines[..] else { unreachable!() };
+    let storage = start_storage(new);
+    form_swarm(&machines[..1]);
+    deploy(old);
+    add_repository(old, &storage);
+    let url = storage.restic_url(BUCKET);
+    let rehearse = format!("skep backup restore --rehearse --repository {url} {ACCESS}");
+    old.refuses(&rehearse, 1, "would lack the data of shop_app:/var/lib/srv/media");
+    old.sh(&format!("skep exec shop_app sh -c '{FILL}'"));
+    old.sh("skep exec shop_notes sh -c 'echo saved > /notes/note'");
+    let list = |machine: &Machine| {
+        machine.sh_until(&format!("skep exec shop_app sh -c '{LIST}'"), "/settings")
+    };
+    let saved = list(old);
+    old.sh("skep backup run --quiet");
+    old.sh(&rehearse);
+
+    old.kill_skepd();
+    old.host().kill().unwrap();
+    new.start_skepd(&[]);
+    write_access(new, &storage);
+    let addr = new.host().addr();
+    new.sh(&format!(
+        "skep backup restore --new-machines --advertise-addr {addr} --repository {url} {ACCESS}"
+    ));
+    new.wait_until_engine_joined();
+    wait_for_reports(new);
+    new.sh("test ! -e /var/lib/srv && skep volume restore --all --yes --quiet");
+    assert_eq!(list(new), saved);
+    assert_eq!(new.sh("skep exec shop_notes cat /notes/note"), "saved");
+
+    new.sh("skep exec shop_app sh -c 'echo newer | tee /media/link /data/link /settings'");
+    new.sh("skep volume restore --quiet --stop --together shop_data");
+    assert_eq!(list(new), saved);
+    assert_eq!(new.sh("cat srv/media.replaced-*/link srv/settings.replaced-*"), "newer\nnewer");
+    assert!(!new.sh("ls -A srv").contains(".skep-restore"));
+}
+
+fn deploy(machine: &Machine) {
+    let idle = r#"[sh, -c, "trap exit TERM; while :; do sleep 1 & wait; done"]"#;
+    let file = format!(
+        "name: shop
+services:
+  app:
+    image: {IMAGE}
+    command: {idle}
+    volumes: [data:/data, logs:/logs, /var/lib/srv/media:/media, /var/lib/srv/settings:/settings]
+    labels: {{ skep.volume-backup: stop }}
+  notes:
+    image: {IMAGE}
+    command: {idle}
+    volumes: [/var/lib/srv/notes:/notes]
+    labels: {{ skep.volume-backup: files }}
+volumes: {{ data: {{}}, logs: {{}} }}
+"
+    );
+    machine.sh("mkdir -p srv shop && touch srv/settings");
+    write(machine, "shop/compose.yaml", &file);
+    machine.sh("skep up --quiet --pull never -f shop/compose.yaml");
+}

@@ -1,0 +1,76 @@
+//! The names of the data that backups have. A volume has its own name. A host path is
+//! `SERVICE:/PATH`, and a dump that cannot be filed under a volume is `SERVICE:dump`.
+
+use std::path::{Component, Path, PathBuf};
+
+use crate::volumes::is_valid_name;
+
+const DUMP: &str = "dump";
+
+/// The name of a host path that a service writes to.
+pub fn of_path(service: &str, path: &str) -> String {
+    format!("{service}:{}", Path::new(path).components().collect::<PathBuf>().display())
+}
+
+/// The name of a service's dump.
+pub fn of_dump(service: &str) -> String {
+    format!("{service}:{DUMP}")
+}
+
+/// The service in a name; `None` for a volume.
+pub fn service(name: &str) -> Option<&str> {
+    Some(name.split_once(':')?.0)
+}
+
+/// Whether the name is that of a volume.
+pub fn is_volume(name: &str) -> bool {
+    service(name).is_none()
+}
+
+/// The host path in a name. It is absolute, is not `/`, and has no `..`.
+pub fn path(name: &str) -> Option<&Path> {
+    let path = Path::new(name.split_once(':').filter(|(service, _)| is_valid_name(service))?.1);
+    let is_plain = path.components().all(|part| part != Component::ParentDir);
+    (path.is_absolute() && path.parent().is_some() && is_plain).then_some(path)
+}
+
+/// Whether the name is that of a host path that has this one, or is it.
+pub fn contains(name: &str, inner: impl AsRef<Path>) -> bool {
+    path(name).is_some_and(|path| inner.as_ref().starts_with(path))
+}
+
+/// Whether the name has one of the three forms.
+pub fn is_valid(name: &str) -> bool {
+    let is_dump = |(service, rest)| is_valid_name(service) && rest == DUMP;
+    is_valid_name(name) || path(name).is_some() || name.split_once(':').is_some_and(is_dump)
+}
+
+/// Where a restore leaves the former files of a host path.
+pub fn replaced_path(path: &Path, transfer_id: u64) -> PathBuf {
+    let mut replaced = path.as_os_str().to_owned();
+    replaced.push(format!(".replaced-{:08x}", transfer_id >> 32));
+    replaced.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_leads_only_to_a_plain_absolute_path() {
+        assert_eq!(of_path("db", "/srv//a:b/"), "db:/srv/a:b");
+        assert_eq!(path("db:/srv/a:b"), Some(Path::new("/srv/a:b")));
+        for name in ["data", "db:dump", "db:/", "db:srv", "db:/srv/../etc", ":/srv", "/srv"] {
+            assert_eq!(path(name), None, "{name}");
+            assert_eq!(is_valid(name), matches!(name, "data" | "db:dump"), "{name}");
+        }
+    }
+
+    #[test]
+    fn paths_are_compared_by_their_parts() {
+        assert!(contains("db:/srv/shop", "/srv/shop/") && contains("db:/srv/shop", "/srv/shop/a"));
+        assert!(
+            !contains("db:/srv/shop", "/srv/shop-private") && !contains("db:/srv/shop", "/srv")
+        );
+    }
+}

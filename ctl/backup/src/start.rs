@@ -29,7 +29,8 @@ pub struct Run {
     swarm: bool,
     #[command(flatten)]
     wait: WaitOptions,
-    /// Names of the volumes [default: all with the label, and the swarm's state]
+    /// Names of the volumes, or of their services [default: all with the label, and the swarm's
+    /// state]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     volumes: Vec<String>,
 }

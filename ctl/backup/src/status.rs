@@ -53,7 +53,10 @@ impl Status {
         let statuses = &repository.statuses;
         let mut rows = Vec::from_iter(statuses.iter().map(|status| row(status, &running)));
         let volumes = statuses.iter().take_while(|status| status.kind() == Kind::Volumes).count();
-        rows.splice(volumes..volumes, without_backups(&repository).map(data_row));
+        rows.splice(
+            volumes..volumes,
+            without_backups(&repository).map(|data| data_row(data, statuses)),
+        );
         let others = running.iter().filter(|run| !statuses.iter().any(|status| run.is_for(status)));
         rows.extend(others.map(run_row));
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
@@ -142,8 +145,10 @@ fn coverage(data: &LocalData) -> &'static str {
     }
 }
 
-fn data_row(data: &LocalData) -> Value {
-    row_without_status(&data.name, coverage(data))
+fn data_row(data: &LocalData, statuses: &[BackupStatus]) -> Value {
+    let has_dump = statuses.iter().any(|status| status.volume == data.name);
+    let state = if has_dump { "not saved, unless the dump has it" } else { coverage(data) };
+    row_without_status(&data.name, state)
 }
 
 fn data_details(data: &LocalData) -> Value {

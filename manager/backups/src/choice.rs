@@ -1,6 +1,6 @@
 //! Which backup a restore or a drill takes. Pure.
 
-use skep_objects::{backups::BackupPolicy, containers::service};
+use skep_objects::{backups::BackupPolicy, containers::service, data_names};
 use skep_placement::pins;
 use skep_proto::skep::{Backup, RestoreBackupsRequest, RunVolume, backup::Kind, backup_run::Mode};
 use skep_resources::backups::lineage;
@@ -40,6 +40,30 @@ impl Choice {
         self.sources.iter().find(|source| source.has(name, slot))
     }
 
+    /// The name of the dump that covers this data, if it has been made.
+    pub fn dump_of(&self, name: &str) -> Option<&str> {
+        let covers = |source: &&Source| {
+            let mut selections = source.users.iter().filter_map(|user| user.selection());
+            selections.any(|selection| selection.dumped.iter().any(|dumped| dumped == name))
+        };
+        let dump = &self.sources.iter().find(covers)?.run.volumes[0];
+        Some(&self.newest(&dump.name, dump.slot)?.volume)
+    }
+
+    /// Says where the data is, if it is saved under another name.
+    fn why_no_backup(&self, name: &str) -> String {
+        let has_path = |backup: &&Backup| {
+            data_names::path(name).is_some_and(|path| data_names::contains(&backup.volume, path))
+        };
+        let with_path = self.catalog.of_lineage(&self.swarms).find(has_path);
+        match self.dump_of(name).or(with_path.map(|backup| &*backup.volume)) {
+            Some(other) if other != name => {
+                format!("{name} has no backup of its own; see those of {other}")
+            }
+            _ => format!("volume {name} has no backup; see 'skep backup ls --all-swarms'"),
+        }
+    }
+
     /// The backup of the newest complete run that this swarm has made.
     pub fn newest(&self, name: &str, slot: u64) -> Option<&Backup> {
         let of_slot = || self.of_volume(name).filter(|backup| backup.slot == slot);
@@ -62,9 +86,7 @@ impl Choice {
         let is_meant = |slot: &u64| request.slot == 0 || *slot == request.slot;
         let mut slots = self.of_volume(name).map(|backup| backup.slot).filter(is_meant);
         let Some(newest) = slots.next().and_then(|slot| self.newest(name, slot)) else {
-            return refuse(format!(
-                "volume {name} has no backup; see 'skep backup ls --all-swarms'"
-            ));
+            return refuse(self.why_no_backup(name));
         };
         if slots.any(|slot| slot != newest.slot) {
             return refuse(format!(

@@ -13,12 +13,14 @@ use skep_objects::{
 };
 use skep_placement::pinned_data;
 use skep_proto::{
+    ids::NodeId,
     local_data::is_local_data,
     skep::{
         LocalData, LocalVolume,
         local_data::{Coverage, Kind},
         pinned_data::State,
     },
+    sticky::required_node,
     swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::backups::may_have_backup;
@@ -74,15 +76,15 @@ fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -
     });
     let is_selected = selection
         .is_some_and(|chosen| chosen.files.iter().chain(&chosen.dumped).any(|one| one == name));
-    let is_saved_on = |node_id: &&String| {
-        let on_node = sources.iter().filter(|source| source.run.node_id == **node_id);
+    let is_saved_on = |node: &NodeId| {
+        let on_node = sources.iter().filter(|source| source.run.node_id == node.as_str());
         let mut saved = on_node.flat_map(Source::files);
         saved.any(|file| {
             data_names::path(name).is_some_and(|path| data_names::contains(&file.name, path))
         })
     };
-    let alive = tasks_of(tables, service).filter(|task| is_alive(task) && !task.node_id.is_empty());
-    let nodes = BTreeSet::from_iter(alive.map(|task| &task.node_id));
+    let alive = tasks_of(tables, service).filter(|task| is_alive(task));
+    let nodes = BTreeSet::from_iter(alive.filter_map(required_node));
     if is_selected || !nodes.is_empty() && nodes.iter().all(is_saved_on) {
         Coverage::Saved
     } else if service.spec.as_ref().is_some_and(|spec| leaves_out(spec, name)) {

@@ -19,7 +19,7 @@ use skep_proto::skep::{
 };
 use skep_resources::{
     backups::{open_runs, status_key},
-    get, get_readable, save,
+    check_versions, get, get_readable, save,
 };
 use skep_restic::{
     ResticError,
@@ -64,6 +64,8 @@ impl Runner {
             .await?;
         }
         checked?;
+        // The schedule reports a damaged status as a failure, and repeats its backup.
+        check_versions::<BackupStatus>(&self.store().view(), &[])?;
         let Survey { catalog, losses, .. } = self.backups.survey().await?;
         if let Some(loss) = losses.first() {
             return refuse(format!("{loss}; run 'skep backup run'"));

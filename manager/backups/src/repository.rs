@@ -126,8 +126,8 @@ impl Backups {
             backup.is_foreign || request.all_swarms && !swarms.contains(&backup.swarm)
         };
         let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_other));
-        let listed =
-            all.filter(|backup| request.volume.is_empty() || backup.volume == request.volume);
+        let name = skep_objects::data_names::normalized(&request.volume);
+        let listed = all.filter(|backup| name.is_empty() || backup.volume == name);
         let short = |backup: &Backup| Backup { history: Vec::new(), ..backup.clone() };
         Ok(listed.take(LISTED_MAX).map(short).collect())
     }
@@ -171,16 +171,23 @@ impl Backups {
         self.catalog_of(&self.repositories.snapshots(self.access()?).await?)
     }
 
-    /// The catalog, with marks on the foreign and the proven backups.
+    /// The catalog, with marks on the foreign and the proven backups, and none on an accepted size.
     pub(crate) fn catalog_of(&self, snapshots: &[Snapshot]) -> Result<Catalog> {
         let view = self.volumes.store.view();
         let mut catalog = Catalog::new(snapshots);
         writers::mark_foreign(&view, &mut catalog)?;
-        let drills = statuses(&view).into_iter().filter(|status| status.kind() == Kind::Drill);
-        let proven = Vec::from_iter(drills.filter_map(|status| status.last));
-        let proven = BTreeSet::from_iter(proven.iter().map(Backup::run));
+        let (drills, others): (Vec<_>, Vec<_>) =
+            statuses(&view).into_iter().partition(|status| status.kind() == Kind::Drill);
+        let proven = BTreeSet::from_iter(drills.iter().flat_map(|all| &all.last).map(Backup::run));
+        let last = others.iter().flat_map(|status| &status.last);
+        let accepted = BTreeSet::from_iter(
+            last.filter(|last| last.shrunk_from_bytes == 0).map(|last| &last.id),
+        );
         for backup in &mut catalog.backups {
             backup.is_proven = proven.contains(&backup.run());
+            if accepted.contains(&backup.id) {
+                backup.shrunk_from_bytes = 0;
+            }
         }
         Ok(catalog)
     }

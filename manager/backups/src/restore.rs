@@ -7,8 +7,6 @@
 //!
 //! Nothing changes before step 3. If the node loses the download, the run returns to step 1.
 
-use std::collections::BTreeSet;
-
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     data_names,
@@ -26,7 +24,7 @@ use skep_proto::skep::{
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
-    set_data, tasks_on, users, with_companions,
+    set_data, tasks_on, with_companions,
 };
 
 use crate::worker::{Runner, enter};
@@ -116,20 +114,6 @@ fn has_pin_to_move(tables: &Tables, run: &BackupRun) -> bool {
     former_node(run).is_some_and(|id| run.names().iter().any(|name| is_on(name, id)))
 }
 
-/// The host paths of the run, and the other saved ones of the tasks that leave their node with it.
-pub fn saved_paths(tables: &Tables, run: &BackupRun) -> BTreeSet<String> {
-    let users = users::with_groups(tables, &run.names(), &run.from_node_id);
-    let saved = users.iter().filter_map(|user| user.selection()).flat_map(|all| all.files);
-    let mut names = run.names();
-    let is_restored = |name: &String| {
-        let mut volumes = run.volumes.iter();
-        data_names::path(name)
-            .is_some_and(|path| volumes.any(|one| data_names::contains(&one.name, path)))
-    };
-    names.extend(saved.filter(|name| !is_restored(name)));
-    names.into_iter().filter(|name| !data_names::is_volume(name)).collect()
-}
-
 pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
     has_pin_to_move(tables, run) && is_down_or_removed(tables, &run.from_node_id)
 }
@@ -170,7 +154,7 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     let tasks = tasks_on(tx, &names, from_node_id);
     let ids =
         Vec::from_iter(tasks.filter(|task| is_alive(task) && is_on_worker(task)).filter_map(id));
-    for name in saved_paths(tx, run) {
+    for name in run.names().into_iter().filter(|name| !data_names::is_volume(name)) {
         node_id.parse().map_or(Ok(()), |to| paths::saved::relocate(tx, &name, from_node_id, to))?;
     }
     for name in &names {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use skep_objects::{data_names, node::is_down_or_removed, quote::bare};
+use skep_objects::{data_names, node::is_down_or_removed, quote::bare, volumes::mounts_path};
 use skep_placement::{
     existing::{self, Host},
     pinned_data::is_wrong,
@@ -24,6 +24,7 @@ use skep_volumes::{Result, VolumeError, refuse, users, with_companions};
 use crate::{
     Backups,
     choice::{Choice, Mix},
+    sources::Source,
 };
 
 /// Volumes that are restored together.
@@ -59,17 +60,45 @@ pub fn named(
         let host = if data_names::is_volume(&name) {
             replaced_copy(tables, &name, backup.slot, requested_node(request))?
         } else {
-            host_of_path(tables, choice, &name, &backup, requested_node(request))
+            host_of_path(tables, choice, &backup, request)
         };
         let node_id = host.as_ref().map(|host| host.id.clone());
         let volume = RunVolume { name, slot: backup.slot, backup: Some(backup) };
         groups.entry(node_id).or_insert(Group { host, volumes: Vec::new() }).volumes.push(volume);
+    }
+    if request.new_name.is_empty() {
+        groups.values_mut().for_each(|group| add_paths(tables, choice, group, request));
     }
     let chosen = Vec::from_iter(groups.values().flat_map(|group| &group.volumes));
     if request.new_name.is_empty() && !request.may_mix {
         plan.warnings.extend(check_mix(tables, choice, &chosen)?);
     }
     Ok(groups.into_values().collect())
+}
+
+/// Tasks that leave their node need their saved host paths on the new one. That may have empty
+/// folders there, on which they would start.
+fn add_paths(tables: &Tables, choice: &Choice, group: &mut Group, request: &RestoreBackupsRequest) {
+    let moves = |host: &&Host| {
+        is_down_or_removed(tables, &host.id)
+            || requested_node(request).is_some_and(|id| id != host.id)
+    };
+    let Some(host) = group.host.as_ref().filter(moves) else { return };
+    let names = Vec::from_iter(group.volumes.iter().map(|volume| volume.name.clone()));
+    let users = users::with_groups(tables, &with_companions(tables, &names, &host.id), &host.id);
+    let on_host = choice.sources.iter().filter(|source| source.run.node_id == host.id);
+    for RunVolume { name, slot, .. } in on_host.flat_map(Source::files) {
+        if names.contains(name) || !users.iter().any(|user| mounts_path(&user.task, name)) {
+            continue;
+        }
+        let chosen = group.volumes.iter().filter_map(|volume| volume.backup.as_ref());
+        let of_same_run = chosen
+            .flat_map(|backup| choice.catalog.of_run(backup))
+            .find(|part| part.volume == *name);
+        if let Some(backup) = of_same_run.or_else(|| choice.newest(name, *slot)).cloned() {
+            group.volumes.push(RunVolume { name: name.clone(), slot: *slot, backup: Some(backup) });
+        }
+    }
 }
 
 fn requested_backups(
@@ -80,7 +109,8 @@ fn requested_backups(
     let mut backups = BTreeMap::new();
     for name in &request.volumes {
         restored_name(name, &request.new_name)?;
-        backups.insert(name.clone(), choice.requested(name, request)?);
+        let name = data_names::normalized(name);
+        backups.insert(name.clone(), choice.requested(&name, request)?);
     }
     if request.together && request.new_name.is_empty() {
         for backup in Vec::from_iter(backups.values().cloned()) {
@@ -160,17 +190,21 @@ fn replaced_copy(
     users::only_host(name, hosts)
 }
 
-/// The node on which a task has this path. A restore under another path moves no task.
+/// The node on which a task has this path. A restore under another path moves no task, so it takes
+/// that node only if it can.
 fn host_of_path(
     tables: &Tables,
     choice: &Choice,
-    name: &str,
     backup: &Backup,
-    requested: Option<&str>,
+    request: &RestoreBackupsRequest,
 ) -> Option<Host> {
-    let source = choice.source(name, backup.slot);
-    let node_id = source.map(|source| source.run.node_id.as_str()).or(requested)?;
-    Some(Host::of_node(tables, node_id))
+    let of_task = choice.source(&backup.volume, backup.slot).map(|source| &*source.run.node_id);
+    let node_id = if request.new_name.is_empty() {
+        of_task.or(requested_node(request))
+    } else {
+        requested_node(request).or(of_task.filter(|id| !is_down_or_removed(tables, id)))
+    };
+    Some(Host::of_node(tables, node_id?))
 }
 
 /// Reports volumes that are left out.
@@ -188,6 +222,12 @@ impl Backups {
         let mut groups: BTreeMap<(String, Vec<String>), Group> = BTreeMap::new();
         for Lacking { name, slot, host } in lacking {
             match choice.newest(&name, slot) {
+                Some(backup) if backup.size_bytes == 0 && backup.shrunk_from_bytes > 0 => {
+                    let why = format!(
+                        "its newest backup is empty; choose one from 'skep backup ls {name}' with --id"
+                    );
+                    skip(plan, vec![name], &VolumeError::Refused(why));
+                }
                 Some(backup) if backup.kind() == backup::Kind::Files => {
                     let key = (host.id.clone(), companions(&view, &name, &host.id));
                     let empty = Group { host: Some(host), volumes: Vec::new() };
@@ -195,7 +235,8 @@ impl Backups {
                     groups.entry(key).or_insert(empty).volumes.push(volume);
                 }
                 newest => {
-                    if let Some(warning) = without_files(&view, &name, &host, newest.is_some()) {
+                    let dump = newest.map(|dump| &*dump.volume).or_else(|| choice.dump_of(&name));
+                    if let Some(warning) = without_files(&view, &name, &host, dump) {
                         plan.warnings.push(warning);
                         plan.skipped_volumes.push(name);
                     }
@@ -212,7 +253,9 @@ impl Backups {
         for source in &choice.sources {
             let node_id = &source.run.node_id;
             for RunVolume { name, slot, .. } in &source.run.volumes {
-                let has_files = choice.newest(name, *slot).is_some_and(|newest| newest.files > 0);
+                let has_files = choice
+                    .newest(name, *slot)
+                    .is_some_and(|newest| newest.files > 0 || newest.shrunk_from_bytes > 0);
                 match self.state_of_path(name, node_id).await {
                     Ok(State::Filled) => {}
                     Ok(State::Empty) if !has_files => {}
@@ -228,7 +271,7 @@ impl Backups {
     }
 
     /// Anything but a host path counts as filled, and a path on a node that is away as missing.
-    async fn state_of_path(&self, name: &str, node_id: &str) -> Result<State> {
+    pub(crate) async fn state_of_path(&self, name: &str, node_id: &str) -> Result<State> {
         let Some(path) = data_names::path(name) else { return Ok(State::Filled) };
         if !is_ready(&self.volumes.store.view(), node_id) {
             return Ok(State::Missing);
@@ -271,7 +314,7 @@ fn companions(tables: &Tables, name: &str, node_id: &str) -> Vec<String> {
 }
 
 /// The advice for data that no backup of files has; `None` if no task needs it.
-fn without_files(tables: &Tables, name: &str, host: &Host, has_dump: bool) -> Option<String> {
+fn without_files(tables: &Tables, name: &str, host: &Host, dump: Option<&str>) -> Option<String> {
     let start_empty = match (data_names::is_volume(name), is_down_or_removed(tables, &host.id)) {
         (true, true) => format!(
             "'skep volume pin --force --node NODE {name}' and 'skep volume accept --empty {name}'"
@@ -280,9 +323,9 @@ fn without_files(tables: &Tables, name: &str, host: &Host, has_dump: bool) -> Op
         (false, true) => format!("'skep service release {}'", data_names::service(name)?),
         (false, false) => format!("'mkdir' on {}", host.hostname),
     };
-    if has_dump {
+    if let Some(dump) = dump {
         return Some(format!(
-            "the backup of volume {name} is a dump; start it empty with {start_empty}, and load the output of 'skep volume restore {name}'"
+            "the backup of volume {name} is a dump; start it empty with {start_empty}, and load the output of 'skep volume restore {dump}'"
         ));
     }
     let is_used = !users::of_volumes(tables, &[name.to_owned()], &host.id).is_empty();

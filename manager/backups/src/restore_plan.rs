@@ -15,7 +15,7 @@ use skep_proto::{
     local_data::is_local_data,
     skep::{
         BackupRun, BackupRuns, MoveVolumesRequest, RestoreBackupsRequest, RunVolume,
-        VolumeOperation, backup_run::Kind,
+        VolumeOperation, backup_run::Kind, found_paths::State,
     },
     swarmkit::Node,
 };
@@ -27,7 +27,7 @@ use crate::{
     Backups,
     choice::Choice,
     doubts,
-    restore::{check_stop, former_node, import_of, is_from_lost_node, saved_paths},
+    restore::{check_stop, former_node, import_of, is_from_lost_node},
     restore_groups::{Group, named, requested_node, skip},
     rights::check_run,
     runs, sources,
@@ -75,6 +75,10 @@ impl Backups {
                     plan.warnings.extend(doubts);
                     plan.warnings.extend(warnings(&store.view(), &run));
                     plan.warnings.extend(lack_of_room);
+                    let replaced = self.replaced_files(&run).await?;
+                    // Another path may have files that have nothing to do with the backup.
+                    plan.has_doubt |= !new_name.is_empty() && !replaced.is_empty();
+                    plan.warnings.extend(replaced);
                     plan.runs.push(run);
                 }
                 Err(error) if volumes.is_empty() => {
@@ -221,6 +225,24 @@ impl Backups {
         }))
     }
 
+    /// A warning for each host path that has files on the run's node.
+    async fn replaced_files(&self, run: &BackupRun) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for RunVolume { name, .. } in &run.volumes {
+            if let Some(path) = data_names::path(name)
+                && self.state_of_path(name, &run.node_id).await? == State::Filled
+            {
+                warnings.push(format!(
+                    "the present data of {0} on {1} is renamed to {0}.replaced-…; delete that when \
+                     you no longer need it",
+                    path.display(),
+                    run.hostname
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+
     /// Checks an import. The pins of a lost node have not moved yet, so then only nodes are asked.
     pub(crate) async fn check_import(
         &self,
@@ -260,14 +282,11 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
                 .insert(format!("volume {name} is pinned on {hostname} too, and awaits its data"));
         }
     }
-    let saved = saved_paths(tables, run);
-    for name in saved.iter().filter(|name| !run.concerns(name)) {
-        warnings.insert(format!("tasks on {hostname} wait until {name} is restored too"));
-    }
     for user in users::of_volumes(tables, &run.names(), from_node_id) {
-        let is_saved = |path: &str| saved.iter().any(|name| data_names::contains(name, path));
+        let is_restored =
+            |path: &str| run.names().iter().any(|name| data_names::contains(name, path));
         let written = binds(&user.task).filter(|mount| is_local_data(mount));
-        for mount in written.filter(|mount| !is_saved(&mount.source)) {
+        for mount in written.filter(|mount| !is_restored(&mount.source)) {
             let service = user.name();
             let path = bare(&mount.source);
             warnings

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
-use skep_objects::{containers::service, quote::bare};
+use skep_objects::{containers::service, data_names, quote::bare};
 use skep_placement::pins;
 use skep_proto::skep::{
     BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
@@ -108,10 +108,16 @@ impl Backups {
     ) -> Result<BackupRuns> {
         let mut plans = plans(&self.volumes.store.view())?;
         let StartBackupRunsRequest { volumes, read_all, .. } = request;
+        let data = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.run.names()));
+        // A volume comes before a service of the same name.
+        let is_named = |run: &BackupRun, name: &str| {
+            run.concerns(&data_names::normalized(name))
+                || run.service_name == name && !data.contains(name)
+        };
         plans.retain(|Plan { run, .. }| match (request.kind(), run.kind()) {
             (Kind::Volumes, Kind::Swarm) => volumes.is_empty(),
             (Kind::Volumes, Kind::Volumes) => {
-                volumes.is_empty() || volumes.iter().any(|name| run.concerns(name))
+                volumes.is_empty() || volumes.iter().any(|name| is_named(run, name))
             }
             (requested, kind) => requested == kind && kind != Kind::Drill,
         });
@@ -121,7 +127,7 @@ impl Backups {
                  --cleanup-schedule turns it on",
             );
         }
-        let is_planned = |name: &&String| plans.iter().any(|plan| plan.run.concerns(name));
+        let is_planned = |name: &&String| plans.iter().any(|plan| is_named(&plan.run, name));
         if let Some(name) = volumes.iter().find(|name| !is_planned(name)) {
             return refuse(format!(
                 "no service backs up volume {}; see 'skep backup status', and give its service the label skep.volume-backup",

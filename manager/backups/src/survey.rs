@@ -7,7 +7,7 @@ use skep_proto::skep::{Backup, BackupStatus, backup_run::Kind};
 use skep_resources::{
     Typed as _,
     backups::{lineage, status_key, statuses},
-    check_versions, get_readable, save,
+    get_readable, save,
 };
 use skep_restic::{Snapshot, catalog::Catalog};
 use skep_store::Tx;
@@ -28,8 +28,6 @@ pub struct Survey {
 impl Backups {
     pub(crate) async fn survey(&self) -> Result<Survey> {
         let store = &self.volumes.store;
-        // The schedule reports a damaged status as a failure, and repeats its backup.
-        check_versions::<BackupStatus>(&store.view(), &[])?;
         // Backups that end during the listing need not be in it.
         let mut lost = statuses(&store.view());
         let snapshots = self.repositories.snapshots(self.access()?).await?;

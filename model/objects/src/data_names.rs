@@ -12,6 +12,14 @@ pub fn of_path(service: &str, path: &str) -> String {
     format!("{service}:{}", Path::new(path).components().collect::<PathBuf>().display())
 }
 
+/// The name as backups have it, without a slash at the end of a host path.
+pub fn normalized(name: &str) -> String {
+    match name.split_once(':').filter(|_| path(name).is_some()) {
+        Some((service, path)) => of_path(service, path),
+        None => name.to_owned(),
+    }
+}
+
 /// The name of a service's dump.
 pub fn of_dump(service: &str) -> String {
     format!("{service}:{DUMP}")
@@ -45,20 +53,13 @@ pub fn is_valid(name: &str) -> bool {
     is_valid_name(name) || path(name).is_some() || name.split_once(':').is_some_and(is_dump)
 }
 
-/// Where a restore leaves the former files of a host path.
-pub fn replaced_path(path: &Path, transfer_id: u64) -> PathBuf {
-    let mut replaced = path.as_os_str().to_owned();
-    replaced.push(format!(".replaced-{:08x}", transfer_id >> 32));
-    replaced.into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_name_leads_only_to_a_plain_absolute_path() {
-        assert_eq!(of_path("db", "/srv//a:b/"), "db:/srv/a:b");
+        assert_eq!(normalized("db:/srv//a:b/"), "db:/srv/a:b");
         assert_eq!(path("db:/srv/a:b"), Some(Path::new("/srv/a:b")));
         for name in ["data", "db:dump", "db:/", "db:srv", "db:/srv/../etc", ":/srv", "/srv"] {
             assert_eq!(path(name), None, "{name}");

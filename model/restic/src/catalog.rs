@@ -173,10 +173,11 @@ impl Catalog {
         self.backups.iter().filter(|other| other.is_of_same_run(backup))
     }
 
-    /// The host names of the machines whose data the swarm of this backup has saved.
+    /// The host names of the machines on which the swarm of this backup has last saved its data.
     pub fn machines(&self, backup: &Backup) -> BTreeSet<&str> {
-        let hostnames = self.of_line(backup).map(|other| other.hostname.as_str());
-        hostnames.filter(|hostname| !hostname.is_empty()).collect()
+        let mut seen = BTreeSet::new();
+        let newest = self.of_line(backup).filter(|other| seen.insert(series(other)));
+        newest.map(|other| other.hostname.as_str()).filter(|name| !name.is_empty()).collect()
     }
 
     /// The backups of the same swarm, without those of its copies.

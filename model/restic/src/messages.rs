@@ -168,10 +168,9 @@ impl Messages {
         }
         self.last_retry = Some(line.to_owned());
         self.open_attempts += u32::from(has(line, OPENING));
+        let is_removal = line.starts_with("Remove(<") && !line.starts_with("Remove(<lock/");
         match self.classify(line) {
-            Some(ResticError::Denied(cause)) if line.starts_with("Remove(<snapshot/") => {
-                Err(ResticError::AppendOnly(cause))
-            }
+            Some(ResticError::Denied(cause)) if is_removal => Err(ResticError::AppendOnly(cause)),
             Some(
                 error @ (ResticError::NoRepository | ResticError::Denied(_) | ResticError::Full(_)),
             ) => Err(error),

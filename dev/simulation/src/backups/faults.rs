@@ -41,9 +41,6 @@ impl Fault {
 impl History {
     pub(super) async fn change_faults(&mut self) -> Result<(), Violation> {
         let Some(fault) = self.faults.choose(&mut self.rng).copied() else { return Ok(()) };
-        if self.rng.random_bool(0.4) {
-            return Ok(());
-        }
         timeline::record("fault", format_args!("{fault:?}"));
         let storage = self.storage().clone();
         match fault {

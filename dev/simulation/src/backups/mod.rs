@@ -47,8 +47,8 @@ const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 /// Midnight of a day in 2027.
 const START_SECONDS: i64 = 20_833 * DAY;
-/// Nights with backups. Up to two weeks lie between them, in which the swarm is switched off.
-const NIGHTS: usize = 24;
+/// Nights with backups. Up to a month lies between them, in which the swarm is switched off.
+const NIGHTS: usize = 10;
 /// The leader looks for due runs this often.
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(400);
@@ -111,7 +111,7 @@ impl History {
 
     async fn run(mut self) -> Result<(), Violation> {
         for _ in 0..NIGHTS {
-            let days = pick(&mut self.rng, &[1, 1, 1, 2, 7, 14]);
+            let days = pick(&mut self.rng, &[1, 1, 1, 2, 14, 35]);
             self.change_faults().await?;
             self.night(days).await?;
         }
@@ -127,7 +127,8 @@ impl History {
         let mut is_calm = true;
         for minutes in [180, 190, 330, 780] {
             let has_waiting_runs = !open_runs(&self.production.store().view()).is_empty();
-            if minutes == 190 && !has_waiting_runs && self.rng.random_bool(0.8) {
+            // The next step catches up with a time that is left out.
+            if minutes != 180 && !has_waiting_runs && self.rng.random_bool(0.6) {
                 continue;
             }
             self.skip_to(midnight + minutes * 60);
@@ -136,10 +137,7 @@ impl History {
             self.check_tasks(false)?;
             self.check_kept()?;
         }
-        let state = self.storage().state();
-        is_calm &= !state.is_down && state.room.is_none();
-        drop(state);
-        if is_calm {
+        if is_calm && self.storage().works() {
             self.check_progress(&["shop_db", "media_app"])?;
         }
         self.check_verdicts().await

@@ -79,6 +79,10 @@ impl Storage {
         self.state.lock()
     }
 
+    pub fn works(&self) -> bool {
+        self.open().is_ok_and(|state| state.room.is_none())
+    }
+
     pub fn open(&self) -> Done<MutexGuard<'_, State>> {
         let state = self.state();
         if state.is_down { Err(ResticError::Unreachable("it is down".into())) } else { Ok(state) }

@@ -46,7 +46,12 @@ async fn a_dump_and_the_files_of_its_volume_are_both_saved() {
 /// Backups as 0.5.0 has made them: run 1 has `data` and `wal`, and run 2 only `data`.
 async fn with_half_a_run(mode: &str) -> Swarm {
     let swarm = Swarm::with_repository(labelled(mode).volume("wal")).await;
-    for (number, volume, attempt) in [(1, "data", 1), (1, "wal", 2), (2, "data", 3)] {
+    add_old_backups(&swarm, &[(1, "data"), (1, "wal"), (2, "data")]);
+    swarm
+}
+
+fn add_old_backups(swarm: &Swarm, parts: &[(u64, &str)]) {
+    for (&(number, volume), attempt) in parts.iter().zip(1..) {
         let backup = Backup {
             swarm: "cluster".into(),
             number,
@@ -57,7 +62,6 @@ async fn with_half_a_run(mode: &str) -> Swarm {
         };
         swarm.add_backup(&backup, "", attempt);
     }
-    swarm
 }
 
 /// The volumes that a restore would fill, each with its run.
@@ -91,6 +95,43 @@ async fn a_restore_of_all_leaves_out_a_volume_whose_partner_still_has_data() {
     pass(20).await;
     let plan = swarm.restore_all().await;
     assert_eq!((plan.runs.len(), plan.skipped_volumes), (0, vec!["data".to_owned()]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_leaves_a_lost_node_takes_its_saved_host_path_along() {
+    let swarm = Swarm::with_repository(labelled("files").mount(Type::Bind, "/srv/a")).await;
+    let number = 1;
+    add_old_backups(&swarm, &[(number, "data"), (number, "db:/srv/a")]);
+    assert_eq!(planned(&swarm, of_data()).await.unwrap(), [format!("data {number}")]);
+    swarm.lose("node1").await;
+    pass(20).await;
+    let expected = [format!("data {number}"), format!("db:/srv/a {number}")];
+    assert_eq!(planned(&swarm, of_data()).await.unwrap(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_takes_no_backup_that_has_become_empty() {
+    let swarm = Swarm::with_backup().await;
+    swarm.nodes.disk("node1").writes = Some(0);
+    assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+    swarm.lose("node1").await;
+    pass(20).await;
+    let plan = swarm.restore_all().await;
+    assert!(plan.runs.is_empty() && plan.warnings[0].contains("is empty"), "{plan:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_wait_after_a_restore_that_has_failed_between_two_volumes() {
+    let swarm = with_half_a_run("stop").await;
+    *swarm.nodes.fault.lock() = Some((Action::Commit, Some(Status::internal("no"))));
+    let request = RestoreBackupsRequest { together: true, stop: true, ..of_data() };
+    let number = swarm.backups.restore(&request, None).await.unwrap().runs[0].number;
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Failed);
+    pass(30).await;
+    assert_eq!(swarm.starts("db"), [0]);
+    *swarm.nodes.fault.lock() = None;
+    swarm.end_of(swarm.backups.restore(&request, None).await.unwrap().runs[0].number).await;
+    assert_eq!(swarm.starts("db"), [0, 9]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,7 +119,8 @@ impl Staged {
         if self.folder.parent() == Some(&self.path) {
             return self.fill_mount_point(&data);
         }
-        let replaced = data_names::replaced_path(&self.path, transfer_id);
+        let mut replaced = self.path.clone().into_os_string();
+        replaced.push(format!(".replaced-{:08x}", transfer_id >> 32));
         // This removes only an empty folder.
         let has_data = match fs::remove_dir(&self.path) {
             Err(error) => error.kind() != io::ErrorKind::NotFound,
@@ -193,7 +194,7 @@ fn checked_parent(path: &Path) -> io::Result<&Path> {
     let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let behind_link = || {
         io::Error::other(format!(
-            "{} is behind a symbolic link or a file; name the real folder with --as",
+            "{} is behind a symbolic link or a file; scale its service to 0, and name the real folder with --as",
             path.display()
         ))
     };

@@ -41,8 +41,8 @@ fn no_longer_saved(tables: &Tables, all: &[&LocalData]) -> Option<Finding> {
     let what = format!("these {} had backups, but no longer get any: {}", noun(all), names(all)?);
     let finding = Finding::problem(Id::BackupMissing, title, what).advice(
         Risk::None,
-        "An update may have removed the label skep.volume-backup from their services. Set it \
-         again, with the value off if they need no backups.",
+        "An update may have removed the label skep.volume-backup, or its .dump-of, from their \
+         services. Set it again, with the value off if they need no backups.",
     );
     Some(with_objects(tables, finding, all))
 }

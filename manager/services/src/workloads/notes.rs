@@ -8,7 +8,7 @@ use skep_diagnosis::finding::{counted, shortened};
 use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::{self, AutoscalePolicy},
-    cluster, labels, names,
+    cluster, data_names, labels, names,
     node::is_lost,
     settings::ServiceSettings,
     sticky::is_sticky,
@@ -26,7 +26,11 @@ use skep_proto::{
     sticky::pinned_node,
     swarmkit::{Node, Service, ServiceSpec, Task},
 };
-use skep_resources::{ReadResult as _, backups::status_of, job_schedule};
+use skep_resources::{
+    ReadResult as _,
+    backups::{status_of, statuses},
+    job_schedule,
+};
 use skep_store::{By, Tables};
 
 /// Warnings about settings that are probably unintended.
@@ -243,5 +247,17 @@ fn release_hints(tables: &Tables, record: &StickySlot) -> Vec<String> {
     });
     let elsewhere =
         format!("to start it on another node, without the data on {host}, run `{release}`");
-    rejoined.into_iter().chain([elsewhere]).collect()
+    let saved = statuses(tables).into_iter().find(|status| {
+        data_names::service(&status.volume).is_some_and(|name| name == record.service_name)
+            && data_names::path(&status.volume).is_some()
+            && (status.slot, status.last.is_some()) == (record.slot, true)
+    });
+    let restore = saved.map(|status| {
+        let words = ["skep", "volume", "restore", &status.volume];
+        format!(
+            "to restore its backup on another node, run `{}`",
+            skep_diagnosis::finding::command(words)
+        )
+    });
+    rejoined.into_iter().chain(restore).chain([elsewhere]).collect()
 }

@@ -8,7 +8,7 @@ use skep_objects::{
     data_names::is_volume,
     names,
     task::{ended_by_itself, id, is_of_job, is_wanted, state, status_error},
-    volumes::{mounts_any, must_stop},
+    volumes::{mounts_any, must_stop, of_task},
 };
 use skep_placement::{pinned_data::is_wrong, pins};
 use skep_proto::{
@@ -135,9 +135,16 @@ fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     if operation.kind() == Kind::Job && operation.volumes.iter().any(lacks_data) {
         return None;
     }
+    // An import cannot start a task that also needs the data of another volume, such as a dump.
+    let awaits_other_data = |task: &Task| {
+        let mut others =
+            of_task(task).into_iter().filter(|volume| !operation.concerns(&volume.name));
+        operation.kind() == Kind::Import && others.any(|volume| lacks_data(&volume.name))
+    };
     let services = operation.service_names.iter().filter_map(|name| service(tables, name));
     let tasks = services.flat_map(|service| tasks_of(tables, service)).filter(|task| {
         is_wanted(task)
+            && !awaits_other_data(task)
             && mounts_any(task, &operation.volumes)
             && required_node(task).is_some_and(|node| node.as_str() == operation.to_node_id)
     });

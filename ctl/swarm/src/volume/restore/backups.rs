@@ -16,10 +16,7 @@ use skep_ctl_operations::repository::{
     runs, slow_request,
 };
 use skep_diagnosis::finding::{counted, shortened};
-use skep_objects::data_names;
-use skep_proto::skep::{
-    BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume, backup_run::Phase,
-};
+use skep_proto::skep::{BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume};
 
 use super::Restore;
 use crate::volume::{confirm, kept, warn};
@@ -127,19 +124,6 @@ async fn finish(
     // A restore can also fail after it has replaced data.
     for run in ended.iter().filter(|run| run.has_ended() && !options.wait.is_quiet()) {
         kept::print_hints(&session.connection, &run.names(), run.transfer_id).await;
-        let paths = run.volumes.iter().filter_map(|volume| data_names::path(&volume.name));
-        for path in paths.filter(|_| run.phase() == Phase::Done && run.from_node_id.is_empty()) {
-            let replaced = data_names::replaced_path(path, run.transfer_id);
-            eprintln!(
-                "{}",
-                one_line(&format!(
-                    "Note: if {} had files, they are now in {} on {}; delete them when you no longer need them",
-                    path.display(),
-                    replaced.display(),
-                    run.hostname
-                ))
-            );
-        }
     }
     result
 }

@@ -12,6 +12,8 @@ use skep_proto::{
     swarmkit::{ContainerSpec, Mount, mount::Type},
 };
 
+use crate::volumes::backups::exec::shell;
+
 /// Where the container has the dump.
 pub const DUMP_PATH: &str = "/.skep-dump";
 
@@ -31,10 +33,11 @@ pub struct Check {
 }
 
 impl Check {
-    /// Only the last command of a pipe counts, as with `… | grep -q`. All output is kept.
+    /// A failure inside a pipe counts, apart from a write to a reader such as `grep -q` that has
+    /// ended. All output is kept.
     pub fn of_command(command: &str) -> Option<Check> {
-        let words = ["/bin/sh", "-c", r#"/bin/sh -c "$1" >&2"#, "sh", command].map(str::to_owned);
-        (!command.is_empty()).then(|| Check { name: "the command", words: words.into() })
+        let words = shell(r#"run "$1" >&2; code=$?; [ $code = 141 ] || exit $code"#, command);
+        (!command.is_empty()).then_some(Check { name: "the command", words })
     }
 
     /// The health check of the service, or else of its image. The drill runs it itself, because the
@@ -188,6 +191,17 @@ mod tests {
             [("inside", true), ("link", false), ("..", false), ("/etc", false)]
         {
             assert_eq!(config("data", subpath, root.path()).is_ok(), is_valid, "{subpath}");
+        }
+    }
+
+    #[test]
+    fn a_command_fails_if_a_part_of_its_pipe_does() {
+        for (command, succeeds) in
+            [("true", true), ("false | head -1", false), ("yes | grep -q y", true)]
+        {
+            let words = Check::of_command(command).unwrap().words;
+            let output = std::process::Command::new(&words[0]).args(&words[1..]).output().unwrap();
+            assert_eq!(output.status.success(), succeeds, "{command}");
         }
     }
 

@@ -25,6 +25,19 @@ pub struct Mix {
     pub left_out: Vec<String>,
     /// Whether they were saved at one moment, so that the service may rely on that.
     pub is_harmful: bool,
+    /// Whether a repair of the repository has removed one of their backups.
+    pub is_lost: bool,
+}
+
+impl Mix {
+    /// What the operator can add to `skep volume restore`.
+    pub fn advice(&self) -> &'static str {
+        if self.is_lost {
+            "their backup of that time is gone, so choose another with --id, or add --mix"
+        } else {
+            "add --together to restore them too, or --mix"
+        }
+    }
 }
 
 impl Choice {
@@ -108,19 +121,29 @@ impl Choice {
         let parts = self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files);
         let left_out = parts.filter(|part| is_used(part) && !is_chosen(part));
         let mut left_out = Vec::from_iter(left_out.map(|part| part.volume.clone()));
+        let is_lost = has_lost_part(&self.catalog, backup);
+        if let Some(source) = self.source(&backup.volume, backup.slot).filter(|_| is_lost) {
+            let is_kept = |name: &str| self.catalog.of_run(backup).any(|part| part.volume == name);
+            let names = source.files().iter().map(|volume| volume.name.clone());
+            left_out.extend(names.filter(|name| !is_kept(name)));
+        }
         left_out.sort();
         left_out.dedup();
         let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
         let is_harmful = policy.is_none_or(|policy| policy.mode == Mode::Stop);
-        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful })
+        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful, is_lost })
     }
+}
+
+fn has_lost_part(catalog: &Catalog, backup: &Backup) -> bool {
+    catalog.of_run(backup).count() < backup.parts as usize
 }
 
 /// Up to 0.5.0, a receipt did not say how many parts its run has. Such a run is incomplete if it
 /// lacks a volume that is saved with this one, and that an earlier run has.
 fn lacks_part(choice: &Choice, backup: &Backup) -> bool {
     if backup.parts > 0 || backup.kind() != Kind::Files {
-        return false;
+        return has_lost_part(&choice.catalog, backup);
     }
     let together = choice.source(&backup.volume, backup.slot).map_or(&[][..], Source::files);
     together.iter().any(|other| {

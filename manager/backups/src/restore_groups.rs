@@ -130,14 +130,13 @@ fn requested_backups(
 fn check_mix(tables: &Tables, choice: &Choice, chosen: &[&RunVolume]) -> Result<Option<String>> {
     let mut warning = None;
     for backup in chosen.iter().filter_map(|volume| volume.backup.as_ref()) {
-        let Some(Mix { left_out, is_harmful }) = choice.mix(tables, backup, chosen) else {
-            continue;
-        };
-        let (name, others) = (&backup.volume, left_out.join(", "));
-        if is_harmful {
+        let Some(mix) = choice.mix(tables, backup, chosen) else { continue };
+        let (name, others) = (&backup.volume, mix.left_out.join(", "));
+        if mix.is_harmful {
             return refuse(format!(
                 "{name} was saved at the same moment as {others}, and may not work with their data \
-                 of another time; add --together to restore them too, or --mix"
+                 of another time; {}",
+                mix.advice()
             ));
         }
         warning = Some(format!("{name} was saved together with {others}, which keep their data"));

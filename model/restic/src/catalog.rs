@@ -4,6 +4,7 @@
 //! snapshot counts only when the leader has saved a receipt for it: a second, tiny snapshot, whose
 //! tags have the size. Both have the same `attempt` tag, which also survives `restic copy`.
 //! A receipt also says how many snapshots its run has. None of them counts until all have receipts.
+//! If a repair of the repository removes one of them later, the others still count.
 
 use std::{
     cmp::Reverse,
@@ -113,6 +114,14 @@ impl Catalog {
         let is_receipt = |snapshot: &&Snapshot| snapshot.tags.iter().any(|tag| tag == RECEIPT_TAG);
         let (receipts, others): (Vec<_>, Vec<_>) = snapshots.iter().partition(is_receipt);
         let receipts = BTreeMap::from_iter(receipts.into_iter().map(|one| (attempt(one), one)));
+        let with_data = BTreeSet::from_iter(others.iter().map(|one| attempt(one)));
+        let without_data = receipts.values().filter(|one| !with_data.contains(&attempt(one)));
+        let mut lost_parts: BTreeMap<_, usize> = BTreeMap::new();
+        for receipt in without_data {
+            let swarm = receipt.hostname.strip_prefix(HOST_PREFIX).unwrap_or_default();
+            let history = value(receipt, "history").unwrap_or_default();
+            *lost_parts.entry((swarm, history.to_owned())).or_default() += 1;
+        }
         let mut catalog = Catalog::default();
         for snapshot in others {
             let Some(backup) = described(snapshot) else { continue };
@@ -127,17 +136,22 @@ impl Catalog {
                 None => catalog.unconfirmed.push(backup),
             }
         }
-        catalog.set_aside_incomplete_runs();
+        catalog.set_aside_incomplete_runs(&lost_parts);
         catalog.backups.sort_by_key(|backup| Reverse((backup.number, backup.created_at)));
         catalog
     }
 
-    fn set_aside_incomplete_runs(&mut self) {
+    /// `lost_parts` counts the receipts whose snapshots are gone, by swarm and history.
+    fn set_aside_incomplete_runs(&mut self, lost_parts: &BTreeMap<(&str, String), usize>) {
         let mut runs: BTreeMap<_, BTreeSet<Series<'_>>> = BTreeMap::new();
         for backup in &self.backups {
             runs.entry(backup.run()).or_default().insert(series(backup));
         }
-        let is_complete = |backup: &Backup| runs[&backup.run()].len() >= backup.parts as usize;
+        let receipts = |backup: &Backup| {
+            let lost = lost_parts.get(&(&*backup.swarm, history::text(&backup.history)));
+            runs[&backup.run()].len() + lost.copied().unwrap_or(0)
+        };
+        let is_complete = |backup: &Backup| receipts(backup) >= backup.parts as usize;
         let (complete, incomplete): (_, Vec<_>) =
             self.backups.iter().cloned().partition(is_complete);
         self.backups = complete;

@@ -167,7 +167,8 @@ fn is_one_moment(contents: &[Content]) -> bool {
 }
 
 /// The newest moment of which production has confirmed backups for all of the application; 0 if
-/// there is none. A part of a run that has failed later does not count.
+/// there is none. A part of a run that has failed later does not count, and neither does one whose
+/// partner from the same moment is gone.
 pub fn newest_good(application: &Application, state: &State) -> i64 {
     let tag = |stored: &Stored, key: &str| {
         stored.snapshot.tags.iter().find(|tag| tag.starts_with(key)).cloned()
@@ -187,7 +188,13 @@ pub fn newest_good(application: &Application, state: &State) -> i64 {
         let history = tag(confirmed, "history=");
         let parts = receipts.iter().filter(|other| tag(other, "history=") == history).count();
         let wanted = tag(confirmed, "parts=").and_then(|tag| tag["parts=".len()..].parse().ok());
+        let is_stored = |name: &&str| {
+            let is_part =
+                |other: &&&Stored| other.data_of == place(name) && other.content == stored.content;
+            own.iter().filter(is_part).any(|other| receipt(other).is_some())
+        };
         wanted.is_some_and(|wanted| parts >= wanted)
+            && (!application.is_stopped || application.names.iter().all(is_stored))
     };
     let first = place(application.names[0]);
     let newest_first = own.iter().rev().filter(|stored| stored.data_of == first);

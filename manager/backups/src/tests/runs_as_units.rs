@@ -1,6 +1,6 @@
 //! What one run has, and that no restore takes a part of it unless it is told to.
 
-use skep_proto::swarmkit::mount::Type;
+use skep_proto::{skep::backup, swarmkit::mount::Type};
 
 use super::*;
 use crate::sources;
@@ -85,6 +85,34 @@ async fn one_volume_of_a_stopped_service_is_restored_alone_only_on_request() {
     let mixed = RestoreBackupsRequest { may_mix: true, ..of_data() };
     assert_eq!(planned(&swarm, mixed).await.unwrap(), ["data 1"]);
     assert_eq!(planned(&with_half_a_run("files").await, of_data()).await.unwrap(), ["data 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_has_lost_a_part_is_restored_only_on_request() {
+    let swarm = Swarm::with_repository(labelled("stop").volume("wal")).await;
+    swarm.finish(Kind::Swarm).await;
+    let saved = swarm.nodes.repository.content().snapshots.clone();
+    let saved = Vec::from_iter(saved.into_iter().map(|(snapshot, _)| snapshot));
+    let state = catalog::Catalog::new(&saved).backups.remove(0);
+    let parts = [(1, "data"), (1, "wal"), (2, "data"), (2, "wal")];
+    for ((number, volume), attempt) in parts.into_iter().zip(1..) {
+        let (volume, service_name, kind) = (volume.into(), "db".into(), backup::Kind::Files.into());
+        let part =
+            Backup { number, volume, service_name, kind, slot: 1, parts: 2, ..state.clone() };
+        swarm.add_backup(&part, "", attempt);
+    }
+    let lose_wal = |number: u64| {
+        let tags = [format!("run={number}"), "volume=wal".to_owned()];
+        let snapshots = &mut swarm.nodes.repository.content().snapshots;
+        snapshots.retain(|(snapshot, _)| !tags.iter().all(|tag| snapshot.tags.contains(tag)));
+    };
+    let together = || RestoreBackupsRequest { together: true, ..of_data() };
+    lose_wal(2);
+    assert_eq!(planned(&swarm, together()).await.unwrap(), ["data 1", "wal 1"]);
+    lose_wal(1);
+    assert_refused(planned(&swarm, together()).await, "their backup of that time is gone");
+    let mixed = RestoreBackupsRequest { may_mix: true, ..of_data() };
+    assert_eq!(planned(&swarm, mixed).await.unwrap(), ["data 2"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -140,6 +140,8 @@ fn a_run_counts_only_with_the_receipts_of_all_its_parts() {
     assert!(snapshots.iter().flat_map(|snapshot| &snapshot.tags).all(|tag| !tag.contains(',')));
     let names = Vec::from_iter(Catalog::new(&snapshots).backups.into_iter().map(|one| one.volume));
     assert_eq!(names, ["data", path]);
+    let after_repair = Catalog::new(&snapshots[1..]);
+    assert_eq!((after_repair.backups.len(), after_repair.unconfirmed.len()), (1, 0));
 }
 
 #[test]

@@ -326,6 +326,8 @@ const WITHOUT_ROW: &[&str] = &[
     "volume detach",
     // It ends at once. `transcripts/repository.rs` has it.
     "backup cancel",
+    // It needs an engine, and has the loop of `backup run`.
+    "backup drill",
     // These need a stock manager, and have the loop of `takeover run`.
     "takeover abort",
     "takeover undo",

@@ -87,6 +87,9 @@ pub struct Arguments {
 enum Command {
     Up(project::Up),
     Down(project::Down),
+    /// Keep the variables of a project in the swarm, so that no checkout needs .env
+    #[command(subcommand)]
+    Env(project::env::Command),
     /// Initialize, join, leave and manage the swarm
     #[command(subcommand)]
     Swarm(swarm::Command),
@@ -253,6 +256,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
     match command {
         Command::Up(up) => up.run(session).await,
         Command::Down(down) => down.run(session).await,
+        Command::Env(command) => project::env::run(command, session).await,
         Command::Swarm(command) => swarm::run(command, session).await,
         Command::Node(command) => node::run(command, session).await,
         Command::Service(command) => service::run(command, session).await,

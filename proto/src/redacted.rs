@@ -39,6 +39,10 @@ redacted! {
     skep::BackupPart { facts; content }
     skep::DeploymentRequestPart { ; data }
     skep::RegistryCredentials { services; registry_auth }
+    skep::StackVariables { stack; values }
+    skep::SetVariablesRequest { stack, only_if_new, removed; values }
+    skep::HiddenValues { ; variables, files }
+    skep::MergeFilesRequest { wanted, forced, is_present, dry_run, path, is_end; data }
     skep::InitResponse { node_id, cluster_id; worker_join_token, manager_join_token, unlock_key }
     skep::JoinRequest { remote_addrs, advertise_addr, availability, data_path_addr; token }
     skep::UnlockRequest { ; unlock_key }

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use indexmap::{IndexMap, IndexSet};
+
 use crate::tree::SourceLocation;
 
 /// Why files cannot be used. The text names the file and the line, and says what to write instead.
@@ -79,12 +81,45 @@ impl Note {
             instead: instead.into(),
         }
     }
+
+    /// Identifies what the note says, also after its line has moved.
+    pub fn digest(&self) -> u64 {
+        let text = [self.field.as_str(), &self.reason, &self.instead].join("\n");
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+        u64::from_le_bytes(digest.as_ref().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// Combines the notes that differ only in their field. The first one names the other fields.
+pub fn grouped(notes: impl IntoIterator<Item = Note>) -> Vec<Note> {
+    /// The further fields that are named.
+    const NAMED_MAX: usize = 5;
+    let mut groups: IndexMap<(String, String), (Note, IndexSet<String>)> = IndexMap::new();
+    for note in notes {
+        let key = (note.reason.clone(), note.instead.clone());
+        let field = note.field.clone();
+        groups.entry(key).or_insert_with(|| (note, IndexSet::new())).1.insert(field);
+    }
+    let combined = |(mut note, fields): (Note, IndexSet<String>)| {
+        let named = fields.iter().skip(1).take(NAMED_MAX).map(String::as_str);
+        let named = Vec::from_iter(named).join(", ");
+        match fields.len().saturating_sub(1 + NAMED_MAX) {
+            _ if named.is_empty() => {}
+            0 => note.field += &format!(" (also {named})"),
+            more => note.field += &format!(" (also {named} and {more} more)"),
+        }
+        note
+    };
+    groups.into_values().map(combined).collect()
 }
 
 impl Display for Note {
     fn fmt(&self, out: &mut Formatter) -> fmt::Result {
         write_location(out, &self.file, self.line)?;
-        write!(out, "{}: {}", self.field, self.reason)?;
+        if !self.field.is_empty() {
+            write!(out, "{}: ", self.field)?;
+        }
+        out.write_str(&self.reason)?;
         if !self.instead.is_empty() {
             write!(out, "; {}", self.instead)?;
         }

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+mod build_file;
 mod builds;
 mod error;
 pub mod fields;
@@ -25,11 +26,19 @@ mod source;
 mod translation;
 mod tree;
 
+pub use build_file::BuildFile;
 pub use builds::Build;
-pub use error::{Error, Note};
+pub use error::{Error, Note, grouped};
 pub use forms::port;
 pub use kept::{Edit, Edited};
+pub use names::is_path_volume;
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
-pub use source::{Search, Source, load, load_project, load_uploaded, project_name};
-pub use translation::{ComposeProject, Context, Image, Pull, Translation, common_platforms};
+pub use source::{
+    ProjectName, Search, Source, find_name, load, load_project, load_uploaded, project_name,
+    read_env_file,
+};
+pub use translation::{
+    ComposeProject, Context, FileMerge, Image, MergeBase, Pull, START_PERIOD, Translation,
+    common_platforms, shell_option,
+};

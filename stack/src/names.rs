@@ -51,6 +51,20 @@ pub fn anonymous_volume(stack: &str, service: &str, target: &Path, slot: &str) -
     format!("{}-{slot}", unique(stack, &name, &name, NAME_LENGTH_MAX))
 }
 
+/// Whether a volume has the form of those for a folder or a file of the project.
+pub fn is_path_volume(stack: &str, volume: &str) -> bool {
+    let Some(rest) = volume.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_')) else {
+        return false;
+    };
+    let digest = rest.rsplit('-').next().unwrap_or_default();
+    digest.len() == 2 * DIGEST_BYTES && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Whether a volume has the form of those that take the place of anonymous ones.
+pub fn is_anonymous_volume(stack: &str, volume: &str) -> bool {
+    volume.rsplit_once('-').is_some_and(|(start, _)| is_path_volume(stack, start))
+}
+
 /// `STACK_WORDS-DIGEST`. It has no further underscore, which could make it a name of another stack.
 fn unique(stack: &str, readable: &str, identity: &str, length_max: usize) -> String {
     let digest = digest(&SHA256, identity.as_bytes());

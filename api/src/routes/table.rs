@@ -86,7 +86,7 @@ pub(super) const SERVICES: &[Service] = &[
     Service {
         // Any manager validates a stack, also while a stock or older one leads.
         exceptions: &[("PlanDeployment", ANY_MANAGER)],
-        repeatable: &["ClearDeployments", "Get*", "Wait*"],
+        repeatable: &["ClearDeployments", "Get*", "SetVariables", "Wait*"],
         ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)
     },
     Service {

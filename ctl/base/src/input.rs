@@ -117,6 +117,26 @@ pub fn url(prompt: &str) -> Result<Zeroizing<String>, Failure> {
     })
 }
 
+/// A secret value: asked for on the terminal without showing it, or the text of the standard input
+/// without its last line end.
+pub fn value(prompt: &str) -> Result<Zeroizing<String>, Failure> {
+    let mut value = if !crate::console::is_captured() && io::stdin().is_terminal() {
+        let typed = rpassword::prompt_password(prompt);
+        Zeroizing::new(typed.map_err(|source| no_text("the value", source.into()))?)
+    } else {
+        text(Path::new("-"))?
+    };
+    if value.ends_with('\n') {
+        value.pop();
+    }
+    if value.is_empty() {
+        let text =
+            "the value is empty; enter it at the prompt, pipe it in, or write NAME= for none";
+        return Err(Failure::Invalid(text.into()));
+    }
+    Ok(value)
+}
+
 /// Asks on the standard error and reads the answer from the standard input: yes only for `y` or
 /// `yes`, in either case.
 pub fn confirmed(question: &str) -> Result<bool, Failure> {

@@ -91,6 +91,10 @@ const ALLOWED: &[Allowed] = &[
     ),
     // It shows the content of files, so a read-only dashboard refuses it.
     changes(["stack", "files"], &["--format", "--deployment"]),
+    // Only those who may deploy see the names, so a read-only dashboard refuses it.
+    changes(["env", "ls"], &["--format", "--project-name"]),
+    changes(["env", "set"], &["--project-name", "--generate"]),
+    changes(["env", "rm"], &["--project-name"]),
     changes(["stack", "rollback"], &["--detach", "--to"]),
     changes(["stack", "promote"], &["--detach"]),
     changes(["stack", "abort"], &["--detach"]),
@@ -188,6 +192,8 @@ mod tests {
             ("volume restore --output=/etc/motd shop_data", Verdict::Refused),
             ("stack files --format=json shop", Verdict::Changes),
             ("stack redeploy --detach --deployment=4 --file=compose.yaml shop", Verdict::Changes),
+            ("env set --project-name=shop KEY", Verdict::Changes),
+            ("env ls --project-name=shop --show-values", Verdict::Refused),
             ("up --detach", Verdict::Refused),
             ("image token shop/web", Verdict::Refused),
             ("service", Verdict::Refused),

@@ -68,7 +68,8 @@ async function edit(page) {
   for (let count = 0; count < 3; count += 1) await page.keyboard.press('Escape');
   await dialog.getByText('To discard your changes, press Cancel.').waitFor();
   await dialog.getByRole('button', { name: 'Review' }).click();
-  await dialog.locator('.failure', { hasText: 'PASSWORD' }).waitFor();
+  await dialog.locator('.output', { hasText: 'nginx:1.28' }).waitFor();
+  assert.doesNotMatch(await dialog.locator('.output').innerText(), /PASSWORD/, 'the variable keeps its value');
   await dialog.getByLabel(/^PASSWORD/).fill(PASSWORD);
   await dialog.getByRole('button', { name: 'Review' }).click();
   await dialog.locator('.output', { hasText: 'nginx:1.28' }).waitFor();
@@ -110,6 +111,21 @@ async function undo(page) {
   await page.getByText('root has deployed number 6 since you opened this').waitFor();
 }
 
+/** A stored value is in no command line and on no page. @param {Page} page */
+async function storeVariable(page) {
+  await visit(page, '/stacks/shop');
+  await page.getByRole('button', { name: /^Add variable/ }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel(/^Name/).fill('API_KEY');
+  await dialog.getByLabel(/^Value/).fill('sesame');
+  await dialog.getByRole('button', { name: 'Add variable' }).click();
+  await dialog.getByText('Stored API_KEY for shop').waitFor();
+  await dialog.getByRole('button', { name: 'Close' }).click();
+  await page.getByRole('table', { name: 'Stored variables' }).getByText('API_KEY').waitFor();
+  assert.doesNotMatch(await page.content(), /sesame/);
+  assert.equal(skep('env', 'ls', '-p', 'shop', '--show-values', '--format={{.Value}}').trim(), 'sesame');
+}
+
 /** No cell of a table is hidden or cut on a phone. @param {Page} page */
 async function narrowScreen(page) {
   const size = page.viewportSize();
@@ -149,5 +165,6 @@ async function notifications(page) {
 
 /** Leaves the stack `shop`. @param {Page} page */
 export async function applicationLife(page) {
-  for (const step of [deploy, addName, edit, previewRollback, undo, narrowScreen, notifications]) await step(page);
+  const steps = [deploy, addName, edit, previewRollback, undo, storeVariable, narrowScreen, notifications];
+  for (const step of steps) await step(page);
 }

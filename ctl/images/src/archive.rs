@@ -193,7 +193,7 @@ fn damaged(why: &str) -> Failure {
 fn no_image() -> Failure {
     Failure::Invalid(
         "the file is no complete archive of an image; make one with 'docker save', not 'docker \
-         export', and leave it plain or compress it with gzip"
+         export', and leave it plain or compress it with gzip or zstd"
             .into(),
     )
 }
@@ -243,10 +243,13 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_is_read_also_with_gzip_and_links() {
+    fn an_archive_is_read_also_with_gzip_zstd_and_links() {
         let mut compressed = GzEncoder::new(Vec::new(), Compression::fast());
         compressed.write_all(&saved()).unwrap();
-        for content in [saved(), compressed.finish().unwrap()] {
+        // Some builders write a frame for each file.
+        let frames =
+            saved().chunks(1000).flat_map(|part| zstd::encode_all(part, 1).unwrap()).collect();
+        for content in [saved(), compressed.finish().unwrap(), frames] {
             let [variant] = &mut read(&content).unwrap()[..] else { panic!("not one image") };
             assert_eq!(variant.config.platform_name(), "linux/arm64");
             let mut layer = Vec::new();

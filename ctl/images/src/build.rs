@@ -2,9 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ffi::OsString,
     io::Write as _,
+    path::PathBuf,
     process::Stdio,
+    time::Duration,
 };
 
 use skep_ctl_base::{
@@ -31,8 +32,11 @@ const TAG: &str = "latest";
 pub struct Builds<'a> {
     pub connection: &'a Connection,
     pub stack: &'a str,
-    /// The options with which Compose reads the same project, such as `--file`.
-    pub project_options: Vec<OsString>,
+    /// The text of a Compose file without variables, and the base of its relative paths.
+    pub file: String,
+    pub folder: PathBuf,
+    /// The variables that are the content of its secrets.
+    pub env: BTreeMap<String, String>,
     pub services: Vec<Service>,
     /// Build, but send nothing.
     pub is_dry_run: bool,
@@ -50,15 +54,22 @@ pub struct Service {
     pub lists_platforms: bool,
 }
 
+/// The image of a service.
+pub struct Built {
+    /// For specs.
+    pub name: String,
+    /// The start period of its health check; `None` if it has no check.
+    pub start_period: Option<Duration>,
+}
+
 /// The name that the managers pin to the last build of a service.
 pub fn last_image(stack: &str, key: &str) -> String {
     format!("{HOST}/{}:{TAG}", repository(stack, &image_name(key)))
 }
 
 impl Builds<'_> {
-    /// Builds all images before it sends the first. Returns their names for specs, by the keys of
-    /// their services.
-    pub async fn run(&self) -> Result<BTreeMap<String, String>, Failure> {
+    /// Builds all images before it sends the first. Returns them by the keys of their services.
+    pub async fn run(&self) -> Result<BTreeMap<String, Built>, Failure> {
         // A user who may not send images learns that before a long build.
         if !self.is_dry_run {
             crate::list::images(self.connection).await?;
@@ -77,7 +88,7 @@ impl Builds<'_> {
         &self,
         needs: &[(&Service, BTreeSet<String>)],
         tags: &mut Vec<String>,
-    ) -> Result<BTreeMap<String, String>, Failure> {
+    ) -> Result<BTreeMap<String, Built>, Failure> {
         let mut images: BTreeMap<&str, Vec<LocalImage>> = BTreeMap::new();
         for platform in BTreeSet::from_iter(needs.iter().flat_map(|(_, platforms)| platforms)) {
             let services = needs.iter().filter(|(_, platforms)| platforms.contains(platform));
@@ -92,19 +103,22 @@ impl Builds<'_> {
         }
         let mut built = BTreeMap::new();
         for (service, platforms) in needs {
-            let source = Source::Engine(images.remove(service.key.as_str()).unwrap_or_default());
-            built.insert(service.key.clone(), self.send(service, source, platforms).await?);
+            let images = images.remove(service.key.as_str()).unwrap_or_default();
+            let start_period = images.first().and_then(LocalImage::start_period);
+            let name = self.send(service, Source::Engine(images), platforms).await?;
+            built.insert(service.key.clone(), Built { name, start_period });
         }
         Ok(built)
     }
 
     async fn build(&self, platform: &str, services: &[(&Service, String)]) -> Result<(), Failure> {
-        let mut file =
-            tempfile::Builder::new().suffix(".yaml").tempfile().map_err(no_temporary_file)?;
-        file.write_all(self.override_file(platform, services).as_bytes())
-            .map_err(no_temporary_file)?;
+        let files = [temporary(&self.file)?, temporary(&self.override_file(platform, services))?];
         let mut command = compose().await?;
-        command.args(&self.project_options).arg("--file").arg(file.path());
+        command.args(["--project-name", &self.stack.to_lowercase(), "--env-file", "/dev/null"]);
+        command.arg("--project-directory").arg(&self.folder).envs(&self.env);
+        for file in &files {
+            command.arg("--file").arg(file.path());
+        }
         if self.is_quiet {
             command.args(["--progress", "quiet"]);
         }
@@ -189,6 +203,13 @@ impl Service {
         }
         platforms
     }
+}
+
+/// Only the user can read it.
+fn temporary(text: &str) -> Result<tempfile::NamedTempFile, Failure> {
+    let mut file =
+        tempfile::Builder::new().suffix(".yaml").tempfile().map_err(no_temporary_file)?;
+    file.write_all(text.as_bytes()).map_err(no_temporary_file).map(|()| file)
 }
 
 fn image_name(key: &str) -> String {

@@ -1,6 +1,6 @@
 //! Runs the user's `docker`, with its context and its logins.
 
-use std::process::Stdio;
+use std::{process::Stdio, time::Duration};
 
 use serde::Deserialize;
 use skep_ctl_base::errors::{Failure, one_line};
@@ -15,6 +15,8 @@ pub struct LocalImage {
     root: RootFs,
     /// Only the containerd image store has it.
     descriptor: Option<serde::de::IgnoredAny>,
+    #[serde(default)]
+    config: serde_json::Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -28,6 +30,13 @@ impl LocalImage {
     /// The digests of its uncompressed layers.
     pub fn layers(&self) -> &[String] {
         &self.root.layers
+    }
+
+    /// The start period of its health check; `None` if it has no check.
+    pub fn start_period(&self) -> Option<Duration> {
+        let check = &self.config["Healthcheck"];
+        let nanoseconds = check["StartPeriod"].as_u64().unwrap_or(0);
+        (check["Test"][0].as_str()? != "NONE").then(|| Duration::from_nanos(nanoseconds))
     }
 
     pub fn has_classic_store(&self) -> bool {

@@ -119,7 +119,7 @@ impl Uploader {
     }
 }
 
-/// The content of a file that may be compressed with gzip.
+/// The content of a file that may be compressed with gzip or zstd.
 pub fn decompressed<'r>(file: impl Read + 'r) -> Result<Box<dyn Read + 'r>, Failure> {
     let (mut file, mut start) = (file, Vec::new());
     let read = file.by_ref().take(ZSTD.len() as u64).read_to_end(&mut start);
@@ -127,9 +127,9 @@ pub fn decompressed<'r>(file: impl Read + 'r) -> Result<Box<dyn Read + 'r>, Fail
     let mut file = BufReader::with_capacity(PIECE_BYTES, io::Cursor::new(start).chain(file));
     match file.fill_buf().map_err(|error| damaged("", &error))? {
         start if start.starts_with(GZIP) => Ok(Box::new(MultiGzDecoder::new(file))),
-        start if start.starts_with(ZSTD) => Err(Failure::Invalid(
-            "the image is compressed with zstd; export it with gzip or without compression".into(),
-        )),
+        start if start.starts_with(ZSTD) => {
+            Ok(Box::new(zstd::Decoder::with_buffer(file).map_err(|error| damaged("", &error))?))
+        }
         _ => Ok(Box::new(file)),
     }
 }

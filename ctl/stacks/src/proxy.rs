@@ -159,7 +159,8 @@ impl Enable {
         let file = folder.path().join("proxy.yaml");
         let spec = current.and_then(|current| current.spec);
         std::fs::write(&file, self.stack.file(spec.as_ref()))?;
-        let input = StackOptions::of_edit(STACK, Files::only(file)).load()?;
+        let input =
+            StackOptions::of_edit(STACK, Files::only(file)).load(&session.connection).await?;
         Sequence::new(self.rollout).run(&mut session, input).await?;
         if !is_dry_run {
             certificate::report::of_routes(&connection).await;

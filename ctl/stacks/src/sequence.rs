@@ -4,7 +4,8 @@
 //! 2. Build the images, if asked, and send them to the managers.
 //! 3. Make the objects. The translation of a Compose project also pins its images.
 //! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
-//! 5. For a Compose project, refuse what would lose data, and fill the new volumes.
+//! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and give the
+//!    others the files that have changed.
 //! 6. Submit the request and follow the rollout, or show the plan of a dry run.
 
 use skep_ctl_base::{
@@ -19,14 +20,14 @@ use skep_proto::skep::{
 use skep_stack::{ComposeProject, Condition, Dependency, Objects, Project, Translation};
 
 use crate::{
-    project::{ComposeOptions, anonymous, seed::seed, volumes},
+    project::{ComposeOptions, anonymous, merges::Merges, seed::seed, volumes},
     stack::{RolloutOptions, StackOptions, deployments, files::kept_files, images},
 };
 
 /// Loaded files, with the options for their meaning.
 pub enum Input {
     Stack(Box<Project>, StackOptions),
-    Compose(Box<ComposeProject>, ComposeOptions),
+    Compose(Box<ComposeProject>, Box<ComposeOptions>),
 }
 
 /// Whether the logins of registries are sent to the engines.
@@ -55,7 +56,7 @@ impl Sequence {
 
     /// Deploys the files, or shows what would change.
     pub async fn run(self, session: &mut Session, mut input: Input) -> Result<(), Failure> {
-        let (stack, Translation { mut objects, changes, empty_paths, .. }) = match &mut input {
+        let (stack, translation) = match &mut input {
             Input::Stack(project, options) => {
                 let stack = options.check(&self, project)?;
                 options.build(&self, &session.connection, project, &stack).await?;
@@ -63,12 +64,14 @@ impl Sequence {
                 (stack, translation)
             }
             Input::Compose(project, options) => {
-                let context = options.check(&self, session, project).await?;
-                options.build(&self, &session.connection, project, &context).await?;
-                let translation = options.translate(&session.connection, project, context).await?;
+                let mut context = options.check(session, project).await?;
+                options.build(&self, &session.connection, project, &mut context).await?;
+                let translation =
+                    options.translate(&self, &session.connection, project, context).await?;
                 (project.name().to_owned(), translation)
             }
         };
+        let Translation { mut objects, changes, empty_paths, merges, record, .. } = translation;
 
         match self.login {
             Login::None => {}
@@ -83,19 +86,18 @@ impl Sequence {
             images::check_login(&mut objects)?;
         }
 
-        let (files, ignored) = match &input {
-            Input::Stack(project, _) => (&**project, Vec::new()),
-            Input::Compose(project, options) => (project.files(), options.ignored.clone()),
+        let (files, ignored, record) = match &input {
+            Input::Stack(project, _) => (&**project, Vec::new(), None),
+            Input::Compose(project, options) => {
+                (project.files(), options.ignored.clone(), Some(record))
+            }
         };
         let seeds = std::mem::take(&mut objects.seeds);
+        let lists = merges.iter().map(|merge| merge.wanted.clone()).collect();
         let request = DeploymentRequest {
-            stack: stack.clone(),
-            source: Some(Source::File(file(objects))),
-            prune: self.prune,
-            converts: self.convert,
-            files: Some(kept_files(files, ignored)),
-            reused: files.reused_payloads(),
-            progress_deadline: None,
+            files: Some(kept_files(files, ignored, lists)),
+            project: record,
+            ..self.request(&stack, files, objects)
         };
         if self.rollout.is_dry_run() && !changes.is_empty() {
             changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;
@@ -104,13 +106,29 @@ impl Sequence {
         if let (Input::Compose(..), Some(Source::File(file))) = (&input, &request.source) {
             volumes::check_unused(session, &stack, file, empty_paths).await?;
             anonymous::check(&session.connection, &request).await?;
-            if !self.rollout.is_dry_run() && !seeds.is_empty() {
-                // A project that is refused must leave no volume behind.
+            let merges = Merges::check(&session.connection, merges).await?;
+            if self.rollout.is_dry_run() {
+                merges.preview(session)?;
+            } else if !seeds.is_empty() || !merges.is_empty() {
+                // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
+                merges.apply(session).await?;
                 seed(session, &stack, &seeds, file).await?;
             }
         }
         self.rollout.run(session, request).await
+    }
+
+    /// The request for these objects, without what the swarm keeps of their files.
+    pub fn request(&self, stack: &str, files: &Project, objects: Objects) -> DeploymentRequest {
+        DeploymentRequest {
+            stack: stack.to_owned(),
+            source: Some(Source::File(file(objects))),
+            prune: self.prune,
+            converts: self.convert,
+            reused: files.reused_payloads(),
+            ..DeploymentRequest::default()
+        }
     }
 }
 

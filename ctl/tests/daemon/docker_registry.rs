@@ -70,6 +70,11 @@ impl DockerRegistry {
     pub fn push_image(&self, tag: &str, kind: &str, architecture: &str, version: u32) -> Value {
         let config =
             json!({ "architecture": architecture, "os": "linux", "author": version.to_string() });
+        self.push_config(tag, kind, &config)
+    }
+
+    /// Like [`DockerRegistry::push_image`], with this configuration.
+    pub fn push_config(&self, tag: &str, kind: &str, config: &Value) -> Value {
         let config = config.to_string();
         let url = format!("https://{}/v2/app/blobs/uploads/", self.addr);
         let head = self.curl(&["--request", "POST", "--include", &url]);

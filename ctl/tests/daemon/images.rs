@@ -229,3 +229,33 @@ fn a_stack_deploys_a_tag_that_was_pushed_again_and_nothing_else() {
     setup.succeed("skep stack rollback -q --to 1 shop");
     assert_eq!(setup.pinned("shop_a").0, first);
 }
+
+#[test]
+fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_version() {
+    let Some(setup) = Setup::start() else { return };
+    let release = |major: u32, minor: u32| {
+        let env = [format!("PG_MAJOR={major}"), format!("MINOR={minor}")];
+        let config = json!({ "architecture": "amd64", "os": "linux", "config": { "Env": env } });
+        at(":latest", &setup.registry.push_config("latest", OCI_IMAGE, &config))
+    };
+    let file = "{services: {db: {image: $APP, pull_policy: '${POLICY:-}', volumes: [data:/data]}}, volumes: {data: }}";
+    setup
+        .daemon
+        .write("compose.yaml", &file.replace("volumes: [", "deploy: {replicas: 0}, volumes: ["));
+    let up = "skep up -q -p shop";
+    let first = release(17, 1);
+    setup.succeed(up);
+
+    assert_eq!(setup.pinned("shop_db").0, first);
+    let second = release(17, 2);
+    let said = setup.warn(up);
+    assert!(said.contains("'pull_policy: never'") && said.contains(&second), "{said}");
+    assert_eq!(setup.pinned("shop_db").0, second);
+
+    let third = release(18, 0);
+    assert!(setup.warn(up).contains("has data of PostgreSQL 17"));
+    setup.succeed(&format!("POLICY=never {up}"));
+    assert_eq!(setup.pinned("shop_db").0, second);
+    assert!(setup.succeed(&format!("POLICY=never {up} --pull always")).contains(&third));
+    assert_eq!(setup.pinned("shop_db").0, third);
+}

@@ -18,6 +18,7 @@ pub mod messages;
 pub mod minio;
 pub mod network;
 pub mod packages;
+pub mod project_history;
 pub mod reference;
 pub mod released;
 pub mod replica;

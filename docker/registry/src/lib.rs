@@ -1,4 +1,4 @@
-//! A client for registries: looks up the digest of an image, its platforms and its volumes.
+//! A client for registries: looks up the digest of an image, its platforms and its configuration.
 //!
 //! It reaches registries as the Docker Engine of this machine does: with its mirrors, insecure
 //! registries, proxies and certificates. Users wait for a lookup, so it has one short timeout.
@@ -20,7 +20,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use http::StatusCode;
 use reqwest::Url;
@@ -31,7 +31,7 @@ use self::{client::Client, repository::Repository, settings::Settings};
 pub use self::{
     credentials::Credentials,
     error::RegistryError,
-    manifest::{Descriptor, Distribution, Platform},
+    manifest::{Descriptor, Distribution, ImageConfig, Platform},
 };
 
 /// The timeout of a whole lookup, including DNS, mirrors and authentication.
@@ -119,15 +119,15 @@ impl Registry {
         self.look_up(self.timeout, credentials, |repository| repository.inspect(image)).await
     }
 
-    /// Like [`Registry::inspect`], for the paths that the image declares with `VOLUME`.
-    pub async fn volumes(
+    /// Like [`Registry::inspect`], for the configuration of the image.
+    pub async fn config(
         &self,
         image: &ImageReference<'_>,
         credentials: Option<&Credentials>,
-    ) -> Result<BTreeSet<String>, RegistryError> {
+    ) -> Result<ImageConfig, RegistryError> {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
         // It takes three documents, and the last one usually comes from another host.
-        self.look_up(self.timeout * 3, credentials, |repository| repository.volumes(image)).await
+        self.look_up(self.timeout * 3, credentials, |repository| repository.config(image)).await
     }
 
     /// Asks the mirrors, and then the registry.

@@ -1,6 +1,9 @@
 //! Manifests, and their summary in the Engine API.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
@@ -124,20 +127,46 @@ pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
         .collect()
 }
 
-/// The paths that an image's configuration declares with `VOLUME`.
-pub fn volumes_of_config(body: &[u8]) -> serde_json::Result<BTreeSet<String>> {
-    #[derive(Deserialize)]
-    struct Image {
-        config: Option<Config>,
+/// What the configuration of an image says about its containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageConfig {
+    /// The paths of `VOLUME`.
+    pub volumes: BTreeSet<String>,
+    /// `NAME=VALUE`.
+    pub env: Vec<String>,
+    /// The start period of its health check; `None` if it has no check.
+    pub start_period: Option<Duration>,
+}
+
+impl ImageConfig {
+    pub(crate) fn read(body: &[u8]) -> serde_json::Result<ImageConfig> {
+        #[derive(Deserialize)]
+        struct Image {
+            config: Option<Config>,
+        }
+        #[derive(Default, Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Config {
+            volumes: Option<BTreeMap<String, IgnoredAny>>,
+            env: Option<Vec<String>>,
+            healthcheck: Option<Check>,
+        }
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Check {
+            test: Option<Vec<String>>,
+            start_period: Option<u64>,
+        }
+        let config = serde_json::from_slice::<Image>(body)?.config.unwrap_or_default();
+        let is_on =
+            |check: &Check| check.test.iter().flatten().next().is_some_and(|kind| kind != "NONE");
+        let check = config.healthcheck.filter(is_on);
+        Ok(ImageConfig {
+            volumes: config.volumes.unwrap_or_default().into_keys().collect(),
+            env: config.env.unwrap_or_default(),
+            start_period: check.map(|check| Duration::from_nanos(check.start_period.unwrap_or(0))),
+        })
     }
-    #[derive(Deserialize)]
-    struct Config {
-        #[serde(rename = "Volumes")]
-        volumes: Option<BTreeMap<String, IgnoredAny>>,
-    }
-    let image: Image = serde_json::from_slice(body)?;
-    let volumes = image.config.and_then(|config| config.volumes).unwrap_or_default();
-    Ok(volumes.into_keys().collect())
 }
 
 /// The digest of these bytes by the algorithm of another digest; `None` if it is not known.

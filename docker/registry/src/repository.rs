@@ -1,8 +1,6 @@
 //! Reads the manifest of an image from one registry or mirror, and answers its authentication
 //! challenges.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use http::{
     HeaderValue, Request, StatusCode, Uri,
@@ -86,10 +84,10 @@ impl<'a> Repository<'a> {
 
     /// Returns the paths that an image declares as volumes. A list of images answers with one of
     /// them, since its platforms are built from the same Dockerfile.
-    pub async fn volumes(
+    pub async fn config(
         mut self,
         image: &ImageReference<'_>,
-    ) -> Result<BTreeSet<String>, RegistryError> {
+    ) -> Result<manifest::ImageConfig, RegistryError> {
         self.path = path_of(image);
         let registry = self.registry;
         let invalid = |error| RegistryError::invalid(registry, format!("invalid image: {error}"));
@@ -100,8 +98,8 @@ impl<'a> Repository<'a> {
             let body = self.verified("manifests", digest).await?;
             manifest = Manifest::read(&body).map_err(invalid)?;
         }
-        let Some(config) = manifest.config() else { return Ok(BTreeSet::new()) };
-        manifest::volumes_of_config(&self.verified("blobs", config).await?).map_err(invalid)
+        let Some(config) = manifest.config() else { return Ok(Default::default()) };
+        manifest::ImageConfig::read(&self.verified("blobs", config).await?).map_err(invalid)
     }
 
     /// Gets a manifest or blob by its tag or digest, and checks the digest.

@@ -2,7 +2,7 @@
 //!
 //! A [`Sender`] writes the folder to a stream in rounds, and each round has only what has changed
 //! since the one before. [`receive`] applies a round to a [`Target`]. [`archive`] has the same
-//! folders as tar streams. Sockets are left out.
+//! folders as tar streams. Sockets are left out. [`merge`] changes single files of a folder.
 //!
 //! Neither side trusts a folder or a stream: no symbolic link is followed, and no path leaves the
 //! folder. Memory grows with the number of files, not with their sizes. All calls block.
@@ -15,6 +15,7 @@ mod attributes;
 mod blocks;
 mod entry;
 mod error;
+pub mod merge;
 mod receiver;
 mod record;
 mod sender;

@@ -69,6 +69,10 @@ checks! {
     skep::CancelDeploymentsRequest: |request, scope| scope.require(Operate, Some(&request.stack));
     skep::ClearDeploymentsRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::GetDeploymentFilesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::GetProjectRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::SetVariablesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::MergeFilesRequest: |request, scope| merge(scope, request);
+    skep::RestoreFilesRequest: |request, scope| scope.require(Operate, Some(&request.stack));
     skep::ListStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::ListStackObstaclesRequest: |request, scope| deployer_of(scope, &request.stack)?.obstacles(request);
     skep::SeedVolumeRequest: |request, scope| deployer_of(scope, &request.stack)?.seed(request);
@@ -91,6 +95,12 @@ fn checker_for_new<'c>(
 /// The checker for a stack that the user may deploy.
 fn deployer_of<'c>(scope: &Scope<'c>, stack: &'c str) -> Result<Checker<'c>, Refusal> {
     scope.require(Deploy, Some(stack)).map(|()| Checker::new(scope.tables, stack))
+}
+
+fn merge(scope: &Scope<'_>, request: &skep::MergeFilesRequest) -> Result<(), Refusal> {
+    let nothing = skep::VolumeFiles::default();
+    let wanted = request.wanted.as_ref().unwrap_or(&nothing);
+    deployer_of(scope, &wanted.stack)?.written_volume(&wanted.volume)
 }
 
 /// The checker for the stack of a stored object.

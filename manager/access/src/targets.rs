@@ -133,6 +133,10 @@ targets! {
     skep::RemoveStackVolumesRequest: |request, _| stack(&request.stack).flag(request.dry_run, "dry run");
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
     skep::GetDeploymentFilesRequest: |request, _| stack(&request.stack);
+    skep::GetProjectRequest: |request, _| stack(&request.stack);
+    skep::SetVariablesRequest: |request, _| variables(request);
+    skep::MergeFilesRequest: |request, _| merged_files(request);
+    skep::RestoreFilesRequest: |request, _| stack(&request.stack).with(&format!("deployment {}", request.deployment)).flag(request.dry_run, "dry run");
     skep::CreateOneOffRequest: |request, tables| one_off(tables, request);
     skep::StartOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
     skep::WaitOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
@@ -236,6 +240,18 @@ fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
             .collect(),
     };
     task(tables, &call.task_id).with(&detail)
+}
+
+/// The names, and no values.
+fn variables(request: &skep::SetVariablesRequest) -> Target {
+    let names = request.values.keys().chain(&request.removed).map(String::as_str);
+    stack(&request.stack).with(&Vec::from_iter(names).join(", "))
+}
+
+fn merged_files(request: &skep::MergeFilesRequest) -> Target {
+    let nothing = skep::VolumeFiles::default();
+    let wanted = request.wanted.as_ref().unwrap_or(&nothing);
+    stack(&wanted.stack).with(&wanted.volume).flag(request.dry_run, "dry run")
 }
 
 /// As for an exec, only the program.

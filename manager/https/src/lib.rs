@@ -27,6 +27,7 @@ mod order;
 mod pem;
 pub mod ports;
 mod proxies;
+mod readiness;
 mod renewals;
 pub mod requests;
 mod reservations;
@@ -82,7 +83,12 @@ impl Https {
     /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the
     /// store.
     pub async fn run(self) {
-        tokio::join!(renewals::run(&self), delivery::run(&self), dns::cleanup::run(&self));
+        tokio::join!(
+            renewals::run(&self),
+            delivery::run(&self),
+            dns::cleanup::run(&self),
+            readiness::run(&self)
+        );
     }
 
     /// The time in seconds since 1970.

@@ -1,6 +1,6 @@
 //! Connects from a proxy to the port of a route, and says how to correct it.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -10,7 +10,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand, RouteWarning},
-    swarmkit::{Node, Service, ServiceSpec},
+    swarmkit::{Node, Service, ServiceSpec, Task},
 };
 use tokio::time::timeout;
 use tonic::Code;
@@ -31,7 +31,34 @@ pub fn advice(spec: &ServiceSpec, exposed: u16) -> Option<String> {
     })
 }
 
+/// The result of a connection from a proxy.
+pub enum Probe {
+    Accepted,
+    Refused(String),
+    /// The proxy's node has not tried it.
+    Unknown,
+}
+
 impl Https {
+    /// Connects from the container of a proxy.
+    pub(crate) async fn probe(&self, sites: &Sites<'_>, proxy: &Task, addr: SocketAddr) -> Probe {
+        let node = sites.tables.get_text::<Node>(&proxy.node_id);
+        let Some((node, id)) = node.zip(container_id(proxy)) else { return Probe::Unknown };
+        let command = ProxyCommand {
+            container_ids: vec![id.to_owned()],
+            probe_address: addr.to_string(),
+            ..Default::default()
+        };
+        let probe = self.proxies.nodes.proxy(reporter(node), command, Bytes::new());
+        match timeout(PROBE_TIMEOUT, probe).await {
+            Ok(Ok(())) => Probe::Accepted,
+            Ok(Err(status)) if status.code() == Code::Aborted => {
+                Probe::Refused(status.message().to_owned())
+            }
+            _ => Probe::Unknown,
+        }
+    }
+
     /// Connects from a proxy to a task of each name, and adds what is wrong to its summary.
     pub async fn check_ports(&self, summaries: &mut [CertificateSummary]) {
         if summaries.is_empty() {
@@ -98,17 +125,7 @@ impl Https {
     ) -> Option<String> {
         let addr = *addrs.first()?;
         let proxy = sites.proxy_tasks().find(|task| is_running(task))?;
-        let command = ProxyCommand {
-            container_ids: vec![container_id(proxy)?.to_owned()],
-            probe_address: addr.to_string(),
-            ..Default::default()
-        };
-        let daemon_id = reporter(sites.tables.get_text::<Node>(&proxy.node_id)?);
-        let probe = self.proxies.nodes.proxy(daemon_id, command, Bytes::new());
-        let status = timeout(PROBE_TIMEOUT, probe).await.ok()?.err()?;
-        if status.code() != Code::Aborted {
-            return None;
-        }
+        let Probe::Refused(error) = self.probe(sites, proxy, addr).await else { return None };
         let task = sites.serving_tasks(service).first().copied().filter(|_| !site.has_port());
         let exposed = match task {
             Some(task) => self.proxies.nodes.exposed_port(sites.tables, task).await,
@@ -122,7 +139,7 @@ impl Https {
                 site.name, site.path
             )
         });
-        let (port, error) = (addr.port(), status.message());
+        let port = addr.port();
         Some(format!("the proxy cannot connect to port {port} of the service ({error}); {advice}"))
     }
 }

@@ -11,6 +11,7 @@ use skep_objects::{
     https::{self, Site},
     https_route::{self, Claim, Redirect, RouteOptions},
     labels::InvalidLabel,
+    readiness::is_ready,
     service::networks,
     settings::ServiceSettings,
     task::{is_on_lost_node, is_wanted},
@@ -129,17 +130,19 @@ impl<'t> Sites<'t> {
         })
     }
 
-    /// A task that is leaving, or whose node is silent, serves only while there is no other.
+    /// A task that is leaving, not ready yet, or on a silent node serves only while there is no
+    /// other.
     pub fn serving_tasks(&self, service: &Service) -> Vec<&'t Task> {
         let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && (is_wanted(task) || is_leaving(task)));
-        let (best, others): (Vec<_>, _) =
-            running.partition(|task| is_wanted(task) && !is_on_lost_node(self.tables, task));
+        let (best, others): (Vec<_>, _) = running.partition(|task| {
+            is_wanted(task) && is_ready(task) && !is_on_lost_node(self.tables, task)
+        });
         if best.is_empty() { others } else { best }
     }
 
     /// The task's address on the network that most proxies are on.
-    fn address(&self, task: &Task, port: u16) -> Option<SocketAddr> {
+    pub fn address(&self, task: &Task, port: u16) -> Option<SocketAddr> {
         let addrs = task.networks.iter().filter_map(|attachment| {
             let ip = attachment.addresses.first()?.split('/').next()?.parse().ok()?;
             Some((self.proxies_on(&attachment.network.as_ref()?.id), SocketAddr::new(ip, port)))

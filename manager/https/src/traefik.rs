@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep_objects::{
     https::{CHALLENGE_ADDRESS, CHALLENGE_PATH, DASHBOARD_SERVER_NAME, Site},
     https_route::{Backend, Redirect},
-    proxy::without_gateways,
+    proxy::{RETRY_MIDDLEWARE, without_gateways},
 };
 use skep_proto::skep::DashboardRoute;
 
@@ -25,7 +25,7 @@ const DASHBOARD_PRIORITY: u32 = CHALLENGE_PRIORITY - 1;
 pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
     // Traefik repeats a request only if it could not connect, as to a task on a dead machine.
     let mut http = json!({
-        "middlewares": { "skep-retry": { "retry": { "attempts": 4 } } },
+        "middlewares": { RETRY_MIDDLEWARE: { "retry": { "attempts": 4 } } },
         "serversTransports": { "skep": { "forwardingTimeouts": { "dialTimeout": "2s" } } },
     });
     add_challenges(&mut http);
@@ -109,7 +109,7 @@ fn open_route(
         http["middlewares"][&name] = json!({ "stripPrefix": { "prefixes": [route.site.path] } });
         middlewares.push(name);
     }
-    middlewares.push("skep-retry".to_owned());
+    middlewares.push(RETRY_MIDDLEWARE.to_owned());
     http["routers"][id]["middlewares"] = middlewares.into();
     let balancer = &mut http["services"][id]["loadBalancer"];
     if options.is_sticky {

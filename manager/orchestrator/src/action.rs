@@ -4,6 +4,7 @@
 use prost::Message;
 use rand::RngCore;
 use skep_allocator::AllocationCache;
+use skep_objects::readiness::awaited_port;
 use skep_objects::{cron::as_job, task::state, task_source::TaskSource};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
@@ -217,7 +218,7 @@ fn replace(
         in_progress: decision.in_progress,
         recheck_at: decision.recheck_at,
         begun: task.and_then(|task| {
-            let status = task.status.as_ref();
+            let status = task.status.as_ref().filter(|_| awaited_port(&task).is_none());
             let running = status.filter(|status| status.state >= TaskState::Running as i32);
             Some(NewTask {
                 id: skep_objects::task::id(&task)?,

@@ -9,7 +9,7 @@ use skep_objects::{
     service::is_job,
     successor::has_never_run,
     task::{ended_by_itself, is_wanted, state},
-    task_end::{has_completed, is_of_compose_service},
+    task_end::{has_completed, is_of_compose_service, is_stopped_server},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
 
@@ -99,14 +99,15 @@ fn is_rolled_back(service: &Service, task: &Task, tasks: &[&Arc<Task>]) -> bool 
 }
 
 /// Whether the task has used up its attempts under another spec with the same containers. No update
-/// replaces such a task. For `skep up`, a task without any restart has used them up too.
+/// replaces such a task. For `skep up`, a task without any restart has used them up too, and so has
+/// a server that was stopped.
 fn has_failed_under_other_settings(service: &Service, task: &Task, tasks: &[&Arc<Task>]) -> bool {
     let is_unfinished =
         || is_of_compose_service(task) && !has_completed(task) && !may_restart(task, tasks);
     task.spec_version.is_some()
         && task.spec_version != service.spec_version
         && !is_job(service)
-        && (has_used_up_attempts(task, tasks) || is_unfinished())
+        && (has_used_up_attempts(task, tasks) || is_unfinished() || is_stopped_server(task))
         && has_containers_of(service, task)
 }
 

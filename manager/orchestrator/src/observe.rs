@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, is_on},
+    readiness::{awaited_port, is_ready},
     service::is_global,
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
     task_end::{has_finished, was_interrupted},
@@ -144,7 +145,7 @@ impl ReconcileState {
         }
         let turned =
             |old: &Task| has_ended(old) != has_ended(new) || old.desired_state != new.desired_state;
-        let came_up = |old: &Task| state(old) < TaskState::Running as i32 && has_come_up(new);
+        let came_up = |old: &Task| !has_come_up(old) && has_come_up(new);
         // A new task takes over, or starts, when it is prepared.
         let prepared = |old: &Task| {
             let ready = TaskState::Ready as i32;
@@ -174,7 +175,7 @@ fn has_finished_update(old: &Service, new: &Service) -> bool {
 }
 
 fn has_come_up(task: &Task) -> bool {
-    state(task) >= TaskState::Running as i32
+    state(task) >= TaskState::Running as i32 && awaited_port(task).is_none()
 }
 
 fn known_is_job(known: Option<&TrackedService>) -> bool {
@@ -193,7 +194,6 @@ fn task_event(task: Option<&Task>) -> Option<TaskEvent> {
         state if state > TaskState::Running as i32 => {
             ended_by_itself(task).then_some(TaskEvent::Ended)
         }
-        state if state == TaskState::Running as i32 => Some(TaskEvent::Running),
-        _ => None,
+        _ => is_ready(task).then_some(TaskEvent::Running),
     }
 }

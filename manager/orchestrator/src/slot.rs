@@ -9,6 +9,7 @@ use skep_objects::{
     cluster,
     node::is_down_or_removed,
     one_off::{Purpose, purpose_of_task},
+    readiness::{self, is_ready},
     service::is_job,
     slot_failures,
     sticky::is_sticky_slot,
@@ -212,7 +213,7 @@ impl<'a> SlotState<'a> {
             // A slot that returns to the stable spec may have its task from a start-first update.
             let starts_first = start_first || UpdatePlan::of(self.service).start_first;
             let waits = clean.desired_state == TaskState::Preparing as i32
-                || starts_first && state(clean) != TaskState::Running as i32;
+                || starts_first && !is_ready(clean);
             if !waits {
                 for task in holders.iter().filter(|t| is_wanted(t) && t.id != clean.id) {
                     decision.desire(task, TaskState::Shutdown);
@@ -224,8 +225,10 @@ impl<'a> SlotState<'a> {
         if start_first && !holders.is_empty() {
             let alive: Vec<_> = self.wanted().into_iter().filter(|task| !has_ended(task)).collect();
             self.drop_replaced(&alive, &mut decision);
-            let task = self.create(TaskState::Running, rng, &mut decision);
-            return Replacement { decision, task: Some(task) };
+            let mut task = self.new_task_beside_old(rng);
+            task.desired_state = TaskState::Running.into();
+            decision.changes.push(Change::Create(Box::new(task.clone())));
+            return Replacement { decision, task: Some(Arc::new(task)) };
         }
         let wanted = self.wanted();
         let serving = self.task_to_keep(&wanted);
@@ -272,11 +275,10 @@ impl<'a> SlotState<'a> {
         if healthy.len() < 2 {
             return healthy.to_vec();
         }
-        let runs = |task: &Task| state(task) == TaskState::Running as i32;
         let stays = |task: &Task| !self.is_dirty(task) && TaskMove::planned(task).is_none();
-        let keeper = healthy.iter().rev().find(|task| runs(task) && stays(task));
+        let keeper = healthy.iter().rev().find(|task| is_ready(task) && stays(task));
         let mut outdated = healthy.iter().filter(|task| self.is_dirty(task));
-        let serving = outdated.clone().rfind(|task| runs(task)).or_else(|| outdated.next());
+        let serving = outdated.clone().rfind(|task| is_ready(task)).or_else(|| outdated.next());
         let is_kept = |task: &&Arc<Task>| match keeper {
             Some(keeper) => task.id == keeper.id,
             None => !self.is_dirty(task) || serving.is_some_and(|serving| task.id == serving.id),
@@ -325,7 +327,8 @@ impl<'a> SlotState<'a> {
             decision.moved = id(&task).filter(|_| !ended_by_itself(newest));
             return true;
         }
-        let mut task = self.new_task(rng);
+        let mut task =
+            if healthy.is_empty() { self.new_task(rng) } else { self.new_task_beside_old(rng) };
         task.desired_state = TaskState::Ready.into();
         let mut stopped = Task::clone(newest);
         stopped.desired_state = TaskState::Shutdown.into();
@@ -416,6 +419,13 @@ impl<'a> SlotState<'a> {
             slot_failures::inherit(&mut task, earlier, UnixMicros::from(self.now).into());
         }
         sticky::pin(self.tables, self.source, &mut task);
+        task
+    }
+
+    /// A new task that starts while the old one still serves.
+    fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
+        let mut task = self.new_task(rng);
+        self.source.spec().into_iter().for_each(|spec| readiness::mark(&mut task, spec));
         task
     }
 

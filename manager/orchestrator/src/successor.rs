@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use rand::RngCore;
 use skep_objects::{
+    readiness::is_ready,
     settings::ServiceSettings,
     successor::{REPLACES_LABEL, mark, predecessor},
     task::{id, state},
@@ -27,9 +28,7 @@ impl<'a> SlotState<'a> {
     /// The wanted task that runs until its successor is prepared; `None` if all stop at once.
     pub(super) fn task_to_keep(&self, wanted: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
         let serves = |task: &&Arc<Task>| {
-            state(task) == TaskState::Running as i32
-                && !self.is_failed(task)
-                && !self.has_lost_its_node(task)
+            is_ready(task) && !self.is_failed(task) && !self.has_lost_its_node(task)
         };
         let restarting = || {
             let good = self.last_good()?;

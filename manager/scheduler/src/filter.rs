@@ -5,7 +5,7 @@
 //! are evaluated once for each node and group of tasks. The others depend on the tasks on the node,
 //! and are evaluated again after every placement.
 
-use skep_objects::{cluster_volumes::IN_USE, swarm_images::can_pull};
+use skep_objects::{cluster_volumes::IN_USE, engine_fields::has_engine, swarm_images::can_pull};
 use skep_proto::swarmkit::Node;
 
 use super::{
@@ -28,6 +28,8 @@ pub enum Filter {
     Constraints,
     /// The image runs on it.
     Platform,
+    /// Its engine knows the fields of the task.
+    EngineVersion,
     /// It gets the image, if the managers keep that.
     SwarmImage,
     /// The task's ports are free on the node.
@@ -45,12 +47,13 @@ pub enum Filter {
 
 impl Filter {
     /// Every filter, in order.
-    pub const ALL: [Filter; 11] = [
+    pub const ALL: [Filter; 12] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Plugins,
         Filter::Constraints,
         Filter::Platform,
+        Filter::EngineVersion,
         Filter::SwarmImage,
         Filter::HostPorts,
         Filter::MaxReplicas,
@@ -66,6 +69,7 @@ impl Filter {
             Filter::Plugins
             | Filter::Constraints
             | Filter::Platform
+            | Filter::EngineVersion
             | Filter::SwarmImage
             | Filter::Ingress => true,
             Filter::Ready
@@ -85,6 +89,7 @@ impl Filter {
             Filter::Plugins => "plugins",
             Filter::Constraints => "constraints",
             Filter::Platform => "platform",
+            Filter::EngineVersion => "engine-version",
             Filter::SwarmImage => "swarm-image",
             Filter::HostPorts => "host-ports",
             Filter::MaxReplicas => "max-replicas",
@@ -105,6 +110,7 @@ impl Filter {
                 format!("scheduling constraints not satisfied on {count} {nodes}")
             }
             Filter::Platform => format!("unsupported platform on {count} {nodes}"),
+            Filter::EngineVersion => format!("Docker Engine too old on {count} {nodes}"),
             Filter::SwarmImage => format!("no skepd that serves the image on {count} {nodes}"),
             Filter::HostPorts => format!("host-mode port already in use on {count} {nodes}"),
             Filter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
@@ -134,6 +140,7 @@ impl Filter {
                 requirements.constraints.as_ref().is_some_and(|all| all.matches(node.object()))
             }
             Filter::Platform => platform_matches(&requirements.platforms, node.object()),
+            Filter::EngineVersion => has_engine(node.object(), requirements.min_engine),
             Filter::SwarmImage => !requirements.has_swarm_image || can_pull(node.object()),
             Filter::HostPorts => node.ports_free(&requirements.ports),
             Filter::MaxReplicas => {

@@ -1,7 +1,8 @@
 //! What a task requires of its node, extracted once for all tasks of a spec.
 
 use skep_objects::{
-    cluster_volumes::GROUP_PREFIX, swarm_images::Name, volume_groups::Owner, volumes::spec_name,
+    cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, swarm_images::Name,
+    volume_groups::Owner, volumes::spec_name,
 };
 use skep_proto::{
     ids::Id,
@@ -108,6 +109,8 @@ pub struct Requirements {
     pub constraints: Option<Constraints>,
     /// Platforms that the image is made for; empty for any.
     pub platforms: Vec<Platform>,
+    /// The oldest major version of the engine; 0 for any.
+    pub min_engine: u32,
     /// Whether the managers keep the image.
     pub has_swarm_image: bool,
     /// Plugins of the engine.
@@ -132,6 +135,7 @@ impl Requirements {
     pub fn of(task: &Task) -> Requirements {
         Requirements {
             volume_owner: Owner::of(task),
+            min_engine: min_engine(task.spec.as_deref(), task.service_annotations.as_ref()),
             ..Requirements::new(task.spec.as_deref(), ports_of(task), &task.networks)
         }
     }
@@ -140,7 +144,9 @@ impl Requirements {
     pub fn of_service(spec: &ServiceSpec) -> Requirements {
         let ports = spec.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
         let volume_owner = Some(Owner::new(spec_name(spec), 1));
-        Requirements { volume_owner, ..Requirements::new(spec.task.as_deref(), ports, &[]) }
+        let task = spec.task.as_deref();
+        let min_engine = min_engine(task, spec.annotations.as_ref());
+        Requirements { volume_owner, min_engine, ..Requirements::new(task, ports, &[]) }
     }
 
     fn new(spec: Option<&TaskSpec>, ports: &[PortConfig], networks: &[NetworkAttachment]) -> Self {
@@ -155,6 +161,7 @@ impl Requirements {
                 None => Some(Constraints::default()),
             },
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
+            min_engine: 0,
             has_swarm_image: spec.and_then(Name::of_task).is_some(),
             plugins: plugins(spec, container, networks),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),

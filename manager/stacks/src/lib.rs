@@ -6,12 +6,14 @@
 //! 3. `apply` makes the writes of each step. A new leader continues from what is stored.
 //!
 //! `revocation` ends the deployments of users who lose their rights. `one_offs` serves `skep run`.
+//! `projects` has the records that `skep up` and `skep env` use.
 
 #![forbid(unsafe_code)]
 
 mod apply;
 mod audit;
 mod one_offs;
+mod projects;
 pub mod revocation;
 mod run;
 mod service;

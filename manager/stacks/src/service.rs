@@ -16,17 +16,18 @@ use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
     ClearDeploymentsResponse, CreateOneOffRequest, CreateOneOffResponse, Deployment,
     DeploymentPlan, DeploymentRequest, DeploymentRequestPart, GetDeploymentFilesRequest,
-    GetDeploymentFilesResponse, StartOneOffRequest, StartOneOffResponse, WaitDeploymentRequest,
+    GetDeploymentFilesResponse, GetProjectRequest, GetProjectResponse, SetVariablesRequest,
+    SetVariablesResponse, StartOneOffRequest, StartOneOffResponse, WaitDeploymentRequest,
     WaitDeploymentResponse, WaitOneOffRequest, WaitOneOffResponse, deployments_server::Deployments,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
-use skep_store::{Refusal, Selector, Tables, Tx};
+use skep_store::{Refusal, Selector, Tables, Tx, UpdateError};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use crate::{Deployer, apply::Writer, audit, revocation, validate, with_swarm};
+use crate::{Deployer, apply::Writer, audit, projects, revocation, validate, with_swarm};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
@@ -212,6 +213,32 @@ impl Deployments for DeploymentsService {
         let found = skep_host::spawn_blocking(move || files::get(&view, &stack, number)).await;
         let found = found.map_err(|error| Status::internal(format!("reading failed: {error}")))?;
         found.map(Response::new).map_err(|Refused(why)| Status::not_found(why))
+    }
+
+    async fn get_project(
+        &self,
+        request: Request<GetProjectRequest>,
+    ) -> Result<Response<GetProjectResponse>, Status> {
+        self.check_leader(&request)?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        let view = self.deployer.store.view();
+        let found =
+            skep_host::spawn_blocking(move || projects::get(&view, request.get_ref())).await;
+        let found = found.map_err(|error| Status::internal(format!("reading failed: {error}")))?;
+        found.map(Response::new).map_err(|error| refused(error.into()))
+    }
+
+    async fn set_variables(
+        &self,
+        request: Request<SetVariablesRequest>,
+    ) -> Result<Response<SetVariablesResponse>, Status> {
+        self.check_leader(&request)?;
+        let set = self.deployer.store.update(|tx| projects::set_variables(tx, request.get_ref()));
+        set.await.map(Response::new).map_err(|error| match error {
+            UpdateError::Aborted(error) => refused(Refused(error.to_string())),
+            UpdateError::Refused(refusal) => ControlError::Refused(refusal).into(),
+            UpdateError::Unknown => ControlError::from(UpdateError::Unknown).into(),
+        })
     }
 
     async fn create_one_off(

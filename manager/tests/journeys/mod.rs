@@ -33,3 +33,8 @@ async fn a_leader_is_killed_under_a_service() {
 async fn a_released_version_is_upgraded() {
     machines::pairs::an_upgrade_moves_no_container_until_the_operator_switches().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_changes_over_time_as_under_compose() {
+    machines::compose::histories::seeded_histories_give_both_containers_the_same_files().await;
+}

@@ -91,3 +91,6 @@ impl Volumes {
         result.map_err(|error| VolumeError::Refused(error.to_string()))
     }
 }
+
+/// The most bytes of a request to merge files: their content, and room for their paths.
+pub const MERGE_BYTES_MAX: u64 = skep_folder_copy::merge::BYTES_MAX + (2 << 20);

@@ -46,7 +46,7 @@ pub fn is_of_member(task: &Task) -> bool {
 
 /// The part of a spec that decides where its data can be.
 pub fn outline(spec: &ServiceSpec) -> ServiceSpec {
-    let kept = [STACK, DATA_GROUP, COMPOSE, LOCAL_DATA_LABEL];
+    let kept = [STACK, DATA_GROUP, COMPOSE, LOCAL_DATA_LABEL, labels::MIN_ENGINE];
     let all = spec.annotations.iter().flat_map(|annotations| &annotations.labels);
     let labels = all
         .filter(|(key, _)| kept.contains(&key.as_str()))

@@ -9,6 +9,11 @@ pub use crate::settings::names::*;
 pub const STACK: &str = "com.docker.stack.namespace";
 /// The label of the volumes that `docker compose` creates.
 pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+/// A label of containers of `skep up`. It changes with the project's files in their volumes, so
+/// that the service restarts. Older managers would refuse it with the prefix of settings.
+pub const FILES_DIGEST: &str = "org.skep.files";
+/// A label of containers of `skep up`: the names of the service that lead to the container itself.
+pub const OWN_NAMES: &str = "org.skep.own-names";
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

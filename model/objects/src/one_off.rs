@@ -21,8 +21,8 @@ use crate::{
 
 /// The labels of a service that restrict or place its tasks. All others are dropped: no list could
 /// name each label that a proxy, a scheduler or a monitor acts on.
-const KEPT_LABELS: [&str; 6] =
-    [STACK, API_ROLE, COMPOSE, DATA_GROUP, LOCAL_DATA, labels::LOST_AFTER];
+const KEPT_LABELS: [&str; 7] =
+    [STACK, API_ROLE, COMPOSE, DATA_GROUP, LOCAL_DATA, labels::LOST_AFTER, labels::MIN_ENGINE];
 
 /// The log drivers whose logs end with the container.
 const PRIVATE_LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
@@ -134,7 +134,11 @@ fn isolate(container: &mut ContainerSpec) {
     container.healthcheck = Some(HealthConfig { test: vec!["NONE".into()], ..Default::default() });
     // A host name resolves on the container's networks, like an alias.
     container.hostname.clear();
-    container.labels.retain(|label, _| label == STACK);
+    // The names of the service must lead to the service.
+    let own_names = container.labels.remove(labels::OWN_NAMES).unwrap_or_default();
+    let is_own = |host: &str| own_names.split(',').any(|name| host == format!("127.0.0.1 {name}"));
+    container.hosts.retain(|host| !is_own(host));
+    container.labels.retain(|label, _| label == STACK || label == labels::FILES_DIGEST);
 }
 
 fn apply(container: &mut ContainerSpec, options: &OneOffOptions) {

@@ -18,9 +18,12 @@ pub const STACK: &str = "skep-proxy";
 pub const SERVICE: &str = "skep-proxy_traefik";
 /// With this label on a proxy's container, its daemon gives it a bridge for visitors over IPv6.
 pub const BRIDGE_LABEL: &str = "skep.ipv6-bridge";
+/// The middleware in the proxy's file that repeats a request on another task.
+pub const RETRY_MIDDLEWARE: &str = "skep-retry";
 
 const READ_TIMEOUT: &str = "entrypoints.websecure.transport.respondingtimeouts.readtimeout";
 const DIAL_TIMEOUT: &str = "serverstransport.forwardingtimeouts.dialtimeout";
+const MIDDLEWARES: &str = "entrypoints.websecure.http.middlewares";
 const ACCESS_LOG: &str = "accesslog";
 const TRUSTED: [&str; 2] = [
     "entrypoints.web.forwardedheaders.trustedips",
@@ -84,6 +87,7 @@ impl ProxySettings {
             "entrypoints.web.http.redirections.entrypoint.priority=999999".to_owned(),
             "entrypoints.websecure.address=:443".to_owned(),
             "entrypoints.websecure.http.tls=true".to_owned(),
+            format!("{MIDDLEWARES}={RETRY_MIDDLEWARE}@file"),
             format!("{READ_TIMEOUT}={}", duration_text(self.upload_timeout)),
             format!("{DIAL_TIMEOUT}=2s"),
             "global.checknewversion=false".to_owned(),
@@ -109,6 +113,7 @@ pub fn improvements(spec: &ServiceSpec) -> Vec<&'static str> {
     let all = [
         (options.has(READ_TIMEOUT), "cuts uploads after 60 s"),
         (options.has(DIAL_TIMEOUT), "lets your own routers wait 30 s for a dead machine"),
+        (options.has(MIDDLEWARES), "repeats no request of your own routers on another task"),
         (bridge_label(spec).is_some(), "gives all visitors over IPv6 one private address"),
     ];
     all.into_iter().filter(|(has_it, _)| !has_it).map(|(_, fault)| fault).collect()
@@ -195,7 +200,7 @@ mod tests {
     fn an_older_proxy_gets_the_defaults() {
         let old = spec(vec!["--entrypoints.websecure.address=:443".into()], None);
         assert_eq!(ProxySettings::of(&old), ProxySettings::default());
-        assert_eq!(improvements(&old).len(), 3);
+        assert_eq!(improvements(&old).len(), 4);
     }
 
     #[test]

@@ -111,6 +111,24 @@ pub fn has_finished(task: &Task) -> bool {
         && policy.is_some_and(|policy| policy.condition() != RestartCondition::Any)
 }
 
+/// Whether a task of `skep up` has exited with code 0 although it is a server, as after
+/// `docker stop`. The next deployment starts it again. A server has ports or a health check, or has
+/// run for a while without `restart: "no"`.
+pub fn is_stopped_server(task: &Task) -> bool {
+    /// Just below the time after which a deployment calls a running task converged.
+    const RUN_TIME_MIN: Duration = Duration::from_secs(4);
+    let Some(spec) = task.spec.as_deref().filter(|_| has_finished(task)) else { return false };
+    let check = spec.container().and_then(|container| container.healthcheck.as_ref());
+    let has_check = check.and_then(|check| check.test.first()).is_some_and(|kind| kind != "NONE");
+    let has_ports = task.endpoint.as_ref().is_some_and(|endpoint| !endpoint.ports.is_empty())
+        || task
+            .service_annotations
+            .iter()
+            .any(|service| service.labels.contains_key(labels::HTTPS));
+    let runs_once = spec.restart.iter().any(|policy| policy.condition() == RestartCondition::None);
+    has_check || has_ports || !runs_once && run_time(task, status_time(task)) >= RUN_TIME_MIN
+}
+
 /// Whether the task has ended by itself although it should run, and its node is not the cause.
 pub fn has_exited(task: &Task) -> bool {
     ended_by_itself(task) && !was_interrupted(task) && !has_finished(task)

@@ -21,6 +21,7 @@ pub mod engine_keys;
 pub mod https;
 pub mod job_schedule;
 mod notifications;
+pub mod projects;
 pub mod proven_spec;
 mod read;
 pub mod revision;
@@ -30,6 +31,7 @@ pub mod swarm_images;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod users;
+pub mod volume_files;
 pub mod volumes;
 mod write;
 
@@ -69,7 +71,8 @@ pub fn is_reserved(name: &str) -> bool {
 pub fn is_confidential(kind: &str) -> bool {
     use skep_proto::skep::{
         AcmeAccount, BackupRepository, DashboardRoute, DeploymentFiles, DnsZone, IdentityProvider,
-        NotificationReceiver, SiteCertificate, SwarmImage, User, UserAuthority,
+        NotificationReceiver, ProjectRecord, SiteCertificate, StackVariables, SwarmImage, User,
+        UserAuthority, VolumeFiles,
     };
     [
         User::KIND,
@@ -83,6 +86,9 @@ pub fn is_confidential(kind: &str) -> bool {
         SwarmImage::KIND,
         DashboardRoute::KIND,
         DeploymentFiles::KIND,
+        ProjectRecord::KIND,
+        StackVariables::KIND,
+        VolumeFiles::KIND,
     ]
     .contains(&kind)
 }

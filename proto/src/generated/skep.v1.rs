@@ -2218,6 +2218,319 @@ pub mod overlay_failure {
         }
     }
 }
+/// Stored: what the last 'skep up' has made of a project. It stays as long as the stack has services or volumes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectRecord {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Identifies the project's folder on the client, also after it was renamed. Empty if the file system cannot tell.
+    #[prost(string, tag = "2")]
+    pub folder_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub mounts: ::prost::alloc::vec::Vec<project_record::Mount>,
+    /// The paths and anonymous volumes that do not have the volume of their name, by that name.
+    #[prost(btree_map = "string, message", tag = "4")]
+    pub renamed: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        project_record::Place,
+    >,
+    /// The variables that had a value, each with the file that gave it; empty for the shell and for stored ones.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub variables: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The files of env_file and label_file that were read.
+    #[prost(string, repeated, tag = "6")]
+    pub env_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By service.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The digests of the notes that were printed.
+    #[prost(fixed64, repeated, tag = "8")]
+    pub notes: ::prost::alloc::vec::Vec<u64>,
+    /// Random. It keeps the digests in labels from revealing the content of files.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub salt: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `ProjectRecord`.
+pub mod project_record {
+    /// A mount of a service.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Mount {
+        #[prost(string, tag = "1")]
+        pub service: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub target: ::prost::alloc::string::String,
+        /// The name of a volume, or a path of the nodes.
+        #[prost(string, tag = "3")]
+        pub source: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub subpath: ::prost::alloc::string::String,
+        #[prost(bool, tag = "5")]
+        pub is_bind: bool,
+        #[prost(bool, tag = "6")]
+        pub is_read_only: bool,
+        /// The path of the project that it stands for, if any.
+        #[prost(string, tag = "7")]
+        pub path: ::prost::alloc::string::String,
+    }
+    /// A volume, or a part of one.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Place {
+        #[prost(string, tag = "1")]
+        pub volume: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub subpath: ::prost::alloc::string::String,
+    }
+}
+/// Stored: the variables of 'skep env'.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct StackVariables {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub values: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// The values that a deployment has used, and that no command prints.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct HiddenValues {
+    /// By the env file of the included project that gave them; under the empty path for the main project.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub variables: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        hidden_values::Variables,
+    >,
+    /// The content of the withheld paths.
+    #[prost(btree_map = "string, bytes", tag = "2")]
+    pub files: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
+}
+/// Nested message and enum types in `HiddenValues`.
+pub mod hidden_values {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct Variables {
+        #[prost(btree_map = "string, string", tag = "1")]
+        pub values: ::prost::alloc::collections::BTreeMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+    }
+}
+/// Stored: what a volume has got from the project's folder.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeFiles {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub volume: ::prost::alloc::string::String,
+    /// Sorted by path.
+    #[prost(message, repeated, tag = "3")]
+    pub files: ::prost::alloc::vec::Vec<VolumeFile>,
+    /// Whether it holds code or configuration, so that a file which leaves the checkout leaves the volume too.
+    #[prost(bool, tag = "4")]
+    pub follows_removals: bool,
+    /// Whether it started empty, and no service could write to it since.
+    #[prost(bool, tag = "5")]
+    pub is_unwritten: bool,
+    /// Whether files were changed after the first copy.
+    #[prost(bool, tag = "6")]
+    pub has_changed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeFile {
+    /// In the volume.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(enumeration = "volume_file::Kind", tag = "2")]
+    pub kind: i32,
+    /// That of the content which the volume has got. Empty if it got none.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "4")]
+    pub mode: u32,
+    #[prost(uint32, tag = "5")]
+    pub uid: u32,
+    #[prost(uint32, tag = "6")]
+    pub gid: u32,
+    /// That of the checkout's content, if the user has chosen not to deploy it.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub declined_digest: ::prost::bytes::Bytes,
+    /// Whether the user has accepted a checkout without it.
+    #[prost(bool, tag = "8")]
+    pub may_be_missing: bool,
+    /// What an unfinished change may have written. An empty digest stands for its removal.
+    #[prost(bytes = "bytes", repeated, tag = "9")]
+    pub pending_digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// How often the user has asked to write it again.
+    #[prost(uint32, tag = "10")]
+    pub rewrites: u32,
+}
+/// Nested message and enum types in `VolumeFile`.
+pub mod volume_file {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        File = 0,
+        Link = 1,
+        Folder = 2,
+        /// These two stand for a file or a whole folder that is copied once, and never changed.
+        Database = 3,
+        Large = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::File => "KIND_FILE",
+                Self::Link => "KIND_LINK",
+                Self::Folder => "KIND_FOLDER",
+                Self::Database => "KIND_DATABASE",
+                Self::Large => "KIND_LARGE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_FILE" => Some(Self::File),
+                "KIND_LINK" => Some(Self::Link),
+                "KIND_FOLDER" => Some(Self::Folder),
+                "KIND_DATABASE" => Some(Self::Database),
+                "KIND_LARGE" => Some(Self::Large),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetProjectRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub folder_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetProjectResponse {
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<ProjectRecord>,
+    #[prost(message, optional, tag = "2")]
+    pub variables: ::core::option::Option<StackVariables>,
+    #[prost(message, repeated, tag = "3")]
+    pub volume_files: ::prost::alloc::vec::Vec<VolumeFiles>,
+    /// The stack that was last deployed from the same folder, if this one has no record.
+    #[prost(string, tag = "4")]
+    pub stack_of_folder: ::prost::alloc::string::String,
+    /// The major version of the newest Docker Engine; 0 if the swarm has none.
+    #[prost(uint32, tag = "5")]
+    pub newest_engine: u32,
+    /// Whether a node with an engine has no current skepd, and so can get no files.
+    #[prost(bool, tag = "6")]
+    pub has_plain_workers: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SetVariablesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub values: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The names of `values` that keep the value which they have.
+    #[prost(string, repeated, tag = "3")]
+    pub only_if_new: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetVariablesResponse {
+    /// Those of only_if_new that had another value.
+    #[prost(string, repeated, tag = "1")]
+    pub unchanged: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The first message describes the files, and the others have the content of the changed ones.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct MergeFilesRequest {
+    /// What the volume is to have.
+    #[prost(message, optional, tag = "1")]
+    pub wanted: ::core::option::Option<VolumeFiles>,
+    /// The paths that are written or removed whatever the volume has there.
+    #[prost(string, repeated, tag = "2")]
+    pub forced: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the volume has `wanted` already, apart from `forced`.
+    #[prost(bool, tag = "3")]
+    pub is_present: bool,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+    /// The next part of the content of this path.
+    #[prost(string, tag = "5")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub data: ::prost::bytes::Bytes,
+    /// A request without this message is incomplete.
+    #[prost(bool, tag = "7")]
+    pub is_end: bool,
+}
+/// What a merge has found in one volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergedFiles {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// The paths that it has written or removed, or would.
+    #[prost(string, repeated, tag = "2")]
+    pub written: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The paths at which the volume has something that Skep did not put there.
+    #[prost(string, repeated, tag = "4")]
+    pub conflicts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The paths whose content was not sent, and that the node has not kept.
+    #[prost(string, repeated, tag = "5")]
+    pub unavailable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreFilesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub deployment: u64,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreFilesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<MergedFiles>,
+    /// A sentence for each volume that stays as it is.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// What restic needs to open a repository. All of it is secret, also the URL.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -3219,6 +3532,9 @@ pub struct ListStackVolumesRequest {
 pub struct ListStackVolumesResponse {
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those that were removed, and whose data a node keeps.
+    #[prost(string, repeated, tag = "2")]
+    pub kept_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListStackObstaclesRequest {
@@ -3228,12 +3544,23 @@ pub struct ListStackObstaclesRequest {
     pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "3")]
     pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub image_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the client has data of the project, so that it has run under Compose even if no node shows that.
+    #[prost(bool, tag = "5")]
+    pub has_run: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListStackObstaclesResponse {
     /// A sentence each.
     #[prost(string, repeated, tag = "1")]
     pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By image_names: the digest that Compose would run. Empty if the engine has the image from no registry.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub image_digests: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// The first message describes the volume, and the others have the archive.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3340,6 +3667,11 @@ pub struct VolumeCommand {
     pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "18")]
     pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For FIND_LEFTOVERS.
+    #[prost(string, tag = "19")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "20")]
+    pub image_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `VolumeCommand`.
 pub mod volume_command {
@@ -3391,6 +3723,8 @@ pub mod volume_command {
         FindLeftovers = 22,
         /// Restores backups into temporary volumes, checks a container on them, and removes all of that.
         Drill = 23,
+        /// The input is a Merge of skep-folder-copy, and the answer its Outcome.
+        Merge = 24,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3423,6 +3757,7 @@ pub mod volume_command {
                 Self::CreatePaths => "ACTION_CREATE_PATHS",
                 Self::FindLeftovers => "ACTION_FIND_LEFTOVERS",
                 Self::Drill => "ACTION_DRILL",
+                Self::Merge => "ACTION_MERGE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3452,6 +3787,7 @@ pub mod volume_command {
                 "ACTION_CREATE_PATHS" => Some(Self::CreatePaths),
                 "ACTION_FIND_LEFTOVERS" => Some(Self::FindLeftovers),
                 "ACTION_DRILL" => Some(Self::Drill),
+                "ACTION_MERGE" => Some(Self::Merge),
                 _ => None,
             }
         }
@@ -3520,6 +3856,18 @@ pub struct Leftovers {
     /// Those that are not networks of the swarm.
     #[prost(string, repeated, tag = "3")]
     pub network_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it has a container or a volume of the Compose project.
+    #[prost(bool, tag = "4")]
+    pub has_project: bool,
+    /// A running container of that project.
+    #[prost(string, tag = "5")]
+    pub project_container: ::prost::alloc::string::String,
+    /// By the names of the images that it has; empty for one from no registry.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub image_digests: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeFacts {
@@ -3618,6 +3966,10 @@ crate::grpc::impl_wire!(ListStackVolumesResponse);
 crate::grpc::impl_wire!(ListStackObstaclesRequest);
 crate::grpc::impl_wire!(ListStackObstaclesResponse);
 crate::grpc::impl_wire!(SeedVolumeRequest);
+crate::grpc::impl_wire!(MergeFilesRequest);
+crate::grpc::impl_wire!(MergedFiles);
+crate::grpc::impl_wire!(RestoreFilesRequest);
+crate::grpc::impl_wire!(RestoreFilesResponse);
 crate::grpc::impl_wire!(RemoveStackVolumesRequest);
 crate::grpc::impl_wire!(RemoveStackVolumesResponse);
 crate::grpc::impl_wire!(ListVolumeOperationsRequest);
@@ -3824,6 +4176,29 @@ pub mod local_volumes_client {
                 )
                 .await
         }
+        /// Gives a volume of a stack the files that have changed in its project. With a conflict it changes nothing.
+        pub async fn merge_files(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::MergeFilesRequest>,
+        ) -> Result<tonic::Response<super::MergedFiles>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.LocalVolumes/MergeFiles",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
+                .await
+        }
+        /// Gives the volumes of a stack the files of an earlier deployment, apart from those that tasks have changed.
+        pub async fn restore_files(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreFilesRequest>,
+        ) -> Result<tonic::Response<super::RestoreFilesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/RestoreFiles", request.into_request())
+                .await
+        }
         /// Removes the volumes that the removed services of a stack have left.
         pub async fn remove_stack_volumes(
             &mut self,
@@ -3962,6 +4337,16 @@ pub mod local_volumes_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::SeedVolumeRequest>>,
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// Gives a volume of a stack the files that have changed in its project. With a conflict it changes nothing.
+        async fn merge_files(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::MergeFilesRequest>>,
+        ) -> Result<tonic::Response<super::MergedFiles>, tonic::Status>;
+        /// Gives the volumes of a stack the files of an earlier deployment, apart from those that tasks have changed.
+        async fn restore_files(
+            &self,
+            request: tonic::Request<super::RestoreFilesRequest>,
+        ) -> Result<tonic::Response<super::RestoreFilesResponse>, tonic::Status>;
         /// Removes the volumes that the removed services of a stack have left.
         async fn remove_stack_volumes(
             &self,
@@ -4097,6 +4482,17 @@ pub mod local_volumes_server {
                             request,
                             |service, call| T::seed_volume(service, call),
                         )
+                }
+                "/skep.v1.LocalVolumes/MergeFiles" => {
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::merge_files(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/RestoreFiles" => {
+                    self.0
+                        .unary(request, |service, call| T::restore_files(service, call))
                 }
                 "/skep.v1.LocalVolumes/RemoveStackVolumes" => {
                     self.0
@@ -5289,6 +5685,9 @@ pub struct DeploymentRequest {
     /// The secrets and configs of `file` that come without data.
     #[prost(message, optional, tag = "8")]
     pub reused: ::core::option::Option<ReusedPayloads>,
+    /// Replaces the record of a project of 'skep up'. Older leaders ignore it.
+    #[prost(message, optional, tag = "9")]
+    pub project: ::core::option::Option<ProjectRecord>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -5314,8 +5713,8 @@ pub struct ReusedPayloads {
     #[prost(string, repeated, tag = "3")]
     pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The Compose files of a deployment as they were written, and what it takes to deploy them again. It has no values of
-/// variables and no data of secrets. Relative paths start at `folder`.
+/// The Compose files of a deployment as they were written, and what it takes to deploy them again. Relative paths start at
+/// `folder`. An older leader drops the fields from 14 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProjectFiles {
     /// Whether they were not kept for their size. No other field is set then.
@@ -5346,7 +5745,7 @@ pub struct ProjectFiles {
     /// The names of the variables that were used and had a value.
     #[prost(string, repeated, tag = "9")]
     pub variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The files that were read and that the swarm does not have, such as those of env_file.
+    /// The files that were read and that no command prints, such as those of env_file.
     #[prost(string, repeated, tag = "10")]
     pub withheld_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "11")]
@@ -5359,6 +5758,18 @@ pub struct ProjectFiles {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Not set if they are too large.
+    #[prost(message, optional, tag = "14")]
+    pub hidden: ::core::option::Option<HiddenValues>,
+    /// Those of `variables` and of the variables of `payloads` that came from the stored ones.
+    #[prost(string, repeated, tag = "15")]
+    pub stored_variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The bound paths that depend on the working directory, as ${PWD}/data does.
+    #[prost(string, repeated, tag = "16")]
+    pub own_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the volumes had of the project's files, for a rollback. Empty if that is too large.
+    #[prost(message, repeated, tag = "17")]
+    pub volume_files: ::prost::alloc::vec::Vec<VolumeFiles>,
 }
 /// Where the data of a declared secret or config came from: a file, a variable, or else the Compose file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5937,6 +6348,10 @@ crate::grpc::impl_wire!(ClearDeploymentsRequest);
 crate::grpc::impl_wire!(ClearDeploymentsResponse);
 crate::grpc::impl_wire!(GetDeploymentFilesRequest);
 crate::grpc::impl_wire!(GetDeploymentFilesResponse);
+crate::grpc::impl_wire!(GetProjectRequest);
+crate::grpc::impl_wire!(GetProjectResponse);
+crate::grpc::impl_wire!(SetVariablesRequest);
+crate::grpc::impl_wire!(SetVariablesResponse);
 crate::grpc::impl_wire!(CreateOneOffRequest);
 crate::grpc::impl_wire!(CreateOneOffResponse);
 crate::grpc::impl_wire!(StartOneOffRequest);
@@ -6026,6 +6441,24 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/GetDeploymentFiles", request.into_request())
                 .await
         }
+        /// Returns what the swarm remembers of a project, and the values of its variables.
+        pub async fn get_project(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetProjectRequest>,
+        ) -> Result<tonic::Response<super::GetProjectResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/GetProject", request.into_request())
+                .await
+        }
+        /// Stores or removes variables of a stack, which need not exist yet.
+        pub async fn set_variables(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetVariablesRequest>,
+        ) -> Result<tonic::Response<super::SetVariablesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/SetVariables", request.into_request())
+                .await
+        }
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         pub async fn create_one_off(
@@ -6094,6 +6527,16 @@ pub mod deployments_server {
             &self,
             request: tonic::Request<super::GetDeploymentFilesRequest>,
         ) -> Result<tonic::Response<super::GetDeploymentFilesResponse>, tonic::Status>;
+        /// Returns what the swarm remembers of a project, and the values of its variables.
+        async fn get_project(
+            &self,
+            request: tonic::Request<super::GetProjectRequest>,
+        ) -> Result<tonic::Response<super::GetProjectResponse>, tonic::Status>;
+        /// Stores or removes variables of a stack, which need not exist yet.
+        async fn set_variables(
+            &self,
+            request: tonic::Request<super::SetVariablesRequest>,
+        ) -> Result<tonic::Response<super::SetVariablesResponse>, tonic::Status>;
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         async fn create_one_off(
@@ -6170,6 +6613,13 @@ pub mod deployments_server {
                             request,
                             |service, call| T::get_deployment_files(service, call),
                         )
+                }
+                "/skep.v1.Deployments/GetProject" => {
+                    self.0.unary(request, |service, call| T::get_project(service, call))
+                }
+                "/skep.v1.Deployments/SetVariables" => {
+                    self.0
+                        .unary(request, |service, call| T::set_variables(service, call))
                 }
                 "/skep.v1.Deployments/CreateOneOff" => {
                     self.0

@@ -113,7 +113,7 @@ pub fn take_credentials(spec: &mut ServiceSpec) -> Option<PullOptions> {
 
 /// Sending the same spec again resumes a paused update, starts a new run of a job that has failed,
 /// and starts slots that have used up their attempts. Under `skep up` it also starts those that
-/// have failed or were stopped, and that their policy does not restart.
+/// have failed or were stopped, and that their policy does not restart. One-shots stay done.
 fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -> bool {
     let progress = || swarm.progress(live, Operation::Rollback);
     if is_job_spec(spec) {
@@ -124,8 +124,8 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
     }
     if ServiceSettings::of(spec).compose.get() == Some(true) && can_complete(spec) {
         let progress = progress();
-        return matches!(progress.convergence, Convergence::Stuck(_))
-            && !has_run_once(spec, &progress);
+        let is_stuck = matches!(progress.convergence, Convergence::Stuck(_));
+        return progress.has_stopped_server || is_stuck && !has_run_once(spec, &progress);
     }
     let restart = spec.task.as_ref().and_then(|task| task.restart.as_ref());
     restart.is_some_and(|restart| restart.max_attempts > 0) && {

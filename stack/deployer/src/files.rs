@@ -18,12 +18,19 @@ use crate::{Refused, Write, history::History};
 /// Each manager has the files of ten deployments of each stack in its memory.
 pub const FILES_BYTES_MAX: usize = 256 << 10;
 
-/// The files, or only the note that they are too large.
-pub fn within_limit(files: ProjectFiles) -> ProjectFiles {
-    if files.encoded_len() <= FILES_BYTES_MAX {
-        return files;
+/// The files, without the parts that make them too large, or only the note that they are.
+pub fn within_limit(mut files: ProjectFiles) -> ProjectFiles {
+    let is_too_large = |files: &ProjectFiles| files.encoded_len() > FILES_BYTES_MAX;
+    if is_too_large(&files) {
+        files.volume_files.clear();
     }
-    ProjectFiles { is_too_large: true, ..ProjectFiles::default() }
+    if is_too_large(&files) {
+        files.hidden = None;
+    }
+    if is_too_large(&files) {
+        return ProjectFiles { is_too_large: true, ..ProjectFiles::default() };
+    }
+    files
 }
 
 /// Why files were not kept; `None` if they were.

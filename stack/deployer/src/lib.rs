@@ -24,6 +24,7 @@ pub mod names;
 pub mod payload;
 mod plan;
 mod ports;
+mod project;
 pub mod references;
 mod rollout;
 pub mod steps;

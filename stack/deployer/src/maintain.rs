@@ -61,6 +61,7 @@ pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let mut writes = history.stale_removals(tables);
     writes.extend(history.removals(tables, &dropped));
     writes.extend(history.incomplete_removals());
+    writes.extend(crate::project::removal(tables, stack)?);
     let unused = Unused::find(tables, stack, &history, &content, &[], true);
     // What no deployment has used may be declared by a file that another tool deploys.
     let used: BTreeSet<_> = dropped

@@ -13,13 +13,15 @@ use super::Trace;
 use crate::{
     ComposeProject, Error, Project, Search, Source,
     source::{
-        ENV_FILE, FileSystem, WORKING_FOLDER_VARIABLE, cleaned, load_from, load_project_from,
-        unkept_files,
+        ENV_FILE, FileSystem, Values, WORKING_FOLDER_VARIABLE, cleaned, load_from,
+        load_project_from, unkept_files,
     },
 };
 
 /// The name of [`Edit::variables`] in errors. No field of a file can mean it.
 const VARIABLES_NAME: &str = "(variables)";
+/// Stands for a file with the kept values of the main project.
+const KEPT_NAME: &str = "(kept variables)";
 
 /// The files of a deployment, and what the user supplies. It does not implement `Debug`, because
 /// that may be secret.
@@ -32,6 +34,8 @@ pub struct Edit {
     pub files: BTreeMap<String, Bytes>,
     /// The values of variables, written as in `.env`.
     pub variables: Option<Bytes>,
+    /// The variables that the swarm has for the stack now.
+    pub stored: BTreeMap<String, String>,
 }
 
 /// An edited project, with the meaning that its deployment had.
@@ -67,12 +71,22 @@ impl Edit {
         if !self.kept.working_folder.is_empty() {
             env.insert(WORKING_FOLDER_VARIABLE.to_owned(), self.kept.working_folder.clone());
         }
-        let env_files = [ENV_FILE, VARIABLES_NAME].map(PathBuf::from);
+        let mut env_files = vec![PathBuf::from(KEPT_NAME)];
+        env_files.extend(self.supplied(ENV_FILE.as_ref()).map(|_| ENV_FILE.into()));
+        env_files.extend(self.variables.as_ref().map(|_| VARIABLES_NAME.into()));
+        // A secret that came from the shell or a file keeps its content.
+        let mut stored = self.stored.clone();
+        for origin in &self.kept.payloads {
+            if !self.kept.stored_variables.contains(&origin.variable) {
+                stored.remove(&origin.variable);
+            }
+        }
         Source {
             files: self.kept.main_paths.iter().map(PathBuf::from).collect(),
             folder: Some(self.absolute(Path::new(""))),
             env,
-            env_files: env_files.into_iter().filter(|path| self.content(path).is_some()).collect(),
+            env_files,
+            stored,
             profiles: self.kept.profiles.clone(),
         }
     }
@@ -80,7 +94,9 @@ impl Edit {
     /// Refuses if a variable that had a value would be empty, or fall back to its default.
     pub(crate) fn check_variables(&self, trace: &Trace) -> Result<(), Error> {
         let noted = trace.lock();
-        let names = self.kept.variables.iter();
+        // Whoever has removed a stored variable wants it unset.
+        let names =
+            self.kept.variables.iter().filter(|name| !self.kept.stored_variables.contains(name));
         let missing =
             names.filter(|name| noted.unset.contains(*name) && !noted.set.contains(*name));
         let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
@@ -116,11 +132,33 @@ impl Edit {
         if path == Path::new(VARIABLES_NAME) {
             return self.variables.clone();
         }
+        let hidden = self.kept.hidden.as_ref();
+        let text = || Some(self.find(&self.kept.texts, path)?.clone().into());
+        let withheld = || self.find(&hidden?.files, path).cloned();
+        // Of a file with variables, only the values that were used are kept.
+        let has_values = path == Path::new(KEPT_NAME) || self.values_of(path).is_some();
+        self.supplied(path).or_else(text).or_else(withheld).or(has_values.then(Bytes::new))
+    }
+
+    /// The values that the deployment took from this file with variables.
+    pub(crate) fn kept_values(&self, path: &Path) -> Values {
+        self.values_of(path).cloned().unwrap_or_default()
+    }
+
+    fn values_of(&self, path: &Path) -> Option<&Values> {
+        let all = &self.kept.hidden.as_ref()?.variables;
+        let found = if path == Path::new(KEPT_NAME) { all.get("") } else { self.find(all, path) };
+        Some(&found?.values)
+    }
+
+    fn supplied(&self, path: &Path) -> Option<Bytes> {
+        self.find(&self.files, path).cloned()
+    }
+
+    fn find<'m, T>(&self, by_path: &'m BTreeMap<String, T>, path: &Path) -> Option<&'m T> {
         let wanted = self.absolute(path);
-        let is_wanted = |path: &String| self.absolute(path.as_ref()) == wanted;
-        let supplied = self.files.iter().find(|(path, _)| is_wanted(path));
-        let kept = || self.kept.texts.iter().find(|(path, _)| is_wanted(path));
-        supplied.map(|(_, data)| data.clone()).or_else(|| Some(kept()?.1.clone().into()))
+        let is_wanted = |path: &String| !path.is_empty() && self.absolute(path.as_ref()) == wanted;
+        by_path.iter().find(|(path, _)| is_wanted(path)).map(|(_, found)| found)
     }
 
     /// What the deployment has made of a path that was mounted.

@@ -1,16 +1,14 @@
 //! What a swarm keeps of a project's files, so that they can be edited and deployed again without
 //! the project's folder.
 //!
-//! `trace` notes what a project reads, and `edit` loads the kept files. A Compose file cannot hold
-//! the content of a secret, so its text is kept whole.
+//! `trace` notes what a project reads, `values` collects what it has used, and `edit` loads the
+//! kept files. A Compose file cannot hold the content of a secret, so its text is kept whole.
 
 mod edit;
 mod trace;
+mod values;
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use skep_proto::skep::{ProjectFiles, ReusedPayloads};
 
@@ -20,7 +18,10 @@ pub use self::{
 };
 use crate::{
     Project,
-    source::{NAME_VARIABLE, WORKING_FOLDER_VARIABLE, cleaned, relative, unkept_files},
+    source::{
+        FILES_VARIABLE, NAME_VARIABLE, PROFILES_VARIABLE, WORKING_FOLDER_VARIABLE, cleaned,
+        relative,
+    },
 };
 
 /// The name under which the standard input is kept.
@@ -40,7 +41,7 @@ pub struct Layout {
 
 impl Layout {
     /// The path by which a file that was opened is kept.
-    fn kept_path(&self, opened: &Path) -> String {
+    pub fn kept_path(&self, opened: &Path) -> String {
         if opened == Path::new("-") {
             return STDIN_NAME.to_owned();
         }
@@ -50,18 +51,18 @@ impl Layout {
 }
 
 impl Project {
-    /// The files as they were written, without the values of variables and secrets. Call it after
-    /// the objects were built, which reads further files.
+    /// The files as they were written and the values that they use, without the content of secrets.
+    /// Call it after the objects were built, which reads further files.
     pub fn kept_files(&self) -> ProjectFiles {
+        let hidden = self.hidden_values();
         let (layout, noted) = (&self.layout, self.trace.lock());
         let texts =
             noted.texts.iter().map(|(path, text)| (layout.kept_path(path), text.to_string()));
         // An edit gets these without the user.
         let is_supplied = |name: &&String| {
-            *name == WORKING_FOLDER_VARIABLE || self.is_compose && *name == NAME_VARIABLE
+            [WORKING_FOLDER_VARIABLE, PROFILES_VARIABLE].contains(&name.as_str())
+                || self.is_compose && [NAME_VARIABLE, FILES_VARIABLE].contains(&name.as_str())
         };
-        let read = unkept_files(&self.tree).into_iter().filter(|path| self.file_system.has(path));
-        let withheld = BTreeSet::from_iter(read.map(|path| layout.kept_path(&path)));
         ProjectFiles {
             is_compose: self.is_compose,
             folder: layout.folder.display().to_string(),
@@ -70,10 +71,13 @@ impl Project {
             texts: texts.collect(),
             profiles: layout.profiles.clone(),
             variables: noted.set.iter().filter(|name| !is_supplied(name)).cloned().collect(),
-            withheld_paths: Vec::from_iter(withheld),
+            withheld_paths: self.withheld_files().into_keys().collect(),
             payloads: noted.payloads.values().cloned().collect(),
             bound_paths: noted.bound_paths.values().cloned().collect(),
             built_images: noted.built_images.clone(),
+            hidden: Some(hidden),
+            stored_variables: noted.stored_variables(),
+            own_paths: noted.own_paths.iter().map(|path| layout.kept_path(path)).collect(),
             ..ProjectFiles::default()
         }
     }

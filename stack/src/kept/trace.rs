@@ -9,6 +9,8 @@ use std::{
 use skep_proto::skep::{BoundPath, PayloadOrigin};
 use zeroize::Zeroizing;
 
+use crate::source::ValueSource;
+
 /// Its clones share the notes. Noting the same twice changes nothing.
 #[derive(Clone, Default)]
 pub struct Trace(Arc<Mutex<Noted>>);
@@ -24,6 +26,14 @@ pub struct Noted {
     pub set: BTreeSet<String>,
     /// Those that had none.
     pub unset: BTreeSet<String>,
+    /// The values of `set`, by name. Included projects may give one name several.
+    pub values: BTreeMap<String, BTreeMap<ValueSource, String>>,
+    /// The stored variables that are the content of secrets or configs.
+    pub stored_payloads: BTreeSet<String>,
+    /// The files that were read for variables.
+    pub env_files: BTreeSet<ValueSource>,
+    /// The absolute bound paths that depend on the working directory.
+    pub own_paths: BTreeSet<PathBuf>,
     pub payloads: BTreeMap<(bool, String), PayloadOrigin>,
     pub reused: BTreeSet<(bool, String)>,
     pub bound_paths: BTreeMap<String, BoundPath>,
@@ -35,11 +45,20 @@ impl Trace {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn variable(&self, name: &str, is_set: bool) {
+    pub fn variable(&self, name: &str, found: Option<(&ValueSource, &str)>) {
         let mut noted = self.lock();
-        let names = if is_set { &mut noted.set } else { &mut noted.unset };
+        let names = if found.is_some() { &mut noted.set } else { &mut noted.unset };
         if !names.contains(name) {
             names.insert(name.to_owned());
+        }
+        if let Some((source, value)) = found
+            && noted.values.get(name).is_none_or(|known| !known.contains_key(source))
+        {
+            noted
+                .values
+                .entry(name.to_owned())
+                .or_default()
+                .insert(source.clone(), value.to_owned());
         }
     }
 

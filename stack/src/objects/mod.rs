@@ -65,6 +65,8 @@ pub struct Seed {
     pub source: Option<PathBuf>,
     /// Empty folders to make in the volume, because an engine mounts only a subpath that exists.
     pub folders: Vec<PathBuf>,
+    /// The paths below `source` to copy, each folder before its content; `None` for all.
+    pub only: Option<Vec<PathBuf>>,
 }
 
 /// A service of a stack.

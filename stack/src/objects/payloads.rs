@@ -105,7 +105,8 @@ fn data(
         [None, Some(variable), None] => {
             let name = variable.text()?;
             name.clone_into(&mut origin.variable);
-            let value = stack.variables.peek(name).map(|it| Bytes::copy_from_slice(it.as_bytes()));
+            let value =
+                stack.variables.get_payload(name).map(|it| Bytes::copy_from_slice(it.as_bytes()));
             let is_lacking = value.is_none();
             let missing = || variable.refuse(format_args!("the variable {name} has no value"));
             (value.ok_or_else(missing), is_lacking)

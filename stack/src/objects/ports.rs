@@ -1,5 +1,6 @@
 //! Published ports of a service.
 
+use indexmap::IndexMap;
 use skep_proto::swarmkit::PortConfig;
 
 use crate::{
@@ -10,17 +11,19 @@ use crate::{
 /// Maximum number of ports per service. More would exceed the size limit of a spec.
 const PORTS_MAX: usize = 10_000;
 
-/// The ports of a service, sorted by published port.
+/// The ports of a service, sorted by published port. Of two that overlap, the later one counts.
 pub fn published(service: &Entry) -> Result<Vec<PortConfig>, Error> {
-    let mut all = Vec::new();
+    let mut all = IndexMap::new();
+    let key = |port: &PortConfig| (port.published_port, port.target_port, port.protocol);
     let ports = service.get("ports");
     for port in ports.iter().map(Entry::items).collect::<Result<Vec<_>, _>>()?.into_iter().flatten()
     {
-        all.extend(port::published(&port)?);
+        all.extend(port::published(&port)?.into_iter().map(|port| (key(&port), port)));
         if all.len() > PORTS_MAX {
             return Err(port.refuse(format_args!("more than {PORTS_MAX} published ports")));
         }
     }
+    let mut all = Vec::from_iter(all.into_values());
     all.sort_by_key(|port| port.published_port);
     Ok(all)
 }

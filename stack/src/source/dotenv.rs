@@ -50,7 +50,7 @@ fn parse(
         let value = match value {
             Value::Literal(text) => Some(text),
             Value::Template(text) => {
-                let lookup = |name: &str| outer.get(name).or_else(|| Some(values.get(name)?));
+                let lookup = |name: &str| outer.get_in_file(name, values);
                 Some(state.interpolate(&text, &lookup, &Origin { file, line, field: name })?)
             }
             Value::Inherited => {
@@ -216,7 +216,8 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Result<Values, Error> {
-        let outer = Variables::default().with_defaults([("OUTER".into(), "o".into())].into());
+        let outer = Variables::default()
+            .with_defaults(super::super::ValueSource::Shell, [("OUTER".into(), "o".into())].into());
         let mut values = Values::new();
         parse(".env", text, &outer, &mut values, &mut LoadState::default())?;
         Ok(values)

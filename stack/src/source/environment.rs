@@ -8,7 +8,7 @@ use super::{
     dotenv,
     read::read_text,
     state::LoadState,
-    variables::{Values, Variables},
+    variables::{ValueSource, Values, Variables},
 };
 use crate::{
     Error,
@@ -49,7 +49,8 @@ fn env(
     let mut own = Values::new();
     let mut unset = Vec::new();
     for (name, value) in service.read_or_default("environment", Entry::pairs)? {
-        match (value, variables.get(&name)) {
+        let inherited = value.is_none().then(|| variables.get(&name)).flatten();
+        match (value, inherited) {
             (Some(value), _) => {
                 own.insert(name, value);
             }
@@ -62,7 +63,7 @@ fn env(
     }
     let mut all = Values::new();
     if let Some(files) = service.get("env_file") {
-        let visible = variables.with_defaults(own.clone());
+        let visible = variables.with_defaults(ValueSource::Project, own.clone());
         let files = match files.node.value {
             Value::List(_) => files.items()?.collect(),
             _ => vec![files],

@@ -3,8 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Application, env_files, merge::merge, parent, services_mut, state::LoadState,
-    variables::Variables,
+    Application, env_files,
+    merge::merge,
+    parent, services_mut,
+    state::LoadState,
+    variables::{ValueSource, Variables},
 };
 use crate::{
     Error,
@@ -80,7 +83,8 @@ fn read(
     let named: Vec<PathBuf> = named.iter().map(|file| here.join(file)).collect();
     let named: Vec<PathBuf> =
         named.into_iter().filter(|file| file != Path::new("/dev/null")).collect();
-    let variables = variables.with_files(&env_files(&named, &folder, &state.file_system), state)?;
+    let env_files = env_files(&named, &folder, &state.file_system);
+    let variables = variables.with_files(&env_files, ValueSource::IncludedFile, state)?;
     Ok(Application { files, folder, variables })
 }
 

@@ -1,5 +1,7 @@
 //! Merges two trees by the rules of the Compose specification: mappings are merged by key, lists
-//! are concatenated, and a later scalar wins. Some fields have their own rules.
+//! get the items that they lack, and a later scalar wins. Some fields have their own rules.
+
+use std::collections::HashSet;
 
 use indexmap::map::Entry;
 
@@ -18,6 +20,10 @@ enum Rule {
     Pairs,
     /// A mapping, or a list of its keys.
     Keys,
+    /// Like `Keys`, and a listed key resets its condition.
+    Dependencies,
+    /// A mapping, or its `context` alone.
+    Build,
     /// A list of strings, or a single string.
     Texts,
     /// `HOST=ADDRESS` as a list, or as a mapping. A host may have several addresses.
@@ -30,22 +36,32 @@ fn rule(path: &[&str]) -> Rule {
     let ["services", _, field @ ..] = path else {
         return match path {
             ["networks" | "volumes" | "secrets" | "configs", _, "labels"] => Rule::Pairs,
+            ["networks" | "volumes" | "secrets" | "configs", _, "labels", _] => Rule::Replace,
             _ => Rule::ByType,
         };
     };
     match field {
-        ["command" | "entrypoint" | "build"] | ["healthcheck", "test"] | ["ulimits", _] => {
-            Rule::Replace
-        }
-        ["environment" | "labels" | "annotations" | "sysctls"] | ["deploy", "labels"] => {
-            Rule::Pairs
-        }
-        ["depends_on" | "networks" | "models"] => Rule::Keys,
+        ["command" | "entrypoint"] | ["healthcheck", "test"] | ["ulimits", _] => Rule::Replace,
+        _ if has_pairs(field) => Rule::Pairs,
+        // A name without a value also replaces the earlier value.
+        [parent @ .., _] if has_pairs(parent) => Rule::Replace,
+        ["build"] => Rule::Build,
+        ["depends_on"] => Rule::Dependencies,
+        ["networks" | "models"] => Rule::Keys,
         ["dns" | "dns_opt" | "dns_search" | "env_file" | "label_file" | "tmpfs"] => Rule::Texts,
-        ["extra_hosts"] => Rule::Hosts,
+        ["extra_hosts"] | ["build", "extra_hosts"] => Rule::Hosts,
         ["logging"] => Rule::Driver,
         _ => Rule::ByType,
     }
+}
+
+fn has_pairs(field: &[&str]) -> bool {
+    matches!(
+        field,
+        ["environment" | "labels" | "annotations" | "sysctls"]
+            | ["deploy", "labels"]
+            | ["build", "args" | "labels" | "additional_contexts"]
+    )
 }
 
 /// Merges `later` into `earlier`. `path` is the path of both.
@@ -63,6 +79,8 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
         Rule::ByType | Rule::Driver => (earlier, later),
         Rule::Pairs => (pairs(earlier), pairs(later)),
         Rule::Keys => (keys(earlier), keys(later)),
+        Rule::Dependencies => (keys(earlier), dependencies(later)),
+        Rule::Build => (long_build(earlier), long_build(later)),
         Rule::Texts => (texts(earlier), texts(later)),
         Rule::Hosts => (hosts(earlier), hosts(later)),
     };
@@ -73,7 +91,8 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
         (Value::Null, later) => later,
         (Value::Map(earlier), Value::Map(later)) => Value::Map(merge_maps(earlier, later, path)?),
         (Value::List(mut items), Value::List(more)) => {
-            items.extend(more);
+            let mut known = HashSet::<String>::from_iter(items.iter().map(Node::content));
+            items.extend(more.into_iter().filter(|item| known.insert(item.content())));
             Value::List(items)
         }
         (Value::Text(_), Value::Text(later)) => Value::Text(later),
@@ -129,6 +148,23 @@ impl Node {
     fn driver(&self) -> Option<&str> {
         self.get("driver")?.as_text()
     }
+
+    /// Equal for nodes that differ only in their quotes and in the order of their keys.
+    fn content(&self) -> String {
+        match &self.value {
+            Value::Null => String::new(),
+            Value::Text(text) => format!("{:?}", text.text),
+            Value::List(items) => {
+                format!("[{}]", String::from_iter(items.iter().map(Node::content)))
+            }
+            Value::Map(map) => {
+                let pairs = map.iter().map(|(key, node)| format!("{key:?}:{}", node.content()));
+                let mut pairs = Vec::from_iter(pairs);
+                pairs.sort();
+                format!("{{{}}}", pairs.concat())
+            }
+        }
+    }
 }
 
 /// Converts a list of `NAME=VALUE` to a mapping.
@@ -147,6 +183,25 @@ fn keys(node: Node) -> Node {
         let name = item.as_text().unwrap_or_default().to_owned();
         (name, Node::new(item.location.clone(), Value::Null))
     })
+}
+
+fn dependencies(node: Node) -> Node {
+    from_list(node, |item| {
+        let fields = [("condition", "service_started"), ("required", "true")];
+        let fields =
+            fields.map(|(key, text)| (key.to_owned(), Node::text(item.location.clone(), text)));
+        let name = item.as_text().unwrap_or_default().to_owned();
+        (name, Node::new(item.location.clone(), Value::Map(fields.into())))
+    })
+}
+
+/// Converts `build: FOLDER` to a mapping.
+pub fn long_build(node: Node) -> Node {
+    if node.as_text().is_none() {
+        return node;
+    }
+    let context = Node { tag: Tag::Merge, ..node.clone() };
+    Node { value: Value::Map([("context".to_owned(), context)].into()), ..node }
 }
 
 fn from_list(node: Node, entry: impl Fn(&Node) -> (String, Node)) -> Node {

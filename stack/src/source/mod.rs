@@ -31,16 +31,19 @@ use crate::{
 };
 pub use environment::Resolved;
 pub use file_system::FileSystem;
-pub use paths::{cleaned, device_of, relative, unkept_files};
+pub use merge::long_build;
+pub use paths::{absolute, cleaned, device_of, relative, unkept_files};
 use read::Reader;
 pub use search::{
-    NAME_VARIABLE, Search, WORKING_FOLDER_VARIABLE, load_project, load_project_from, project_name,
+    FILES_VARIABLE, HOME_VARIABLE, NAME_VARIABLE, ProjectName, Search, WORKING_FOLDER_VARIABLE,
+    find_name, is_true, load_project, load_project_from, project_name,
 };
 use state::LoadState;
-pub use variables::Variables;
+pub use variables::{ValueSource, Values, Variables};
 
 /// The default file for variables.
 pub const ENV_FILE: &str = ".env";
+pub const PROFILES_VARIABLE: &str = "COMPOSE_PROFILES";
 
 /// The inputs of a project. It does not implement `Debug`, because variables may be secrets.
 #[derive(Clone, Default)]
@@ -53,6 +56,8 @@ pub struct Source {
     pub env: BTreeMap<String, String>,
     /// Files with more variables. By default, `.env` beside the first file, if it exists.
     pub env_files: Vec<PathBuf>,
+    /// The variables that the swarm has for the stack. All others come before them.
+    pub stored: BTreeMap<String, String>,
     /// Active profiles; `*` for all. By default, those of the variable `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
 }
@@ -69,15 +74,31 @@ pub fn load_uploaded(source: &Source, files: BTreeMap<String, Bytes>) -> Result<
     load_from(&source, FileSystem::uploaded(files))
 }
 
+/// The variables of one file with the syntax of `.env`. `env` has those that its values may use.
+pub fn read_env_file(path: &Path, env: Values) -> Result<Values, Error> {
+    let mut state = LoadState::default();
+    let outer = Variables::default().with_defaults(ValueSource::Shell, env);
+    let mut values = Values::new();
+    dotenv::read(path, &outer, &mut values, &mut state)?;
+    match state.notes.into_iter().next() {
+        Some(note) => Err(Error::in_file("", note)),
+        None => Ok(values),
+    }
+}
+
 pub fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error> {
     let Some(first) = source.files.first() else {
         return Err(Error::in_file("", "no Compose file: name one with -c FILE"));
     };
     let folder = source.folder.clone().unwrap_or_else(|| parent(first));
     let mut state = LoadState::new(file_system.clone());
-    let variables = Variables::new(&state.trace).with_defaults(source.env.clone());
-    let variables =
-        variables.with_files(&env_files(&source.env_files, &folder, &file_system), &mut state)?;
+    let variables = Variables::new(&state.trace, &source.stored)
+        .with_defaults(ValueSource::Shell, source.env.clone())
+        .with_files(
+            &env_files(&source.env_files, &folder, &file_system),
+            ValueSource::File,
+            &mut state,
+        )?;
     let application = Application { files: source.files.clone(), folder, variables };
     let tree = application.load(&mut state, &[])?;
     let working_folder = std::env::current_dir().unwrap_or_default();
@@ -93,13 +114,12 @@ fn project(
     mut state: LoadState,
 ) -> Result<Project, Error> {
     fields::check(&tree)?;
+    let variables = variables.complete();
     let active: Vec<String> = match profiles {
-        [] => variables
-            .peek("COMPOSE_PROFILES")
-            .unwrap_or_default()
-            .split(',')
-            .map(String::from)
-            .collect(),
+        [] => {
+            let listed = variables.get(PROFILES_VARIABLE).unwrap_or_default();
+            listed.split(',').map(|name| name.trim().to_owned()).collect()
+        }
         profiles => profiles.to_vec(),
     };
     let applied = profiles::apply(&mut tree, &active)?;

@@ -187,7 +187,7 @@ fn in_home(path: &str, home: Option<&str>) -> Option<String> {
 }
 
 /// Resolves a path against `folder`, and removes `.` and `..`.
-fn absolute(folder: &Path, path: &str) -> String {
+pub fn absolute(folder: &Path, path: &str) -> String {
     if Path::new(path).is_absolute() {
         return path.to_owned();
     }

@@ -5,7 +5,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use skep_input::TextError;
@@ -77,8 +77,7 @@ impl<'r> Reader<'r> {
         }
         let is_stdin = path.as_os_str() == "-" && self.state.file_system.is_local();
         let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
-        let text =
-            if is_stdin { self.read_stdin() } else { read_text(&self.state.file_system, path) };
+        let text = if is_stdin { read_stdin() } else { read_text(&self.state.file_system, path) };
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });
         let mut documents = parse(&text, &file, &mut self.state.budget)?;
@@ -94,14 +93,6 @@ impl<'r> Reader<'r> {
             }
         }
         Ok(documents)
-    }
-
-    fn read_stdin(&self) -> Result<Zeroizing<String>, TextError> {
-        if let Some(text) = self.state.stdin.get() {
-            return Ok(text.clone());
-        }
-        let text = skep_input::decode(&skep_input::read(io::stdin().lock())?)?;
-        Ok(self.state.stdin.get_or_init(|| text).clone())
     }
 
     /// Substitutes the variables in all values.
@@ -132,6 +123,16 @@ impl<'r> Reader<'r> {
         }
         Ok(())
     }
+}
+
+/// The files of a project are read more than once, but the standard input can be read only once.
+fn read_stdin() -> Result<Zeroizing<String>, TextError> {
+    static TEXT: OnceLock<Zeroizing<String>> = OnceLock::new();
+    if let Some(text) = TEXT.get() {
+        return Ok(text.clone());
+    }
+    let text = skep_input::decode(&skep_input::read(io::stdin().lock())?)?;
+    Ok(TEXT.get_or_init(|| text).clone())
 }
 
 /// Reads a text file in any common encoding.

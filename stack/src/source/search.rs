@@ -11,7 +11,7 @@ use super::{
     project,
     read::Reader,
     state::LoadState,
-    variables::{Values, Variables},
+    variables::{ValueSource, Values, Variables},
 };
 use crate::{ComposeProject, Error, tree::Node};
 
@@ -26,7 +26,8 @@ const OVERRIDE_FILES: [&str; 4] = [
 ];
 
 pub const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
-const HOME_VARIABLE: &str = "HOME";
+pub const FILES_VARIABLE: &str = "COMPOSE_FILE";
+pub const HOME_VARIABLE: &str = "HOME";
 pub const WORKING_FOLDER_VARIABLE: &str = "PWD";
 
 /// What the command line says about a project.
@@ -40,12 +41,27 @@ pub struct Search {
     pub working_folder: PathBuf,
 }
 
+/// The name of a project.
+pub struct ProjectName {
+    pub name: String,
+    /// The project's folder, if nothing else gives the name.
+    pub folder: Option<PathBuf>,
+}
+
 /// The name of a project. If an option or a variable gives it, no Compose file has to exist.
 pub fn project_name(search: &Search) -> Result<String, Error> {
-    match search.given_name(&search.variables(None, None, &mut LoadState::default())?)? {
-        Some(name) => Ok(name),
-        None => Ok(search.find(&LoadState::default())?.name),
+    find_name(search).map(|found| found.name)
+}
+
+/// Like [`project_name`], and says where the name comes from.
+pub fn find_name(search: &Search) -> Result<ProjectName, Error> {
+    if let Some(name) =
+        search.given_name(&search.variables(None, None, &mut LoadState::default())?)?
+    {
+        return Ok(ProjectName { name, folder: None });
     }
+    let found = search.find(&LoadState::default())?;
+    Ok(ProjectName { name: found.name, folder: found.has_name_of_folder.then_some(found.folder) })
 }
 
 /// Reads a project with the meaning that it has for `docker compose`.
@@ -58,7 +74,12 @@ pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposePr
     let mut state = LoadState { is_compose: true, ..LoadState::new(files) };
     let found = search.find(&state)?;
     let mut scratch = state.scratch();
+    let search = &search.with_working_folder(&found, &mut scratch)?;
     let application = search.application(&found, Values::new(), &mut state)?;
+    if search.source.files.is_empty() {
+        // The search has used it. This notes where its value comes from.
+        application.variables.get(FILES_VARIABLE);
+    }
     let tree = application.load(&mut state, &[])?;
     // `${PWD}/data` is a relative path too, and may get to a mount through other variables. A
     // second reading finds the paths that depend on the client, by a spelling that nobody writes.
@@ -69,7 +90,15 @@ pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposePr
     let second = search.application(&found, marked.collect(), &mut scratch)?;
     let mut second = second.load(&mut scratch, &[])?;
     let mut own_paths = host_paths(&tree, paths::is_relative);
-    own_paths.extend(host_paths(&second, |path| path.contains(mark(WORKING_FOLDER_VARIABLE))));
+    let mut through_variables =
+        host_paths(&second, |path| path.contains(mark(WORKING_FOLDER_VARIABLE)));
+    // The kept values of an edit have the folder without a mark.
+    if let Some(edit) = state.file_system.edit() {
+        through_variables
+            .extend(edit.kept.own_paths.iter().map(|path| edit.absolute(path.as_ref())));
+    }
+    state.trace.lock().own_paths.clone_from(&through_variables);
+    own_paths.extend(through_variables);
     let home = env.get(HOME_VARIABLE).map(|home| format!("{home}{}", mark(HOME_VARIABLE)));
     paths::make_absolute(&mut second, home.as_deref());
     let home_paths = host_paths(&second, |path| path.contains(mark(HOME_VARIABLE)));
@@ -103,6 +132,7 @@ struct Found {
     /// Absolute.
     folder: PathBuf,
     name: String,
+    has_name_of_folder: bool,
 }
 
 impl Search {
@@ -119,21 +149,36 @@ impl Search {
         };
         let variables = self.variables(Some(&folder), None, state)?;
         if let Some(name) = self.given_name(&variables)? {
-            return Ok(Found { files, folder, name });
+            return Ok(Found { files, folder, name, has_name_of_folder: false });
         }
         let mut name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let variables = variables.with_defaults([(NAME_VARIABLE.into(), normalized(&name))].into());
+        let own = [(NAME_VARIABLE.into(), normalized(&name))].into();
+        let variables = variables.with_defaults(ValueSource::Project, own);
+        let mut has_name_of_folder = true;
         let mut reader = Reader::new(&variables, state);
         for file in &files {
-            let written = reader.read_name(file, &folder)?;
-            name = written.filter(|written| !written.is_empty()).unwrap_or(name);
+            if let Some(written) = reader.read_name(file, &folder)?.filter(|text| !text.is_empty())
+            {
+                (name, has_name_of_folder) = (written, false);
+            }
         }
         match normalized(&name) {
             name if name.is_empty() => {
                 Err(Error::in_file("", "the project has no name: give it one with -p NAME"))
             }
-            name => Ok(Found { files, folder, name }),
+            name => Ok(Found { files, folder, name, has_name_of_folder }),
         }
+    }
+
+    /// `sudo` removes `PWD` from the environment, and `${PWD}/data` must not become `/data`.
+    fn with_working_folder(&self, found: &Found, state: &mut LoadState) -> Result<Search, Error> {
+        let mut search = self.clone();
+        let variables = self.variables(Some(&found.folder), None, state)?;
+        if state.file_system.is_local() && variables.peek(WORKING_FOLDER_VARIABLE).is_none() {
+            let folder = self.absolute(Path::new("")).display().to_string();
+            search.source.env.insert(WORKING_FOLDER_VARIABLE.to_owned(), folder);
+        }
+        Ok(search)
     }
 
     fn given_name(&self, variables: &Variables) -> Result<Option<String>, Error> {
@@ -154,7 +199,7 @@ impl Search {
             return Ok(self.source.files.iter().map(|file| self.opened(file)).collect());
         }
         let variable = |name| variables.get(name).filter(|value| !value.is_empty());
-        if let Some(files) = variable("COMPOSE_FILE") {
+        if let Some(files) = variable(FILES_VARIABLE) {
             let files = files.split(variable("COMPOSE_PATH_SEPARATOR").unwrap_or(":"));
             return Ok(files.map(|file| self.opened(Path::new(file))).collect());
         }
@@ -187,31 +232,35 @@ impl Search {
         Ok(Application { files: found.files.clone(), folder: found.folder.clone(), variables })
     }
 
-    /// In order of precedence: `fixed`, the environment, `.env` where the search starts, and `.env`
-    /// in the folder of the project. Named files replace both.
+    /// In order of precedence: `fixed`, the environment, `.env` where the search starts, `.env` in
+    /// the folder of the project, and the stored ones. Named files replace both `.env`.
     fn variables(
         &self,
         folder: Option<&Path>,
         fixed: Option<Values>,
         state: &mut LoadState,
     ) -> Result<Variables, Error> {
-        let Source { files, env, .. } = &self.source;
-        let variables = Variables::new(&state.trace)
-            .with_defaults(fixed.unwrap_or_default())
-            .with_defaults(env.clone());
+        let Source { files, env, stored, .. } = &self.source;
+        let variables = Variables::new(&state.trace, stored)
+            .with_defaults(ValueSource::Project, fixed.unwrap_or_default())
+            .with_defaults(ValueSource::Shell, env.clone());
         let listed = env.get("COMPOSE_ENV_FILES").filter(|_| self.source.env_files.is_empty());
         let listed =
             listed.iter().flat_map(|files| files.split(',')).filter(|file| !file.is_empty());
         let named = self.source.env_files.iter().map(PathBuf::as_path).chain(listed.map(Path::new));
         let named = Vec::from_iter(named.map(|file| self.opened(file)));
+        if named.is_empty() && env.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|text| is_true(text))
+        {
+            return Ok(variables);
+        }
         let start = self.source.folder.clone().or(files.first().map(|file| parent(file)));
         let start = start.unwrap_or_default();
         let first = env_files(&named, &self.opened(&start), &state.file_system);
-        let variables = variables.with_files(&first, state)?;
+        let variables = variables.with_files(&first, ValueSource::File, state)?;
         match folder.filter(|folder| named.is_empty() && *folder != self.absolute(&start)) {
             Some(folder) => {
                 let second = env_files(&[], folder, &state.file_system);
-                variables.with_files(&second, state)
+                variables.with_files(&second, ValueSource::File, state)
             }
             None => Ok(variables),
         }
@@ -235,6 +284,11 @@ impl Search {
         };
         cleaned(&entered.filter(is_same).unwrap_or(&real).join(path))
     }
+}
+
+/// Reads one of Compose's own variables that is a switch.
+pub fn is_true(text: &str) -> bool {
+    ["1", "t", "true"].contains(&text.to_ascii_lowercase().as_str())
 }
 
 /// Keeps the characters that the name of a project may have.

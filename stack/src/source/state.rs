@@ -1,9 +1,5 @@
 //! The state that all files of a project share while they are loaded.
 
-use std::{cell::OnceCell, rc::Rc};
-
-use zeroize::Zeroizing;
-
 use super::interpolate::{InterpolationError, Lookup, interpolate};
 use crate::{Error, Note, budget::Budget, kept::Trace};
 
@@ -17,8 +13,6 @@ pub struct LoadState {
     pub file_system: super::FileSystem,
     /// Whether to follow `docker compose` where it differs from `docker stack deploy`.
     pub is_compose: bool,
-    /// The standard input, for projects whose files are read more than once.
-    pub stdin: Rc<OnceCell<Zeroizing<String>>>,
     pub trace: Trace,
 }
 
@@ -36,8 +30,7 @@ impl LoadState {
 
     /// The state for another reading of the same files, whose notes are dropped.
     pub fn scratch(&self) -> LoadState {
-        let (stdin, file_system) = (self.stdin.clone(), self.file_system.clone());
-        LoadState { stdin, file_system, ..LoadState::default() }
+        LoadState { file_system: self.file_system.clone(), ..LoadState::default() }
     }
 
     /// Substitutes the variables in a value, and adds a note for each one that is not set.

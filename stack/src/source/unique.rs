@@ -1,8 +1,9 @@
 //! Lists in which an entry replaces an earlier one with the same key, such as a port that two files
 //! publish.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, path::Path};
 
+use super::cleaned;
 use crate::{
     forms::{port, volume},
     tree::{Node, Value},
@@ -58,10 +59,18 @@ fn key(field: &str, item: &Node) -> Option<String> {
     let text = |key: &str| item.get(key).and_then(Node::as_text);
     let key = match field {
         "ports" => return Some(port::identity(item)),
-        "volumes" => volume::target(item),
+        "volumes" => return Some(cleaned_target("/", volume::target(item)?)),
         "env_file" => item.as_text().or(text("path")),
-        "configs" | "secrets" => item.as_text().or(text("target")).or(text("source")),
+        "configs" | "secrets" => {
+            let folder = if field == "secrets" { "/run/secrets" } else { "/" };
+            let target = item.as_text().or(text("target")).or(text("source"))?;
+            return Some(cleaned_target(folder, target));
+        }
         _ => item.as_text(),
     };
     key.map(str::to_owned)
+}
+
+fn cleaned_target(folder: &str, target: &str) -> String {
+    cleaned(&Path::new(folder).join(target)).display().to_string()
 }

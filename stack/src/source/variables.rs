@@ -1,6 +1,10 @@
 //! The variables that are available for interpolation.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use super::{dotenv, state::LoadState};
 use crate::{error::Error, kept::Trace};
@@ -8,46 +12,106 @@ use crate::{error::Error, kept::Trace};
 /// Values by name.
 pub type Values = BTreeMap<String, String>;
 
-/// Layers of variables, in order of precedence: the environment, then `.env` files.
+/// Where a value comes from.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ValueSource {
+    /// The files themselves, such as the project's name.
+    Project,
+    Shell,
+    /// An env file, as it was opened.
+    File(PathBuf),
+    /// That of an included project.
+    IncludedFile(PathBuf),
+    /// The swarm.
+    Stored,
+}
+
+/// Layers of variables, in order of precedence: the environment, `.env` files, and stored values.
 #[derive(Clone, Default)]
 pub struct Variables {
-    layers: Vec<Arc<Values>>,
+    layers: Vec<Arc<(ValueSource, Values)>>,
+    /// They come after all layers, also after those that are added later.
+    stored: Arc<Values>,
     trace: Trace,
 }
 
 impl Variables {
-    /// No variables yet. `trace` notes the lookups.
-    pub fn new(trace: &Trace) -> Variables {
-        Variables { layers: Vec::new(), trace: trace.clone() }
+    /// Only the stored variables. `trace` notes the lookups.
+    pub fn new(trace: &Trace, stored: &Values) -> Variables {
+        Variables { layers: Vec::new(), stored: Arc::new(stored.clone()), trace: trace.clone() }
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        let value = self.peek(name);
-        self.trace.variable(name, value.is_some());
-        value
+        let found = self.find(name);
+        self.trace.variable(name, found);
+        found.map(|(_, value)| value)
+    }
+
+    /// Like [`Variables::get`] while a file is read, which has had `earlier` so far.
+    pub fn get_in_file<'v>(&'v self, name: &str, earlier: &'v Values) -> Option<&'v str> {
+        match earlier.get(name) {
+            Some(value) if self.in_layers(name).is_none() => Some(value),
+            _ => self.get(name),
+        }
+    }
+
+    /// Like [`Variables::get`], for the content of a secret or config, which is not kept.
+    pub fn get_payload(&self, name: &str) -> Option<&str> {
+        let (source, value) = self.find(name)?;
+        if *source == ValueSource::Stored {
+            self.trace.lock().stored_payloads.insert(name.to_owned());
+        }
+        Some(value)
     }
 
     /// Like [`Variables::get`], for a variable that an edit does not need again.
     pub fn peek(&self, name: &str) -> Option<&str> {
-        self.layers.iter().find_map(|layer| layer.get(name)).map(String::as_str)
+        self.find(name).map(|(_, value)| value)
+    }
+
+    fn find(&self, name: &str) -> Option<(&ValueSource, &str)> {
+        self.in_layers(name)
+            .or_else(|| Some((&ValueSource::Stored, self.stored.get(name)?.as_str())))
+    }
+
+    fn in_layers(&self, name: &str) -> Option<(&ValueSource, &str)> {
+        self.layers.iter().find_map(|layer| Some((&layer.0, layer.1.get(name)?.as_str())))
     }
 
     /// Adds values for variables that are not set yet.
-    pub fn with_defaults(&self, values: Values) -> Variables {
-        let layers = self.layers.iter().cloned().chain([Arc::new(values)]).collect();
-        Variables { layers, trace: self.trace.clone() }
+    pub fn with_defaults(&self, source: ValueSource, values: Values) -> Variables {
+        let mut variables = self.clone();
+        variables.layers.push(Arc::new((source, values)));
+        variables
+    }
+
+    /// The project's variables when all are known. Stored ones then count like those of `.env`.
+    pub fn complete(&self) -> Variables {
+        self.with_defaults(ValueSource::Stored, Values::clone(&self.stored))
     }
 
     /// Adds the variables of `.env` files as defaults. A later file overrides an earlier one.
     pub fn with_files<P: AsRef<Path>>(
         &self,
         files: &[P],
+        source: fn(PathBuf) -> ValueSource,
         state: &mut LoadState,
     ) -> Result<Variables, Error> {
-        let mut values = Values::new();
-        for file in files {
-            dotenv::read(file.as_ref(), self, &mut values, state)?;
+        let mut layers = Vec::new();
+        let mut all = Values::new();
+        for file in files.iter().map(AsRef::as_ref) {
+            let before = all.clone();
+            all.extend(
+                state.file_system.edit().map(|edit| edit.kept_values(file)).unwrap_or_default(),
+            );
+            dotenv::read(file, self, &mut all, state)?;
+            let own = all.iter().filter(|(name, value)| before.get(*name) != Some(value));
+            let own = Values::from_iter(own.map(|(name, value)| (name.clone(), value.clone())));
+            state.trace.lock().env_files.insert(source(file.to_owned()));
+            layers.push(Arc::new((source(file.to_owned()), own)));
         }
-        Ok(self.with_defaults(values))
+        let mut variables = self.clone();
+        variables.layers.extend(layers.into_iter().rev());
+        Ok(variables)
     }
 }

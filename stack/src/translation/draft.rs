@@ -2,8 +2,13 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use skep_objects::{labels, volumes::spec_name};
-use skep_proto::swarmkit::{ContainerSpec, Mount, ServiceSpec, TaskSpec, task_spec::Runtime};
+use skep_objects::{
+    labels::{self, AUTOSCALE_MAX},
+    volumes::spec_name,
+};
+use skep_proto::swarmkit::{
+    ContainerSpec, Mount, ServiceSpec, TaskSpec, service_spec::Mode, task_spec::Runtime,
+};
 
 use crate::{Condition, Dependency, Service, forms::Entry};
 
@@ -53,6 +58,17 @@ impl<'t> Draft<'t> {
 
     pub fn labels(&mut self) -> &mut BTreeMap<String, String> {
         &mut self.spec.annotations.get_or_insert_default().labels
+    }
+
+    /// Whether it has at most one task, apart from updates.
+    pub fn is_single(&self) -> bool {
+        match self.spec.mode {
+            Some(Mode::Replicated(mode)) => {
+                mode.replicas <= 1 && self.label(AUTOSCALE_MAX).is_none()
+            }
+            Some(Mode::ReplicatedJob(job)) => job.total_completions <= 1,
+            _ => false,
+        }
     }
 
     pub fn has_mount_at(&self, target: &Path) -> bool {

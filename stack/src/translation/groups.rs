@@ -229,12 +229,12 @@ fn writes_data(mount: &Mount) -> bool {
     !mount.readonly && !mount.source.is_empty() && !is_system(mount)
 }
 
-fn is_system(mount: &Mount) -> bool {
+pub fn is_system(mount: &Mount) -> bool {
     mount.r#type() == Type::Bind
         && SYSTEM_PATHS.iter().any(|path| Path::new(&mount.source).starts_with(path))
 }
 
-fn has_opted_out(draft: &Draft) -> bool {
+pub fn has_opted_out(draft: &Draft) -> bool {
     is_disposable(draft.spec.annotations.as_ref()) || sticky::label(&draft.spec) == Some(false)
 }
 

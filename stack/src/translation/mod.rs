@@ -2,20 +2,29 @@
 //!
 //! First `fields`, `networks`, `ports` and `restart` rewrite the files to what `stack deploy` would
 //! need. From the specs of those files, `volumes`, `binds`, `aliases` and `groups` then make the
-//! final ones. `report` collects what each step has to say, so a user sees all causes at once.
+//! final ones, and `starts`, `payload_modes`, `updates` and `engines` add what a swarm needs to
+//! behave like Compose. `record` and `variables` compare the project with its last deployment.
+//! `report` collects what each step has to say, so a user sees all causes at once.
 
 mod aliases;
+mod anonymous;
 mod binds;
 mod draft;
 mod edit;
+mod engines;
 mod fields;
 mod groups;
 mod images;
 mod losses;
 mod networks;
+mod payload_modes;
 mod ports;
+mod record;
 mod report;
 mod restart;
+mod starts;
+mod updates;
+mod variables;
 mod volumes;
 
 use std::{
@@ -24,13 +33,18 @@ use std::{
 };
 
 use skep_objects::labels::{self, COMPOSE};
-use skep_proto::swarmkit::ServiceSpec;
+use skep_proto::{
+    skep::{ProjectRecord, VolumeFiles},
+    swarmkit::{ContainerSpec, ServiceSpec},
+};
 
-use self::{draft::Draft, report::Report};
 pub use self::{
+    binds::{FileMerge, MergeBase, shell_option},
     groups::common_platforms,
     images::{Image, Pull},
+    starts::START_PERIOD,
 };
+use self::{draft::Draft, record::Earlier, report::Report};
 use crate::{
     Error, Note, Objects, Project,
     forms::Entry,
@@ -62,13 +76,35 @@ pub struct Context {
     pub ignored: Vec<String>,
     /// The paths that the user wants copied into volumes.
     pub seeded: Vec<PathBuf>,
+    /// The paths for which the user wants what the swarm has, and those for which the user wants
+    /// what the checkout has.
+    pub kept: Vec<PathBuf>,
+    pub replaced: Vec<PathBuf>,
+    /// The paths that take the data of their former names. Here and in `replaced`, an anonymous
+    /// volume is named `SERVICE:/PATH`.
+    pub renamed: Vec<PathBuf>,
     /// The volumes of the stack that have or had data.
     pub volumes: BTreeSet<String>,
+    /// Those that were removed, and whose data a node keeps.
+    pub removed_volumes: BTreeSet<String>,
+    /// What the last deployment has made of the project.
+    pub record: ProjectRecord,
+    /// What each volume has got from the project; `None` if the leader cannot merge files.
+    pub volume_files: Option<BTreeMap<String, VolumeFiles>>,
+    /// Whether some nodes can get no files.
+    pub has_plain_workers: bool,
+    /// The major version of the newest engine, if that is known.
+    pub newest_engine: Option<u32>,
+    /// The running services whose tasks are replaced anyway.
+    pub restarting: BTreeSet<String>,
     /// The services of the stack, by name.
     pub running: BTreeMap<String, ServiceSpec>,
     /// The paths that images declare as volumes, by the name of the service. A service without an
     /// entry keeps those that it has.
     pub image_volumes: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the image has a health check with less than [`START_PERIOD`], by the name of the
+    /// service. A service without an entry keeps its start period.
+    pub image_checks: BTreeMap<String, bool>,
     /// Whether the network of Skep's proxy exists.
     pub has_proxy: bool,
 }
@@ -78,17 +114,31 @@ impl Context {
     pub fn translated(&self, service: &str) -> Option<&ServiceSpec> {
         self.running.get(service).filter(|spec| labels::text(spec, COMPOSE).is_some())
     }
+
+    /// The container of that spec.
+    fn container(&self, service: &str) -> Option<&ContainerSpec> {
+        self.translated(service)?.container()
+    }
 }
 
 /// A translated project. Its notes are sorted by file and line.
+#[derive(Default)]
 pub struct Translation {
     pub objects: Objects,
     /// What has become of the fields that a swarm does not have.
     pub changes: Vec<Note>,
+    /// What is right, and the user should read once.
+    pub notes: Vec<Note>,
     /// What needs the user's attention.
     pub warnings: Vec<Note>,
     /// The paths whose data under `docker compose` no new volume gets, as `SERVICE:PATH`.
     pub empty_paths: Vec<String>,
+    /// For each volume with files of the project.
+    pub merges: Vec<FileMerge>,
+    /// What the next translation must know about this one.
+    pub record: ProjectRecord,
+    /// The running services that lack a newer default, because it would restart them.
+    pub postponed: BTreeSet<String>,
 }
 
 impl ComposeProject {
@@ -112,21 +162,32 @@ impl ComposeProject {
         (&self.paths, &self.folder)
     }
 
+    /// Whether one of Compose's own variables, such as `COMPOSE_REMOVE_ORPHANS`, is turned on.
+    pub fn is_switched_on(&self, variable: &str) -> bool {
+        self.project.variables.peek(variable).is_some_and(crate::source::is_true)
+    }
+
+    /// The name in the swarm of the service with this key.
+    pub fn service_name(&self, key: &str) -> String {
+        names::dns_label(&self.name, key)
+    }
+
     /// The names in the swarm of the services whose profiles are not active.
     pub fn inactive_services(&self) -> BTreeSet<String> {
         let keys = self.project.inactive_services.iter();
-        keys.map(|key| names::dns_label(&self.name, key)).collect()
+        keys.map(|key| self.service_name(key)).collect()
     }
 
     /// Builds the objects, or says all that prevents it.
     pub fn translate(&self, context: &Context) -> Result<Translation, Vec<Error>> {
-        let mut report = Report::new(&context.ignored);
+        let mut report = Report::new(context);
         losses::check(&self.project.tree, &mut report);
         let objects = self.rewritten(&mut report).and_then(|tree| {
             objects::make_with(&self.project, &tree, &self.name, |stack, services, objects| {
                 self.finish(stack, services, objects, context, &mut report)
             })
         });
+        variables::check(self, context, &mut report);
         report.into_translation(objects)
     }
 
@@ -170,18 +231,26 @@ impl ComposeProject {
         for ((key, entry), service) in services.iter().zip(std::mem::take(&mut objects.services)) {
             drafts.push(Draft::new(key, entry.clone(), service));
         }
+        let earlier = Earlier::new(self, &drafts, context);
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
-            volumes::name_anonymous(stack, draft, context, report);
-            volumes::check_host_paths(self, stack, draft, report);
+            payload_modes::keep(stack, draft, context, report);
+            anonymous::name(stack, draft, &earlier, context, report);
+            volumes::check_host_paths(self, stack, draft, &earlier, context, report);
         }
         volumes::inherit(&mut drafts, report)?;
-        binds::translate(self, stack, &mut drafts, objects, context, report);
+        let paths = binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
+        report.record.mounts = earlier.next_mounts(&drafts, &paths);
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
         aliases::add(&mut drafts, &objects.external_networks, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         groups::assign(&mut drafts, report);
+        for draft in &mut drafts {
+            starts::prepare(draft, objects, context, report);
+            updates::start_first(draft, report);
+            engines::require(draft, context, report);
+        }
         binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();
         Ok(())

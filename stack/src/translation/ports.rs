@@ -37,7 +37,7 @@ pub fn rewrite(
                     "port {target} is not published, because a swarm cannot limit it to {address}"
                 );
                 let instead = format!("reach it with 'skep port-forward {name} {local}:{target}'");
-                report.warn(&entry, what, instead);
+                report.note(&entry, what, instead);
             }
             Some(address) => {
                 let why = format!("a swarm cannot limit port {} to {address}", first.target_port);

@@ -1,28 +1,40 @@
 //! What a translation has to say about the files.
 
-use std::fmt::Display;
+use std::{collections::BTreeSet, fmt::Display};
 
 use indexmap::IndexSet;
+use skep_proto::skep::ProjectRecord;
 
-use super::Translation;
-use crate::{Error, Note, Objects, forms::Entry};
+use super::{Context, FileMerge, Translation};
+use crate::{Error, Note, Objects, forms::Entry, grouped};
 
 pub struct Report<'r> {
     ignored: &'r [String],
     changes: IndexSet<Note>,
+    notes: IndexSet<Note>,
     warnings: IndexSet<Note>,
     refusals: Vec<Error>,
     empty_paths: Vec<String>,
+    /// The paths of the project that do not exist, and become new volumes.
+    pub missing_paths: BTreeSet<String>,
+    pub merges: Vec<FileMerge>,
+    pub record: ProjectRecord,
+    pub postponed: BTreeSet<String>,
 }
 
 impl<'r> Report<'r> {
-    pub fn new(ignored: &'r [String]) -> Report<'r> {
+    pub fn new(context: &'r Context) -> Report<'r> {
         Report {
-            ignored,
+            ignored: &context.ignored,
             changes: IndexSet::new(),
+            notes: IndexSet::new(),
             warnings: IndexSet::new(),
             refusals: Vec::new(),
             empty_paths: Vec::new(),
+            missing_paths: BTreeSet::new(),
+            merges: Vec::new(),
+            record: ProjectRecord { salt: context.record.salt.clone(), ..Default::default() },
+            postponed: BTreeSet::new(),
         }
     }
 
@@ -31,7 +43,22 @@ impl<'r> Report<'r> {
         self.changes.insert(Note::new(entry.location(), &entry.path, what, ""));
     }
 
-    /// Records a translation that the user may not expect.
+    /// Records a translation that is right, and that the user may not expect.
+    pub fn note(&mut self, entry: &Entry, what: impl Into<String>, instead: impl Into<String>) {
+        self.notes.insert(Note::new(entry.location(), &entry.path, what, instead));
+    }
+
+    /// Like [`Report::note`], about the whole project.
+    pub fn note_of_project(&mut self, what: String) {
+        self.notes.insert(of_project(what));
+    }
+
+    /// Like [`Report::warn`], about the whole project.
+    pub fn warn_of_project(&mut self, what: String) {
+        self.warnings.insert(of_project(what));
+    }
+
+    /// Records something that is probably a mistake.
     pub fn warn(&mut self, entry: &Entry, what: impl Into<String>, instead: impl Into<String>) {
         self.warnings.insert(Note::new(entry.location(), &entry.path, what, instead));
     }
@@ -43,7 +70,7 @@ impl<'r> Report<'r> {
 
     /// Refuses a value that a swarm cannot follow, unless the user accepts the loss of `field`.
     pub fn lose(&mut self, entry: &Entry, field: &str, why: &str, instead: &str) {
-        if self.ignored.iter().any(|ignored| ignored == field) {
+        if self.ignores(field) {
             self.change(entry, format!("left out, because of --ignore {field}"));
         } else if instead.is_empty() {
             self.refuse(entry, format_args!("{why}; deploy without it with --ignore {field}"));
@@ -51,6 +78,10 @@ impl<'r> Report<'r> {
             let cause = format!("{why}; {instead}, or deploy without it with --ignore {field}");
             self.refuse(entry, cause);
         }
+    }
+
+    pub fn ignores(&self, field: &str) -> bool {
+        self.ignored.iter().any(|ignored| ignored == field)
     }
 
     pub fn refuse(&mut self, entry: &Entry, cause: impl Display) {
@@ -65,11 +96,26 @@ impl<'r> Report<'r> {
         mut self,
         objects: Result<Objects, Error>,
     ) -> Result<Translation, Vec<Error>> {
+        if !self.missing_paths.is_empty() {
+            let paths = Vec::from_iter(std::mem::take(&mut self.missing_paths)).join(", ");
+            self.warn_of_project(format!(
+                "these paths do not exist, and start as empty volumes: {paths}. That is right for \
+                 a new project; if they have data in another checkout, copy it in with 'skep \
+                 volume import --replace --stop'"
+            ));
+        }
         match objects {
             Ok(objects) if self.refusals.is_empty() => {
-                let (changes, warnings) = (sorted(self.changes), sorted(self.warnings));
-                let empty_paths = self.empty_paths;
-                return Ok(Translation { objects, changes, warnings, empty_paths });
+                return Ok(Translation {
+                    objects,
+                    changes: sorted(self.changes),
+                    notes: grouped(sorted(self.notes)),
+                    warnings: grouped(sorted(self.warnings)),
+                    empty_paths: self.empty_paths,
+                    merges: self.merges,
+                    record: self.record,
+                    postponed: self.postponed,
+                });
             }
             Ok(_) => {}
             Err(error) => self.refusals.push(error),
@@ -78,6 +124,10 @@ impl<'r> Report<'r> {
         self.refusals.dedup();
         Err(self.refusals)
     }
+}
+
+fn of_project(reason: String) -> Note {
+    Note { file: String::new(), line: 0, field: String::new(), reason, instead: String::new() }
 }
 
 fn sorted(notes: IndexSet<Note>) -> Vec<Note> {

@@ -1,13 +1,12 @@
-//! Anonymous volumes, `volumes_from`, and the paths of the nodes.
+//! `volumes_from`, replaced volumes, and the paths of the nodes.
 
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
 };
 
-use skep_objects::{service::is_job_spec, volumes::mounts};
+use skep_objects::volumes::mounts;
 use skep_proto::{
-    local_data::is_disposable,
     pairing::is_docker_socket_mount,
     swarmkit::{Mount, mount::Type, service_spec::Mode},
 };
@@ -15,66 +14,20 @@ use skep_proto::{
 use super::{
     ComposeProject, Context,
     draft::{Draft, Mounted},
+    record::{Earlier, EarlierMount},
     report::Report,
 };
 use crate::{
     Error,
     forms::{Entry, volume},
-    names,
     objects::Stack,
-    source::{cleaned, device_of},
+    source::{HOME_VARIABLE, cleaned, device_of},
     tree::Node,
 };
 
 /// Engines fill in the number of the replica.
 pub const SLOT: &str = "{{.Task.Slot}}";
 pub const FIRST_SLOT: &str = "1";
-
-/// Compose gives a new container the anonymous volumes of the old one. A task gets empty ones, so
-/// they need names.
-pub fn name_anonymous(stack: &Stack, draft: &mut Draft, context: &Context, report: &mut Report) {
-    let slot = match draft.spec.mode {
-        _ if is_disposable(draft.spec.annotations.as_ref()) => return,
-        // A job's slots begin at 0, for which engines fill in the node instead.
-        Some(Mode::ReplicatedJob(job)) if job.total_completions > 1 => return,
-        Some(Mode::Replicated(_)) => SLOT,
-        _ => FIRST_SLOT,
-    };
-    let key = draft.key;
-    let name =
-        |target: &str| names::anonymous_volume(stack.name, key, &cleaned(Path::new(target)), slot);
-    let mut declared = match context.image_volumes.get(draft.name()) {
-        Some(paths) => Vec::from_iter(paths.iter().filter(|path| is_target(path)).cloned()),
-        None => {
-            let task = context.translated(draft.name()).and_then(|spec| spec.task.as_deref());
-            let named = mounts(task).iter().filter(|mount| mount.source == name(&mount.target));
-            named.map(|mount| mount.target.clone()).collect()
-        }
-    };
-    // A job often runs the client of a database's image, and should not be tied to a node for it.
-    if is_job_spec(&draft.spec) {
-        declared.clear();
-    }
-    declared.sort();
-    let image = draft.entry.get("image").unwrap_or(draft.entry.clone());
-    for target in declared {
-        if !draft.has_mount_at(Path::new(&target)) {
-            let mount = Mount { r#type: Type::Volume.into(), target, ..Mount::default() };
-            draft.mounts.push(Mounted { mount, entry: image.clone() });
-        }
-    }
-    for Mounted { mount, entry } in &mut draft.mounts {
-        if mount.r#type() == Type::Volume && mount.source.is_empty() {
-            mount.source = name(&mount.target);
-            mount.volume_options.get_or_insert_default().labels = stack.labels(Default::default());
-            let (target, volume) = (&mount.target, mount.source.replace(SLOT, "SLOT"));
-            report.change(entry, format!("the anonymous volume at {target} becomes {volume}"));
-            if !context.volumes.contains(&mount.source.replace(SLOT, FIRST_SLOT)) {
-                report.starts_empty(key, target);
-            }
-        }
-    }
-}
 
 /// Warns of each path that the running service has in another volume.
 pub fn check_replaced(draft: &Draft, context: &Context, report: &mut Report) {
@@ -102,18 +55,18 @@ pub fn check_replaced(draft: &Draft, context: &Context, report: &mut Report) {
     }
 }
 
-fn is_target(path: &str) -> bool {
-    path.starts_with('/') && !path.contains("{{")
-}
-
 /// Prepares the bind mounts of paths on the nodes, and makes a bind mount of each volume that binds
 /// a path of the project.
 pub fn check_host_paths(
     project: &ComposeProject,
     stack: &Stack,
     draft: &mut Draft,
+    earlier: &Earlier,
+    context: &Context,
     report: &mut Report,
 ) {
+    let service = draft.name().to_owned();
+    let running = context.container(&service).map_or(&[][..], |container| &container.mounts);
     for Mounted { mount, entry } in &mut draft.mounts {
         if let Some(path) = device(stack, entry).filter(|path| project.own_paths.contains(path)) {
             mount.set_type(Type::Bind);
@@ -126,21 +79,58 @@ pub fn check_host_paths(
         if is_docker_socket_mount(mount) {
             let what = "Docker's socket shows only the containers on the node of the task, and \
                         answers calls about the swarm only on a manager";
-            report.warn(entry, what, "");
+            report.note(entry, what, "");
             continue;
         }
-        if entry.node.as_text().is_some() {
+        // `docker compose config` prints the short syntax with `bind: {}`.
+        let is_printed =
+            entry.node.get("bind").and_then(Node::as_map).is_some_and(|all| all.is_empty());
+        if entry.node.as_text().is_some() || is_printed && !running.contains(mount) {
             mount.bind_options.get_or_insert_default().createmountpoint = true;
         }
         let path = &mount.source;
         if project.home_paths.contains(&source) {
-            let what = format!("{path} is a path on the nodes, not on this machine");
-            report.warn(entry, what, "write it in full, or other users deploy another path");
+            let before = earlier.at(&service, Path::new(&mount.target));
+            check_home(project, &source, before.filter(|before| before.is_bind), entry, report);
         } else if mount.bind_options.is_some_and(|options| options.createmountpoint) {
             report.change(entry, format!("runs on a node that has {path}, or else creates it"));
         } else {
             report.change(entry, format!("runs on a node that has {path}"));
         }
+    }
+}
+
+/// The home folder is that of whoever deploys, and `sudo` changes it.
+fn check_home(
+    project: &ComposeProject,
+    path: &Path,
+    before: Option<&EarlierMount>,
+    entry: &Entry,
+    report: &mut Report,
+) {
+    let variable = |name| project.project.variables.peek(name);
+    let home = Path::new(variable(HOME_VARIABLE).unwrap_or_default());
+    let rest = path.strip_prefix(home).unwrap_or(path);
+    let of_user = variable("SUDO_USER").filter(|user| *user != "root").map(|user| {
+        variable("SUDO_HOME").map_or(Path::new("/home").join(user), PathBuf::from).join(rest)
+    });
+    let of_user = of_user.filter(|of_user| of_user != path);
+    let meant = match before.map(|before| Path::new(&before.source)) {
+        Some(before) => Some(before).filter(|before| *before != path && before.ends_with(rest)),
+        None => of_user.as_deref().filter(|of_user| of_user.exists()),
+    };
+    let (home, path) = (home.display(), path.display());
+    if let Some(meant) = meant {
+        let meant = meant.display();
+        let cause = format!("the home folder is {home} now, so this is {path} and not {meant}");
+        report.refuse(entry, format_args!("{cause}: write the path that you mean in full"));
+    } else if of_user.is_some() {
+        let what =
+            format!("{path} is a path on the nodes, because sudo makes {home} the home folder");
+        report.warn(entry, what, "write the path that you mean in full");
+    } else {
+        let what = format!("{path} is a path on the nodes, not on this machine");
+        report.note(entry, what, "write it in full, or other users deploy another path");
     }
 }
 

@@ -38,7 +38,8 @@ fn deployed(files: &Files) -> (Objects, ProjectFiles) {
 pub fn edit(kept: &ProjectFiles, files: &[(&str, &str)], variables: &str) -> Result<Edited, Error> {
     let files = files.iter().map(|(path, text)| (path.to_string(), text.to_string().into()));
     let variables = Some(variables.to_owned().into());
-    Edit { deployment: 1, kept: kept.clone(), files: files.collect(), variables }.load("shop")
+    Edit { deployment: 1, kept: kept.clone(), files: files.collect(), variables, ..Edit::default() }
+        .load("shop")
 }
 
 fn edited(kept: &ProjectFiles, files: &[(&str, &str)], variables: &str) -> Result<Project, Error> {
@@ -47,8 +48,13 @@ fn edited(kept: &ProjectFiles, files: &[(&str, &str)], variables: &str) -> Resul
 }
 
 #[test]
-fn no_value_of_a_variable_or_a_secret_is_kept() {
-    let (_, kept) = deployed(&files());
+fn an_edit_needs_no_value_again_and_none_is_printed() {
+    let (objects, kept) = deployed(&files());
+    let again = edited(&kept, &[], "").unwrap();
+    assert!(again.objects("shop").unwrap().services == objects.services);
+    assert_eq!(again.kept_files(), kept);
+    let hidden = kept.hidden.as_ref().unwrap();
+    assert_eq!(Vec::from_iter(hidden.variables[""].values.keys()), ["INHERITED", "TAG"]);
     assert!(!format!("{kept:?}").contains("hunter"), "{kept:?}");
     let paths = Vec::from_iter(kept.texts.keys());
     assert_eq!(paths, ["compose.yaml", "db/base.yaml", "db/compose.yaml"]);
@@ -61,7 +67,9 @@ fn no_value_of_a_variable_or_a_secret_is_kept() {
 fn an_edit_names_what_it_lacks_and_reads_nothing_of_this_machine() {
     // The files stay on the disk.
     let files = files();
-    let (objects, kept) = deployed(&files);
+    let (objects, mut kept) = deployed(&files);
+    // As an older leader stores them.
+    kept.hidden = None;
     let (env_file, values) = (("app.env", "PASSWORD=hunter1"), "TAG=hunter0\nINHERITED=hunter5");
     let error = |files: &[(&str, &str)], values| edited(&kept, files, values).err().unwrap().cause;
     assert!(error(&[env_file], "").starts_with("these variables need values: INHERITED, TAG;"));
@@ -75,7 +83,7 @@ fn an_edit_names_what_it_lacks_and_reads_nothing_of_this_machine() {
     let reused = project.reused_payloads().unwrap().secrets;
     assert_eq!(reused, ["shop_file", "shop_variable"]);
     assert_eq!(project.unread_files(), ["compose.yml"]);
-    assert_eq!(project.kept_files(), kept);
+    assert_eq!(ProjectFiles { hidden: None, ..project.kept_files() }, kept);
 
     let project = edited(&kept, &[env_file, ("key.txt", "new")], values).unwrap();
     assert_eq!(project.reused_payloads().unwrap().secrets, ["shop_variable"]);

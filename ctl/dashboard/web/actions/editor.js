@@ -16,7 +16,7 @@ import { entriesOf } from './sites.js';
 /**
  * As `skep stack files` prints them.
  * @typedef {{Deployment: number, Kind: string, Files: {Path: string, Content: string, IsCompose: boolean}[],
- *   Variables: string[], Withheld: string[], Reused: string[], ChangedSince: boolean}} Kept
+ *   Variables: string[], Withheld: string[], HasValues: boolean, Reused: string[], ChangedSince: boolean}} Kept
  */
 
 /** The upload with the variables. A project may have a `.env` of its own. */
@@ -92,7 +92,7 @@ function fieldsOf(kept, addition, known) {
     ...kept.Variables.map((name) => ({
       name: `variable ${name}`,
       label: name,
-      hint: 'variable',
+      hint: kept.HasValues ? 'variable; empty keeps its value' : 'variable',
       type: 'text',
       value: known[`variable ${name}`] ?? '',
       optional: true,
@@ -101,7 +101,7 @@ function fieldsOf(kept, addition, known) {
     ...kept.Withheld.map((path) => ({
       name: `file ${path}`,
       label: path,
-      hint: 'was not kept; paste or upload it',
+      hint: kept.HasValues ? 'hidden; empty keeps its content' : 'was not kept; paste or upload it',
       type: 'document',
       value: known[`file ${path}`] ?? '',
       rows: 4,
@@ -135,7 +135,7 @@ function changedFiles(kept, values, uploads) {
   ]);
 }
 
-/** An empty field gives no value, so that the command asks for it. @param {Kept} kept @param {Values} values */
+/** An empty field gives no value, so that the kept one stays. @param {Kept} kept @param {Values} values */
 function variablesOf(kept, values) {
   const given = kept.Variables.filter((name) => values[`variable ${name}`]);
   return [values.env, ...given.map((name) => envLine(name, values[`variable ${name}`]))].join('\n').trim();
@@ -181,7 +181,7 @@ async function editAction(stack, kept) {
     isWide: true,
     note: [
       `These are the files of deployment ${kept.Deployment}${outcome}.`,
-      kept.Variables.length && 'The values of variables are not kept, so enter them again.',
+      kept.Variables.length && !kept.HasValues && 'The values of its variables were not kept, so enter them again.',
       kept.Reused.length && 'Its secrets and configs stay as they are.',
       addition && 'Host names that were set in another way are now at the end of the file.',
       lacksChanges && 'The services have changed since then, and deploying undoes what the files do not have.',

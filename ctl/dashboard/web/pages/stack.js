@@ -24,6 +24,7 @@ import { recentLogs } from './logs.js';
 import { SERVICE_COLUMNS } from './services.js';
 import { sitesSection } from './sites.js';
 import { usageColumns } from './usage.js';
+import { variablesSection } from './variables.js';
 
 /**
  * As `skep stack history` prints it.
@@ -161,6 +162,7 @@ export function stackPage(name) {
     sitesSection(services),
     section('Services', null, table('Services', [...columns, ...usageColumns('service', `--stack=${name}`)], services)),
     dataSection(services),
+    variablesSection(name),
     history(stack),
     may('logs', name) && recentLogs(name, services),
   ];

@@ -13,7 +13,7 @@ use skep_shapes::image::ImageReference;
 
 pub use self::{
     login::Credentials,
-    lookup::{Lookup, Pinned, Requester, look_up, look_up_volumes},
+    lookup::{Lookup, Pinned, Requester, look_up, look_up_configs},
 };
 
 /// The variable that turns lookups off, with the value `never`.

@@ -11,13 +11,11 @@ use skep_ctl_operations::task;
 use skep_objects::volumes::spec_name;
 use skep_proto::{
     local_data::is_disposable,
-    skep::{
-        ChangeAction, DeploymentRequest, ListNodeDataRequest, ServiceChange,
-        deployment_request::Source,
-    },
-    swarmkit::{ServiceSpec, TaskSpec, TaskState, list_tasks_request::Filters},
+    skep::{DeploymentRequest, ListNodeDataRequest, deployment_request::Source},
+    swarmkit::{TaskState, list_tasks_request::Filters},
 };
 
+use super::restarts::replaces_tasks;
 use crate::stack::{deployments, list::of_stack};
 
 /// Refuses a request that would replace a task with such files, and warns of the other tasks.
@@ -70,35 +68,4 @@ async fn with_files(connection: &Connection, stack: &str) -> BTreeMap<String, BT
         }
     }
     found
-}
-
-/// A task stays through a change of placement that its node satisfies.
-fn replaces_tasks(change: &ServiceChange) -> bool {
-    let task = |spec: &Option<ServiceSpec>| {
-        Some(TaskSpec { placement: None, ..spec.as_ref()?.task.as_deref()?.clone() })
-    };
-    change.action() == ChangeAction::Replace
-        || change.action() == ChangeAction::Update && task(&change.old) != task(&change.new)
-}
-
-#[cfg(test)]
-mod tests {
-    use skep_proto::swarmkit::Placement;
-
-    use super::*;
-
-    #[test]
-    fn only_another_task_spec_replaces_tasks() {
-        let spec =
-            |task: TaskSpec| Some(ServiceSpec { task: Some(task.into()), ..Default::default() });
-        let update = |new| ServiceChange {
-            action: ChangeAction::Update.into(),
-            old: spec(TaskSpec::default()),
-            new: spec(new),
-            ..Default::default()
-        };
-        let placement = Some(Placement::default());
-        assert!(!replaces_tasks(&update(TaskSpec { placement, ..Default::default() })));
-        assert!(replaces_tasks(&update(TaskSpec { force_update: 1, ..Default::default() })));
-    }
 }

@@ -34,6 +34,7 @@ impl ProjectOptions {
             env: variables(),
             env_files: self.env_file.clone(),
             profiles: self.profile.clone(),
+            ..Source::default()
         };
         Search { source, name: self.project_name.clone(), working_folder: PathBuf::new() }
     }

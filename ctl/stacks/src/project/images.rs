@@ -14,7 +14,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::{
     Lookup, Pinned, Requester, image_of, is_pinned_from, is_resolving_by_default, look_up,
-    look_up_volumes, warning,
+    look_up_configs, warning,
 };
 use skep_deployer::{
     content::{listed, name},
@@ -31,7 +31,7 @@ use skep_proto::{
     swarmkit::{Platform, ServiceSpec},
 };
 use skep_shapes::image::ImageReference;
-use skep_stack::{Context, Image, Objects, Pull, common_platforms};
+use skep_stack::{Context, Image, Objects, Pull, START_PERIOD, common_platforms};
 
 use crate::stack::images::platforms;
 
@@ -46,10 +46,11 @@ pub enum PullPolicy {
 
 pub struct Images {
     /// It overrules the policies in the file.
-    pull: Option<Pull>,
+    pub pull: Option<Pull>,
     pub requester: Requester,
-    of_services: Vec<Image>,
-    lookups: BTreeMap<String, Lookup>,
+    pub of_services: Vec<Image>,
+    /// What each name means in this deployment.
+    pub lookups: BTreeMap<String, Lookup>,
     /// The volumes of images that run without a digest, by the name of the service. Naming them
     /// would restart it.
     unnamed: BTreeMap<String, BTreeSet<String>>,
@@ -73,14 +74,21 @@ impl Images {
         }
     }
 
-    /// Looks up the images of the services. Returns the volumes that the images declare, for the
-    /// services that get another image.
-    pub async fn look_up(&mut self, context: &Context) -> BTreeMap<String, BTreeSet<String>> {
+    /// Looks up the images of the services.
+    pub async fn look_up(&mut self, context: &Context) {
         let images = self.of_services.iter();
         let due = images.filter(|image| self.is_due(&image.name, image.pull, context));
         self.lookups =
             look_up(due.map(|image| &*image.name).collect(), &self.requester, None).await;
+    }
 
+    /// Gives the context the volumes and health checks of the images that are new to their
+    /// services.
+    pub async fn read_configs(
+        &mut self,
+        connection: &Connection,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
         let mut changed = BTreeMap::new();
         let mut unpinned = BTreeMap::new();
         let mut unknown = BTreeSet::new();
@@ -106,10 +114,10 @@ impl Images {
             }
         }
         let asked = changed.values().chain(unpinned.values());
-        let found = look_up_volumes(asked.map(String::as_str).collect(), &self.requester).await;
+        let found = look_up_configs(asked.map(String::as_str).collect(), &self.requester).await;
         let mut cause = String::new();
-        for (image, volumes) in &found {
-            if let Err(error) = volumes {
+        for (image, config) in &found {
+            if let Err(error) = config {
                 unknown.insert(image.clone());
                 cause = format!(": {error}");
             }
@@ -123,15 +131,23 @@ impl Images {
             );
             eprintln!("Warning: {}", one_line(&text));
         }
-        let volumes = |(service, image): (&String, String)| {
-            Some((service.clone(), found.get(&image)?.as_ref().ok()?.clone()))
+        let config = |(service, image): (&String, String)| {
+            Some((service.clone(), found.get(&image)?.as_ref().ok()?))
         };
-        self.unnamed = unpinned.into_iter().filter_map(volumes).collect();
-        changed.into_iter().filter_map(volumes).collect()
+        let unpinned = unpinned.into_iter().filter_map(config);
+        self.unnamed =
+            unpinned.map(|(service, config)| (service, config.volumes.clone())).collect();
+        for (service, config) in changed.into_iter().filter_map(config) {
+            let has_check = config.start_period.is_some_and(|time| time < START_PERIOD);
+            context.image_checks.insert(service.clone(), has_check);
+            context.image_volumes.insert(service, config.volumes.clone());
+        }
+        context.image_volumes.extend(self.volumes_in_swarm(connection).await?);
+        Ok(())
     }
 
     /// The volumes that the images declare which the managers keep, by the name of the service.
-    pub async fn volumes_in_swarm(
+    async fn volumes_in_swarm(
         &self,
         connection: &Connection,
     ) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
@@ -145,23 +161,17 @@ impl Images {
     }
 
     /// Writes the digests and platforms into the specs.
-    pub async fn pin(mut self, objects: &mut Objects, context: &Context) {
+    pub async fn pin(&mut self, objects: &mut Objects, context: &Context) {
         // Steps may have images of their own.
         let known = BTreeSet::from_iter(self.of_services.iter().map(|image| image.name.as_str()));
         let all = objects.services.iter().filter_map(|service| image(&service.spec));
-        let due =
-            all.filter(|name| !known.contains(name) && self.is_due(name, Pull::Missing, context));
+        let due = all.filter(|name| {
+            !known.contains(name)
+                && !self.lookups.contains_key(*name)
+                && self.is_due(name, Pull::Missing, context)
+        });
         let lookups = look_up(due.collect(), &self.requester, None).await;
         self.lookups.extend(lookups);
-        if let Some(warning) = warning(&self.lookups) {
-            eprintln!("Warning: {warning}");
-        }
-
-        for warning in
-            objects.services.iter().filter_map(|service| self.unnamed_warning(&service.spec))
-        {
-            eprintln!("Warning: {}", one_line(&warning));
-        }
 
         let mut renewed = Vec::new();
         for (index, service) in objects.services.iter_mut().enumerate() {
@@ -184,6 +194,32 @@ impl Images {
             }
         }
         narrow_platforms(objects, &renewed);
+    }
+
+    /// Names the lookups that have failed, and the volumes of images that lose their files.
+    pub fn warn(&self, objects: &Objects) {
+        let unnamed =
+            objects.services.iter().filter_map(|service| self.unnamed_warning(&service.spec));
+        for warning in warning(&self.lookups).into_iter().chain(unnamed) {
+            eprintln!("Warning: {}", one_line(&warning));
+        }
+    }
+
+    /// The digests to remember, by service. Those of inactive profiles stay.
+    pub fn record(&self, objects: &Objects, context: &Context) -> BTreeMap<String, String> {
+        let mut images = context.record.images.clone();
+        images.retain(|service, _| context.running.contains_key(service));
+        for skep_stack::Service { spec, .. } in &objects.services {
+            images.insert(name(Some(spec)).to_owned(), image(spec).unwrap_or_default().to_owned());
+        }
+        images.retain(|_, image| has_registry(image) && image.contains('@'));
+        images
+    }
+
+    /// Whether the service keeps its image although its name is looked up for another.
+    pub fn is_held(&self, service: &str) -> bool {
+        let own = self.of_services.iter().find(|image| image.service == service);
+        own.is_some_and(|image| self.pull.unwrap_or(image.pull) == Pull::Never)
     }
 
     fn unnamed_warning(&self, spec: &ServiceSpec) -> Option<String> {
@@ -217,14 +253,28 @@ impl Images {
         if !has_registry(name) {
             return None;
         }
-        if let Some(Ok(pinned)) = self.lookups.get(name) {
-            return Some(pinned.clone());
+        let own = previous(service, name, context).filter(|pinned| pinned.image.contains('@'));
+        match (self.lookups.get(name), own) {
+            (_, Some(own)) if self.is_held(service) => return Some(own),
+            (Some(Ok(pinned)), _) => return Some(pinned.clone()),
+            _ => {}
         }
         let mut specs = context.running.get(service).into_iter().chain(context.running.values());
         let spec = specs.find(|spec| runs(spec, name))?;
         let image = image(spec).filter(|image| image.contains('@'))?.to_owned();
         Some(Pinned { image, platforms: platforms(spec).to_vec() })
     }
+}
+
+/// What a name means for a service that runs, or meant before the service was removed.
+pub fn previous(service: &str, name: &str, context: &Context) -> Option<Pinned> {
+    let Some(spec) = context.running.get(service) else {
+        let image =
+            context.record.images.get(service).filter(|image| is_pinned_from(image, name))?;
+        return Some(Pinned { image: image.clone(), platforms: Vec::new() });
+    };
+    let image = image(spec).filter(|_| runs(spec, name))?.to_owned();
+    Some(Pinned { image, platforms: platforms(spec).to_vec() })
 }
 
 /// The first service of a group chooses the node, which must suit the images of all.

@@ -1,16 +1,25 @@
-//! `skep up` and `skep down`: a Compose project as a stack.
+//! `skep up`, `skep down` and `skep env`: a Compose project as a stack.
 //!
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
-//! result like any other stack.
+//! result like any other stack. `memory` reads what the swarm has of earlier deployments.
 
 pub(crate) mod anonymous;
 mod down;
+pub mod env;
 mod files;
 mod images;
+pub(crate) mod memory;
+pub(crate) mod merges;
+mod new_images;
+pub(crate) mod orphans;
+mod other_stacks;
+mod question;
+mod restarts;
 pub(crate) mod seed;
+mod steps;
 mod up;
 pub(crate) mod volumes;
 
 pub use down::Down;
-pub(crate) use up::ComposeOptions;
+pub(crate) use steps::ComposeOptions;
 pub use up::Up;

@@ -4,8 +4,10 @@
 //! 2. Send a tar archive in parts, and then an end mark. Without the mark, no volume appears.
 
 use std::{
+    collections::BTreeSet,
     io::{self, BufWriter, Write},
-    path::{Path, PathBuf},
+    os::unix::ffi::OsStrExt as _,
+    path::Path,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -28,7 +30,7 @@ use skep_stack::Seed;
 use tar::{Builder, EntryType, Header};
 use tokio::sync::{mpsc, oneshot};
 
-use super::volumes::{existing, failed};
+use super::volumes::{self, failed};
 
 const PART_BYTES: usize = 256 << 10;
 const QUEUED_PARTS: usize = 4;
@@ -47,7 +49,7 @@ pub async fn seed(
         seeds.iter().filter(|seed| seed.source.is_some() || !seed.folders.is_empty()),
     );
     if !seeds.is_empty() {
-        let existing = existing(session, stack).await?;
+        let existing = volumes::list(&session.connection, stack).await?.names;
         seeds.retain(|seed| !existing.contains(&seed.volume));
     }
     for seed in seeds {
@@ -58,7 +60,7 @@ pub async fn seed(
             folders: seed.folders.iter().map(|folder| folder.display().to_string()).collect(),
             ..Default::default()
         };
-        let hostname = upload(session, first, seed.source.clone()).await?;
+        let hostname = upload(session, first, seed.clone()).await?;
         let origin = seed.source.as_ref().map(|source| format!(" from {}", source.display()));
         let name = &seed.volume;
         let origin = origin.unwrap_or_default();
@@ -82,17 +84,17 @@ fn neighbours(file: &StackFile, name: &str) -> Vec<ServiceSpec> {
 async fn upload(
     session: &Session,
     first: SeedVolumeRequest,
-    source: Option<PathBuf>,
+    seed: Seed,
 ) -> Result<String, Failure> {
     let (queue, mut queued) = mpsc::channel(QUEUED_PARTS);
     let (error_tx, mut error_rx) = oneshot::channel();
     let name = first.name.clone();
-    let what = source.clone().unwrap_or_default();
+    let what = seed.source.clone().unwrap_or_default();
     let mut parts =
         Parts { queue, name: name.clone(), sent: 0, total: 0, shown_at: Instant::now() };
     // An error is sent before the stream ends, and so before the reply comes.
     std::thread::spawn(move || {
-        if let Err(error) = parts.send_archive(source.as_deref())
+        if let Err(error) = parts.send_archive(&seed)
             && !parts.queue.is_closed()
         {
             let _ = error_tx.send(error);
@@ -116,8 +118,9 @@ struct Parts {
 }
 
 impl Parts {
-    fn send_archive(&mut self, source: Option<&Path>) -> io::Result<()> {
-        let source = source.map(|path| Ok::<_, io::Error>((path, path.canonicalize()?)));
+    fn send_archive(&mut self, seed: &Seed) -> io::Result<()> {
+        let source =
+            seed.source.as_deref().map(|path| Ok::<_, io::Error>((path, path.canonicalize()?)));
         match source.transpose()? {
             Some((_, folder)) if folder.is_dir() => {
                 // Without it, each file would seem to have vanished during the copy.
@@ -125,7 +128,14 @@ impl Parts {
                     return Err(io::Error::other("copying a folder needs /proc; mount it"));
                 }
                 self.total = measure(&folder)?.bytes;
-                archive::pack(&folder, &mut BufWriter::with_capacity(PART_BYTES, &mut *self))?;
+                let only = seed.only.iter().flatten().map(|path| path.as_os_str().as_bytes());
+                let only = BTreeSet::from_iter(only);
+                let is_wanted = |path: &[u8]| seed.only.is_none() || only.contains(path);
+                archive::pack_only(
+                    &folder,
+                    &is_wanted,
+                    &mut BufWriter::with_capacity(PART_BYTES, &mut *self),
+                )?;
             }
             file => {
                 let file = file.map(|(path, _)| path);

@@ -1,32 +1,17 @@
 //! `skep up`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
-use skep_ctl_base::{
-    connect::Connection,
-    errors::{Failure, one_line},
-    objects::{Selection, Stored as _},
-    session::Session,
-};
-use skep_ctl_services::service::registry::Requester;
-use skep_deployer::content::{listed, name};
-use skep_objects::proxy;
-use skep_proto::swarmkit::{Network, ServiceSpec};
-use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable, load_project};
+use skep_ctl_base::{errors::Failure, session::Session};
+use skep_stack::{ProjectName, find_name, load_project};
 
 use super::{
-    files::ProjectOptions,
-    images::{Images, PullPolicy},
-    volumes,
+    ComposeOptions, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
+    other_stacks,
 };
 use crate::{
     sequence::{Input, Login, Sequence},
-    stack::{
-        RolloutOptions,
-        builds::ProjectBuilds,
-        files::{check_prune, invalid, warn_of_files},
-        list::services,
-    },
+    stack::{RolloutOptions, files::invalid},
 };
 
 const HEADING: &str = "Translation";
@@ -41,7 +26,8 @@ const HEADING: &str = "Translation";
 #[command(after_help = "Examples:
   skep up --dry-run
   skep up -f compose.yaml -f compose.production.yaml -p shop --remove-orphans
-  skep up --seed ./data --ignore privileged")]
+  skep up --seed ./data --ignore privileged
+  skep up --replace ./config/app.yml")]
 pub struct Up {
     #[command(flatten)]
     project: ProjectOptions,
@@ -51,6 +37,15 @@ pub struct Up {
     /// Copy this mounted file or folder into a volume, unless it is one already
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     seed: Vec<PathBuf>,
+    /// Where this path and the swarm differ, keep what the swarm has
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    keep: Vec<PathBuf>,
+    /// Where this path and the swarm differ, take what the checkout has
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    replace: Vec<PathBuf>,
+    /// Give this path the data that its service had there under the path's former name
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    renamed: Vec<PathBuf>,
     /// Take over a stack that 'stack deploy' has made
     #[arg(long, help_heading = HEADING)]
     convert: bool,
@@ -63,6 +58,9 @@ pub struct Up {
     /// When to ask registries for new versions of images [default: each service's pull_policy]
     #[arg(long, value_name = "WHEN")]
     pull: Option<PullPolicy>,
+    /// Do not ask before a service with data gets a new image
+    #[arg(short, long)]
+    yes: bool,
     /// Remove services that are no longer in the file
     #[arg(long, visible_alias = "prune")]
     remove_orphans: bool,
@@ -73,139 +71,34 @@ pub struct Up {
 impl Up {
     /// Deploys the project, or shows what would change.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let Up { project, seed, convert, pull, remove_orphans: prune, rollout, .. } = self;
+        let Up { seed, keep, replace, renamed, convert, pull, yes, rollout, .. } = self;
         // A usage error comes before those of the files.
-        let options =
-            ComposeOptions { project, seed, pull, ..ComposeOptions::ignoring(&self.ignore)? };
-        let project = load_project(&options.project.search()).map_err(invalid)?;
+        let mut options = ComposeOptions {
+            seed,
+            keep,
+            replace,
+            renamed,
+            pull,
+            yes,
+            ..ComposeOptions::ignoring(&self.ignore)?
+        };
+        let mut search = self.project.search();
+        let ProjectName { name, folder } = find_name(&search).map_err(invalid)?;
+        options.folder_id = folder.as_deref().map(other_stacks::folder_id);
+        let folder_id = options.folder_id.as_deref().unwrap_or_default();
+        options.memory = match Memory::read(&session.connection, &name, folder_id).await {
+            Ok(memory) => memory,
+            // An error of the files comes before that of a daemon which does not run.
+            Err(failure) => return load_project(&search).map_err(invalid).and(Err(failure)),
+        };
+        other_stacks::check_renamed(&options.memory, &name)?;
+        search.source.stored = options.memory.variables();
+        search.name = Some(name);
+        let project = load_project(&search).map_err(invalid)?;
+        let prune =
+            orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
-            .run(&mut session, Input::Compose(Box::new(project), options))
+            .run(&mut session, Input::Compose(Box::new(project), Box::new(options)))
             .await
     }
-}
-
-/// The options and steps for files with the meaning of `docker compose`.
-#[derive(Default)]
-pub struct ComposeOptions {
-    project: ProjectOptions,
-    pub ignored: Vec<String>,
-    seed: Vec<PathBuf>,
-    pull: Option<PullPolicy>,
-}
-
-impl ComposeOptions {
-    /// Checks the fields of `--ignore`. Each may be written with its path, as the manual has it.
-    pub fn ignoring(fields: &[String]) -> Result<ComposeOptions, Failure> {
-        let name = |field: &String| match field.trim().rsplit('.').next() {
-            Some(name) if is_ignorable(name) => Ok(name.to_owned()),
-            _ => Err(Failure::Usage(one_line(&format!(
-                "--ignore {field}: no such field is refused; 'skep up --dry-run' names those that are"
-            )))),
-        };
-        let ignored = fields.iter().map(name).collect::<Result<_, _>>()?;
-        Ok(ComposeOptions { ignored, ..ComposeOptions::default() })
-    }
-
-    /// Checks the files, and reads what their translation must know about the swarm.
-    pub async fn check(
-        &self,
-        sequence: &Sequence,
-        session: &mut Session,
-        project: &ComposeProject,
-    ) -> Result<Context, Failure> {
-        warn_of_files(project.files());
-        let running = running(&session.connection, project.name()).await?;
-        if sequence.prune {
-            check_orphans(project, &running)?;
-        }
-        Ok(Context {
-            ignored: self.ignored.clone(),
-            seeded: self.seed.clone(),
-            volumes: volumes::existing(session, project.name()).await?,
-            running,
-            image_volumes: BTreeMap::new(),
-            has_proxy: has_proxy(&session.connection).await?,
-        })
-    }
-
-    /// Gives the services with `build` their images.
-    pub async fn build(
-        &self,
-        sequence: &Sequence,
-        connection: &Connection,
-        project: &mut ComposeProject,
-        context: &Context,
-    ) -> Result<(), Failure> {
-        let builds = ProjectBuilds::of(project.files(), project.name())?;
-        if !sequence.build || builds.is_empty() {
-            builds.without_named_images().use_last_images(project.files_mut());
-            return Ok(());
-        }
-        // A mistake in the file is found before a long build.
-        let mut checked = project.clone();
-        builds.use_last_images(checked.files_mut());
-        translate(&checked, context)?;
-        let (files, folder) = project.paths();
-        let files = files.to_vec();
-        let folder = Some(folder.to_owned());
-        let source = skep_stack::Source { files, folder, ..self.project.search().source };
-        builds.run(connection, project.files_mut(), &source, &sequence.rollout).await
-    }
-
-    /// Makes the objects, prints the warnings, and pins the images.
-    pub async fn translate(
-        &self,
-        connection: &Connection,
-        project: &ComposeProject,
-        mut context: Context,
-    ) -> Result<Translation, Failure> {
-        let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
-        let nobody = Requester::User { local_registries: Vec::new() };
-        images.requester = Requester::of(connection).await?.unwrap_or(nobody);
-        context.image_volumes = images.look_up(&context).await;
-        context.image_volumes.extend(images.volumes_in_swarm(connection).await?);
-        let mut translation = translate(project, &context)?;
-        for note in &translation.warnings {
-            eprintln!("Warning: {}", one_line(&note.to_string()));
-        }
-        images.pin(&mut translation.objects, &context).await;
-        Ok(translation)
-    }
-}
-
-fn translate(project: &ComposeProject, context: &Context) -> Result<Translation, Failure> {
-    let failure = |error: skep_stack::Error| Failure::Invalid(one_line(&error.to_string()));
-    let all = |errors: Vec<_>| Failure::Several(errors.into_iter().map(failure).collect());
-    project.translate(context).map_err(all)
-}
-
-async fn running(
-    connection: &Connection,
-    stack: &str,
-) -> Result<BTreeMap<String, ServiceSpec>, Failure> {
-    let specs = services(connection, stack).await?.into_iter().filter_map(|service| service.spec);
-    Ok(specs.map(|spec| (name(Some(&spec)).to_owned(), spec)).collect())
-}
-
-async fn has_proxy(connection: &Connection) -> Result<bool, Failure> {
-    let selection = Selection { names: vec![proxy::STACK.into()], ..Selection::default() };
-    let networks = Network::list(connection, selection).await;
-    Ok(!networks.map_err(Failure::call("list networks"))?.is_empty())
-}
-
-/// Compose keeps the services of other profiles, but a deployment would remove them.
-fn check_orphans(
-    project: &ComposeProject,
-    running: &BTreeMap<String, ServiceSpec>,
-) -> Result<(), Failure> {
-    check_prune(project.files(), "--remove-orphans")?;
-    let mut inactive = project.inactive_services();
-    inactive.retain(|name| running.contains_key(name));
-    if inactive.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::Invalid(one_line(&format!(
-        "--remove-orphans would also remove {}, whose profile is not active; add it with --profile, or use 'skep service rm'",
-        listed(Vec::from_iter(inactive), ", ")
-    ))))
 }

@@ -1,6 +1,9 @@
 //! The volumes of a project on the nodes: which exist, what stands in their way, and their removal.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -20,8 +23,8 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{
-        ListStackObstaclesRequest, ListStackVolumesRequest, RemoveStackVolumesRequest, StackFile,
-        UnusedVolume,
+        ListStackObstaclesRequest, ListStackObstaclesResponse, ListStackVolumesRequest,
+        ListStackVolumesResponse, RemoveStackVolumesRequest, StackFile, UnusedVolume,
     },
     swarmkit::{Service, ServiceSpec},
 };
@@ -37,13 +40,46 @@ const OLD_LEADER: &str = "this manager or the leader is a stock or older one";
 
 /// The stack's local volumes that have or had data. An older leader knows of none, and takes no
 /// seed either.
-pub async fn existing(session: &mut Session, stack: &str) -> Result<BTreeSet<String>, Failure> {
-    let connection = &session.connection;
+pub async fn list(
+    connection: &Connection,
+    stack: &str,
+) -> Result<ListStackVolumesResponse, Failure> {
     let request = slow_request(connection, ListStackVolumesRequest { stack: stack.to_owned() });
     match connection.volumes().list_stack_volumes(request).await {
-        Ok(reply) => Ok(reply.into_inner().names.into_iter().collect()),
-        Err(status) if status.code() == Code::Unimplemented => Ok(BTreeSet::new()),
+        Ok(reply) => Ok(reply.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => Ok(Default::default()),
         Err(status) => Err(Failure::call(format!("list the volumes of {stack}"))(status)),
+    }
+}
+
+/// The digests that these images have on the nodes where Compose has run the project.
+pub async fn images_of_compose(
+    connection: &Connection,
+    stack: &str,
+    image_names: Vec<String>,
+    has_run: bool,
+) -> Result<BTreeMap<String, String>, Failure> {
+    if image_names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request = ListStackObstaclesRequest {
+        stack: stack.to_owned(),
+        image_names,
+        has_run,
+        ..Default::default()
+    };
+    Ok(leftovers(connection, request).await?.image_digests)
+}
+
+async fn leftovers(
+    connection: &Connection,
+    request: ListStackObstaclesRequest,
+) -> Result<ListStackObstaclesResponse, Failure> {
+    let doing = format!("check the volumes of {}", request.stack);
+    match connection.volumes().list_stack_obstacles(slow_request(connection, request)).await {
+        Ok(reply) => Ok(reply.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => Ok(Default::default()),
+        Err(status) => Err(Failure::call(doing)(status)),
     }
 }
 
@@ -63,13 +99,9 @@ pub async fn check_unused(
         stack: stack.to_owned(),
         volume_names: volume_names(stack, &specs).0,
         network_names: networks.map(|network| network.name.clone()).collect(),
+        ..Default::default()
     };
-    let reply = connection.volumes().list_stack_obstacles(slow_request(connection, request)).await;
-    let obstacles = match reply {
-        Ok(reply) => reply.into_inner().obstacles,
-        Err(status) if status.code() == Code::Unimplemented => Vec::new(),
-        Err(status) => return Err(Failure::call(format!("check the volumes of {stack}"))(status)),
-    };
+    let obstacles = leftovers(connection, request).await?.obstacles;
     if obstacles.is_empty() {
         return Ok(());
     }
@@ -97,16 +129,19 @@ pub async fn check_removable(connection: &Connection, stack: &str) -> Result<(),
     ))))
 }
 
-/// Removes the volumes of a stack that had these `services`. Their nodes keep the data for a week.
+/// Removes the volumes of a stack that had these `services`, apart from the `spared` ones. Their
+/// nodes keep the data for a week.
 pub async fn remove(
     session: &mut Session,
     stack: &str,
     services: &[Service],
+    spared: Vec<String>,
     dry_run: bool,
 ) -> Result<(), Failure> {
     let Session { connection, output } = session;
     let specs = Vec::from_iter(services.iter().filter_map(|service| service.spec.as_ref()));
-    let (own_names, external_names) = volume_names(stack, &specs);
+    let (own_names, mut external_names) = volume_names(stack, &specs);
+    external_names.extend(spared);
     let request =
         RemoveStackVolumesRequest { stack: stack.to_owned(), own_names, external_names, dry_run };
     let request = connection.request_within(request, REMOVAL_TIMEOUT);
@@ -182,6 +217,7 @@ fn volume_names(stack: &str, specs: &[&ServiceSpec]) -> (Vec<String>, Vec<String
     BTreeSet::from_iter(local).into_iter().partition(|name| !external.contains(name))
 }
 
-fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
+/// For a call in which the leader asks nodes.
+pub(super) fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
     connection.request_within(message, connection.timeout().max(CHECK_TIMEOUT_MIN))
 }

@@ -1,10 +1,10 @@
 //! The builds of `skep up` and `skep stack deploy --build`.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use skep_ctl_base::{connect::Connection, console::is_captured, errors::Failure};
 use skep_ctl_images::build::{self, Builds};
-use skep_stack::{Build, Project, Source};
+use skep_stack::{Build, BuildFile, Project, START_PERIOD};
 
 use super::{RolloutOptions, files::invalid};
 
@@ -44,19 +44,18 @@ impl ProjectBuilds {
         project.set_built_images(&self.builds, &images);
     }
 
-    /// Builds and sends the images, and gives them to the services. `source` has the files of the
-    /// project as they were found.
+    /// Builds and sends the images, and gives them to the services. Returns for each key whether
+    /// the image has a health check with less than [`START_PERIOD`].
     pub async fn run(
         &self,
         connection: &Connection,
         project: &mut Project,
-        source: &Source,
         rollout: &RolloutOptions,
-    ) -> Result<(), Failure> {
+    ) -> Result<BTreeMap<String, bool>, Failure> {
         if self.is_empty() {
-            return Ok(());
+            return Ok(BTreeMap::new());
         }
-        if is_captured() || source.files.iter().any(|file| file == Path::new("-")) {
+        if is_captured() {
             return Err(Failure::Usage(
                 "a build needs the project's folder; give the path of its Compose file".into(),
             ));
@@ -67,26 +66,23 @@ impl ProjectBuilds {
             platform: build.platform.clone(),
             lists_platforms: build.lists_platforms,
         };
-        let options = [
-            ("--file", source.files.as_slice()),
-            ("--env-file", &source.env_files),
-            ("--project-directory", source.folder.as_slice()),
-        ];
-        let mut project_options = vec!["--project-name".into(), self.stack.to_lowercase().into()];
-        for (option, paths) in options {
-            project_options.extend(paths.iter().flat_map(|path| [option.into(), path.into()]));
-        }
-        project_options
-            .extend(source.profiles.iter().flat_map(|name| ["--profile".into(), name.into()]));
+        let BuildFile { text, folder, env } = project.build_file().map_err(invalid)?;
         let builds = Builds {
             connection,
             stack: &self.stack,
-            project_options,
+            file: text,
+            folder,
+            env,
             services: self.builds.iter().map(service).collect(),
             is_dry_run: rollout.is_dry_run(),
             is_quiet: rollout.is_quiet(),
         };
-        project.set_built_images(&self.builds, &builds.run().await?);
-        Ok(())
+        let (mut names, mut checks) = (BTreeMap::new(), BTreeMap::new());
+        for (key, image) in builds.run().await? {
+            checks.insert(key.clone(), image.start_period.is_some_and(|time| time < START_PERIOD));
+            names.insert(key, image.name);
+        }
+        project.set_built_images(&self.builds, &names);
+        Ok(checks)
     }
 }

@@ -19,6 +19,7 @@ use skep_proto::{
 };
 
 use super::{deployments, fallback, follow::follow, list, show};
+use crate::project::merges;
 
 /// Promote the canaries of all services of a stack, or none if any has not passed
 #[derive(Debug, clap::Args)]
@@ -129,6 +130,8 @@ impl Abort {
         let source = Some(Source::RollbackTo(worked.deployment.number));
         let request =
             DeploymentRequest { stack: self.stack.clone(), source, ..DeploymentRequest::default() };
+        let (number, is_dry_run) = (worked.deployment.number, self.dry_run.is_asked());
+        merges::restore(&mut session, &self.stack, number, is_dry_run).await?;
         if self.dry_run.is_asked() {
             session
                 .output

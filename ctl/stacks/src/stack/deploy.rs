@@ -1,5 +1,7 @@
 //! `skep stack deploy`.
 
+use std::collections::BTreeMap;
+
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
@@ -16,7 +18,10 @@ use super::{
     follow::RolloutOptions,
     images::ResolveImage,
 };
-use crate::sequence::{Input, Login, Sequence};
+use crate::{
+    project::memory,
+    sequence::{Input, Login, Sequence},
+};
 
 /// Create or update a stack from a Compose file
 ///
@@ -57,7 +62,7 @@ impl Deploy {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Deploy { files, prune, convert, build, resolve_image, rollout, stack, .. } = self;
         let login = if self.with_registry_auth { Login::Required } else { Login::None };
-        let input = StackOptions { stack, files, resolve_image }.load()?;
+        let input = StackOptions { stack, files, resolve_image }.load(&session.connection).await?;
         Sequence { prune, convert, build, login, rollout }.run(&mut session, input).await
     }
 }
@@ -76,8 +81,20 @@ impl StackOptions {
         StackOptions { stack: Some(stack.to_owned()), files, resolve_image }
     }
 
-    pub fn load(self) -> Result<Input, Failure> {
-        Ok(Input::Stack(Box::new(self.files.load()?), self))
+    /// Reads the files, with the variables that the swarm has for the stack.
+    pub async fn load(self, connection: &Connection) -> Result<Input, Failure> {
+        let plain = self.files.load(BTreeMap::new());
+        let name = self.stack.as_deref().or(plain.as_ref().ok().and_then(Project::name));
+        let stored = match name {
+            Some(name) => memory::variables(connection, name).await,
+            None => Ok(BTreeMap::new()),
+        };
+        let project = match stored {
+            Ok(stored) if !stored.is_empty() => self.files.load(stored)?,
+            // An error of the files comes before that of a daemon which does not run.
+            other => plain.and_then(|project| other.map(|_| project))?,
+        };
+        Ok(Input::Stack(Box::new(project), self))
     }
 
     /// Checks the files, and returns the name of the stack.
@@ -115,7 +132,7 @@ impl StackOptions {
         builds.use_last_images(&mut checked);
         self.files.check_notes(&checked)?;
         checked.objects(stack).map_err(invalid)?;
-        builds.run(connection, project, &self.files.source(), &sequence.rollout).await
+        builds.run(connection, project, &sequence.rollout).await.map(drop)
     }
 
     /// Makes the objects exactly as the files have them.
@@ -126,6 +143,6 @@ impl StackOptions {
             let text = format!("{} (a warning is an error with --strict)", one_line(&warning));
             return Err(Failure::Invalid(text));
         }
-        Ok(Translation { objects, changes: vec![], warnings: vec![], empty_paths: vec![] })
+        Ok(Translation { objects, ..Translation::default() })
     }
 }

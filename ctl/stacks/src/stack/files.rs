@@ -1,14 +1,14 @@
 //! The Compose files that a command is given.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use skep_ctl_base::{
     console::uploads,
     errors::{Failure, one_line},
     input::variables,
 };
-use skep_proto::skep::ProjectFiles;
-use skep_stack::{Project, Source, load, load_uploaded};
+use skep_proto::skep::{ProjectFiles, VolumeFiles};
+use skep_stack::{Project, Source, grouped, load, load_uploaded};
 
 const HEADING: &str = "Compose file";
 
@@ -45,23 +45,22 @@ impl Files {
 
     /// Reads the files. Says which fields a swarm ignores.
     pub(crate) fn read(self) -> Result<Project, Failure> {
-        let project = self.load()?;
+        let project = self.load(BTreeMap::new())?;
         self.check_notes(&project).map(|()| project)
     }
 
-    pub(super) fn source(&self) -> Source {
-        Source {
+    /// `stored` has the variables of the stack.
+    pub(super) fn load(&self, stored: BTreeMap<String, String>) -> Result<Project, Failure> {
+        let source = Source {
             files: self.files.clone(),
             env_files: self.env_file.clone(),
             profiles: self.profile.clone(),
+            stored,
             ..Source::default()
-        }
-    }
-
-    pub(super) fn load(&self) -> Result<Project, Failure> {
+        };
         let project = match uploads() {
-            Some(files) => load_uploaded(&self.source(), files),
-            None => load(&Source { env: variables(), ..self.source() }),
+            Some(files) => load_uploaded(&source, files),
+            None => load(&Source { env: variables(), ..source }),
         };
         project.map_err(invalid)
     }
@@ -79,19 +78,28 @@ impl Files {
 
 /// Prints the notes of the files, and the profiles that they do not have.
 pub fn warn_of_files(project: &Project) {
-    project.notes().iter().for_each(|note| eprintln!("Warning: {}", one_line(&note.to_string())));
+    for note in grouped(project.notes().iter().cloned()) {
+        eprintln!("Warning: {}", one_line(&note.to_string()));
+    }
     for profile in project.unused_profiles() {
         eprintln!("Warning: no service has the profile {}", one_line(profile));
     }
 }
 
 /// What the swarm keeps of a project whose objects were built, with the fields of `--ignore`.
-pub fn kept_files(project: &Project, ignored_fields: Vec<String>) -> ProjectFiles {
+pub fn kept_files(
+    project: &Project,
+    ignored_fields: Vec<String>,
+    volume_files: Vec<VolumeFiles>,
+) -> ProjectFiles {
     for path in project.unread_files() {
         eprintln!("Warning: the project does not use the file {}", one_line(&path));
     }
-    let files =
-        skep_deployer::files::within_limit(ProjectFiles { ignored_fields, ..project.kept_files() });
+    let files = skep_deployer::files::within_limit(ProjectFiles {
+        ignored_fields,
+        volume_files,
+        ..project.kept_files()
+    });
     if let Some(why) = skep_deployer::files::omission(&files) {
         eprintln!("Warning: the swarm does not keep the Compose files for later edits: {why}");
     }

@@ -15,8 +15,8 @@ use tonic::Code;
 
 /// Print the Compose files of a deployment, as they were written
 ///
-/// The swarm keeps them without the values of variables and the content of secrets. Only those who
-/// may deploy the stack can read them. Of several files, each gets a comment with its path.
+/// The values of variables and the content of secrets are not printed. Only those who may deploy
+/// the stack can read the files. Of several files, each gets a comment with its path.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep stack files shop
@@ -96,6 +96,7 @@ impl Kept {
             "Files": Vec::from_iter(shown),
             "Variables": files.variables,
             "Withheld": files.withheld_paths,
+            "HasValues": files.hidden.is_some(),
             "Reused": BTreeSet::from_iter(reused),
             "ChangedSince": self.has_changed_since,
         })

@@ -8,15 +8,15 @@ use skep_stack::{Edit, Edited};
 
 use super::{RolloutOptions, StackOptions, builds::ProjectBuilds, files::invalid, kept::Kept};
 use crate::{
-    project::ComposeOptions,
+    project::{ComposeOptions, memory::Memory, orphans},
     sequence::{Input, Login, Sequence},
 };
 
 /// Deploy the files of 'skep stack files' again, with your changes
 ///
-/// It needs no project folder, and builds nothing. Secrets, configs, mounted files and built images
-/// stay as in that deployment, unless you supply their files. The command names the variables and
-/// the files that it lacks. The exit code of --dry-run is 10 if there are changes.
+/// It needs no project folder, and builds nothing. Variables, secrets, configs, mounted files and
+/// built images stay as in that deployment, unless you supply others. Stored variables have their
+/// current values. The exit code of --dry-run is 10 if there are changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep stack redeploy --file compose.yaml --dry-run shop
@@ -28,7 +28,7 @@ pub struct Redeploy {
     /// File that replaces or adds the one with the same path in the project
     #[arg(long = "file", help_heading = HEADING, value_name = "PATH")]
     files: Vec<String>,
-    /// File with the values of the variables
+    /// File with new values of variables
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     env_file: Option<String>,
     /// Remove services that are no longer in the file
@@ -60,7 +60,9 @@ impl Redeploy {
         let kept = Kept::get(&session.connection, &stack, deployment).await?;
         let images = kept.files.built_images.clone();
         let ignored = kept.files.ignored_fields.clone();
-        let edit = Edit { deployment: kept.number, kept: kept.files, files, variables };
+        let memory = Memory::read(&session.connection, &stack, "").await?;
+        let stored = memory.variables();
+        let edit = Edit { deployment: kept.number, kept: kept.files, files, variables, stored };
         let input = match edit.load(&stack).map_err(invalid)? {
             Edited::Stack(mut project) => {
                 ProjectBuilds::of(&project, &stack)?.use_images(&mut project, images);
@@ -68,7 +70,13 @@ impl Redeploy {
             }
             Edited::Compose(mut project) => {
                 ProjectBuilds::of(project.files(), &stack)?.use_images(project.files_mut(), images);
-                Input::Compose(project, ComposeOptions::ignoring(&ignored)?)
+                if prune {
+                    orphans::check(&session.connection, &project, "--prune").await?;
+                }
+                Input::Compose(
+                    project,
+                    Box::new(ComposeOptions { memory, ..ComposeOptions::ignoring(&ignored)? }),
+                )
             }
         };
         let login = if sends_login { Login::Required } else { Login::None };

@@ -5,6 +5,7 @@ use skep_ctl_base::{errors::Failure, name_arg::NameArg, session::Session};
 use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
 
 use super::{deployments, follow::RolloutOptions, show};
+use crate::project::merges;
 
 /// Roll a stack back to an earlier deployment: all services, secrets and configs together
 #[derive(Debug, clap::Args)]
@@ -44,11 +45,11 @@ impl Diff {
 impl Rollback {
     /// Returns to the deployment, and waits until the stack has converged.
     pub(crate) async fn run(mut self, mut session: Session) -> Result<(), Failure> {
-        if self.target.to.is_none() {
-            // A request that is repeated must name the same deployment.
-            let plan = deployments::plan(&session.connection, &self.target.request()).await?;
-            self.target.to = Some(plan.rollback_to);
-        }
+        let plan = deployments::plan(&session.connection, &self.target.request()).await?;
+        // A request that is repeated must name the same deployment.
+        self.target.to = Some(plan.rollback_to);
+        let is_dry_run = self.rollout.is_dry_run();
+        merges::restore(&mut session, &self.target.stack, plan.rollback_to, is_dry_run).await?;
         self.rollout.run(&mut session, self.target.request()).await
     }
 }

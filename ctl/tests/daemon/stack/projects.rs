@@ -105,3 +105,59 @@ fn exec_and_run_know_the_names_in_the_file() {
     let said = text(&daemon.run("skep run debug true"));
     assert!(said.contains("'skep up --profile NAME'"), "{said}");
 }
+
+#[test]
+fn stored_variables_replace_the_env_file_and_a_clone_without_either_is_refused() {
+    let daemon = Daemon::with_workers(1);
+    let fields =
+        "image: 'app:1', environment: [KEY, PASSWORD], deploy: {update_config: {monitor: 100ms}}";
+    daemon.write("compose.yaml", &format!("{{name: shop, services: {{web: {{{fields}}}}}}}"));
+    daemon.write(".env", "KEY=k-123\nCOMPOSE_PROJECT_NAME=shop");
+    let env = "skep service inspect -f '{{range .Spec.TaskTemplate.ContainerSpec.Env}}{{.}},{{end}}' shop_web";
+    succeeds(&daemon, "skep env set --generate PASSWORD && skep up -q");
+    let first = succeeds(&daemon, env);
+    assert!(first.starts_with("KEY=k-123,PASSWORD=") && first.len() > 50, "{first}");
+    assert!(succeeds(&daemon, "skep env set --generate PASSWORD").starts_with("Kept the value"));
+    assert!(fails(&daemon, "skep env set --generate KEY").contains("had a value for KEY"));
+
+    succeeds(&daemon, "mv .env elsewhere");
+    assert!(fails(&daemon, "skep up -q").contains(".env is missing"));
+    succeeds(&daemon, "skep stack redeploy -q shop");
+    assert!(!succeeds(&daemon, "skep stack files --format json shop").contains("k-123"));
+    succeeds(&daemon, "skep env set --env-file elsewhere && skep up -q");
+    assert_eq!(succeeds(&daemon, env), first);
+    assert_eq!(succeeds(&daemon, "skep up -q"), "", "a note is printed once");
+    assert!(!succeeds(&daemon, "skep env ls").contains("k-123"));
+
+    succeeds(&daemon, "echo 'a $b' | skep env set KEY && skep env rm PASSWORD");
+    assert!(succeeds(&daemon, "skep up -q").contains("now have none: PASSWORD"));
+    assert_eq!(succeeds(&daemon, env), "KEY=a $b,PASSWORD,\n");
+    assert!(fails(&daemon, "skep env rm PASSWORD").contains("no stored variable"));
+    succeeds(&daemon, "skep env set -p blog KEY=b && skep stack deploy -q -c compose.yaml blog");
+    assert!(succeeds(&daemon, &env.replace("shop", "blog")).contains("KEY=b"));
+}
+
+#[test]
+fn a_renamed_folder_or_another_clone_makes_no_second_stack_unnoticed() {
+    let daemon = daemon();
+    succeeds(
+        &daemon,
+        "mkdir shop && sed /^name/d compose.yaml > shop/compose.yaml && cp site.conf shop",
+    );
+    succeeds(&daemon, "cd shop && skep up -q");
+    succeeds(&daemon, "mv shop store && cp -r store clone");
+    assert!(fails(&daemon, "cd store && skep up -q").contains("was deployed as shop"));
+    assert_eq!(succeeds(&daemon, "cd store && skep up -q -p shop"), "");
+    assert!(succeeds(&daemon, "cd clone && skep up -q").contains("without the data of shop"));
+}
+
+#[test]
+fn the_variable_for_orphans_removes_them_but_no_service_of_another_profile() {
+    let daemon = daemon();
+    succeeds(&daemon, "skep up -q --profile debug && sed -i /worker/d compose.yaml");
+    daemon.write(".env", "COMPOSE_REMOVE_ORPHANS=true");
+    assert!(succeeds(&daemon, "skep up -q").contains("Warning: no service is removed"));
+    assert!(
+        succeeds(&daemon, "skep up -q --profile debug").contains("Removing service shop_worker")
+    );
+}

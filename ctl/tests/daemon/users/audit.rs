@@ -22,7 +22,7 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
     ListLocalVolumes ListVolumeOperations ListCertificates ListDnsZones ListReceivers \
     ListServiceHealth ListStackVolumes ListStackObstacles WaitOneOff ListMissingBlobs \
-    ListSwarmImages GetDeploymentFiles CheckDashboardRoute";
+    ListSwarmImages GetDeploymentFiles GetProject CheckDashboardRoute";
 
 const CLUSTER_VOLUME: &str =
     r#"{"Name":"data","Driver":"csi","ClusterVolumeSpec":{"AccessMode":{"BlockVolume":{}}}}"#;

@@ -46,7 +46,7 @@ const WEAKEST: [(Role, &str); 6] = [
     (Role::Debugger, "Exec Copy Forward"),
     (
         Role::Operator,
-        "RemoveTask UpdateService CancelDeployments Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun \
+        "RemoveTask UpdateService CancelDeployments RestoreFiles Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun \
         PlanWriters",
     ),
     (
@@ -54,6 +54,7 @@ const WEAKEST: [(Role, &str); 6] = [
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
         CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
+        GetProject SetVariables MergeFiles \
         PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups \
         CancelBackupRuns RestoreVolume",
     ),

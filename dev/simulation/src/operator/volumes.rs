@@ -88,6 +88,7 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
         converts: false,
         files: None,
         reused: None,
+        project: None,
     };
     Call::new(
         format!("deploy {name}, prune: {}", request.prune),

@@ -133,7 +133,7 @@ async fn the_volumes_of_an_image_come_from_its_configuration() {
         let image = ImageReference::parse(&name).unwrap();
         let registry =
             Registry { config_folder: no_settings.path().into(), ..Registry::of(&image) };
-        let found = registry.volumes(&image, None).await.ok();
+        let found = registry.config(&image, None).await.ok().map(|config| config.volumes);
         assert_eq!(found.map(|paths| Vec::from_iter(paths).join(" ")).as_deref(), expected);
     }
 }

@@ -13,7 +13,7 @@ mod unpack;
 
 pub use self::{
     layout::Layout,
-    pack::pack,
+    pack::{pack, pack_only},
     plain::unpack_plain,
     unpack::{ambiguity, unpack},
 };

@@ -22,11 +22,19 @@ use crate::{
     walk::{Opened, walk},
 };
 
+/// Takes a path below the folder.
+type IsWanted<'w> = &'w dyn Fn(&[u8]) -> bool;
+
 /// Writes a folder as an archive with a checksum. Its paths begin with `./`.
 pub fn pack(root: &Path, out: &mut dyn Write) -> io::Result<()> {
+    pack_only(root, &|_| true, out)
+}
+
+/// Like [`pack`], with only the wanted paths. The folder of each must be wanted too.
+pub fn pack_only(root: &Path, is_wanted: IsWanted, out: &mut dyn Write) -> io::Result<()> {
     let mut out = Hashed::new(out);
     write_comment(ANNOUNCEMENT, &mut out)?;
-    let root_entry = write_entries(root, &mut out)?;
+    let root_entry = write_entries(root, is_wanted, &mut out)?;
     write_comment(&checksum::comment(out.hash()), &mut out)?;
     // Python's tarfile fails on a global header that no entry follows.
     if let Some(entry) = root_entry {
@@ -37,10 +45,17 @@ pub fn pack(root: &Path, out: &mut dyn Write) -> io::Result<()> {
 }
 
 /// Returns the entry of the folder itself, unless that is gone.
-fn write_entries(root: &Path, out: &mut dyn Write) -> io::Result<Option<Entry>> {
+fn write_entries(
+    root: &Path,
+    is_wanted: IsWanted,
+    out: &mut dyn Write,
+) -> io::Result<Option<Entry>> {
     let (mut links, mut buffer) = (HardLinks::default(), vec![0; CHUNK_BYTES]);
     let mut root_entry = None;
     walk(root, &mut |found| {
+        if !found.path.is_empty() && !is_wanted(found.path) {
+            return Ok(());
+        }
         if let Some(link) = links.find(found.path, &found.stat) {
             return write_header(&link, 0, out);
         }

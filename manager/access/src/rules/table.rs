@@ -135,6 +135,8 @@ rules! {
         CancelDeployments => needs(Operate).checks::<skep::CancelDeploymentsRequest>();
         ClearDeployments => needs(Deploy).checks::<skep::ClearDeploymentsRequest>();
         GetDeploymentFiles => needs(Deploy).checks::<skep::GetDeploymentFilesRequest>();
+        GetProject => needs(Deploy).checks::<skep::GetProjectRequest>();
+        SetVariables => needs(Deploy).checks::<skep::SetVariablesRequest>();
         CreateOneOff => needs(Deploy).checks::<skep::CreateOneOffRequest>();
         StartOneOff => needs(Deploy).checks::<skep::StartOneOffRequest>();
         WaitOneOff => needs(Operate).checks::<skep::WaitOneOffRequest>().filters::<skep::WaitOneOffResponse>();
@@ -182,6 +184,8 @@ rules! {
         ListStackVolumes => needs(Deploy).checks::<skep::ListStackVolumesRequest>();
         ListStackObstacles => needs(Deploy).checks::<skep::ListStackObstaclesRequest>();
         SeedVolume => needs(Deploy).checks::<skep::SeedVolumeRequest>().only_first();
+        MergeFiles => needs(Deploy).checks::<skep::MergeFilesRequest>().only_first();
+        RestoreFiles => needs(Operate).checks::<skep::RestoreFilesRequest>();
         RemoveStackVolumes => needs(Deploy).checks::<skep::RemoveStackVolumesRequest>();
         UploadVolume => admin().names::<skep::UploadVolumeRequest>().only_first();
     }

@@ -47,11 +47,7 @@ impl Checker<'_> {
     /// A seed fills only a volume of the stack, also if the stack may mount others. Its services
     /// choose its node, so they must be ones that the user could deploy.
     pub(crate) fn seed(&self, request: &SeedVolumeRequest) -> Result<(), Refusal> {
-        let name = &request.name;
-        // The leader refuses an empty name.
-        if !name.is_empty() {
-            self.own_volume(name)?;
-        }
+        self.written_volume(&request.name)?;
         request.services.iter().try_for_each(|spec| {
             let annotations = spec.annotations.as_ref();
             let checked = self.ownership(None, annotations).and_then(|()| {
@@ -60,6 +56,11 @@ impl Checker<'_> {
             });
             self.verdict(Kind::Service, annotations, checked)
         })
+    }
+
+    /// Checks a volume that gets the user's files. The leader refuses an empty name.
+    pub(crate) fn written_volume(&self, name: &str) -> Result<(), Refusal> {
+        if name.is_empty() { Ok(()) } else { self.own_volume(name).map(drop) }
     }
 
     /// The answer tells who uses these names on the nodes.
@@ -149,8 +150,12 @@ mod tests {
             ("shop_data", "shop_eu_default", false),
         ] {
             let (volume_names, network_names) = (vec![volume.into()], vec![network.into()]);
-            let request =
-                ListStackObstaclesRequest { stack: "shop".into(), volume_names, network_names };
+            let request = ListStackObstaclesRequest {
+                stack: "shop".into(),
+                volume_names,
+                network_names,
+                ..Default::default()
+            };
             assert_eq!(request.check(&scope).is_ok(), is_allowed, "{request:?}");
         }
     }

@@ -92,6 +92,10 @@ impl Volumes {
                 })
                 .await
             }
+            Action::Merge => {
+                output.send_data(self.merge(name, input).await?.encode_to_vec().into()).await;
+                Ok(())
+            }
             Action::Pack => self.pack(name, id, output).await,
             Action::Commit => self.commit(command).await,
             Action::Discard => {

@@ -17,6 +17,7 @@ use skep_docker::server::{
     error::ApiError,
 };
 use skep_objects::data_names;
+use skep_shapes::image::ImageReference;
 use tonic::Status;
 
 use super::streams::blocking;
@@ -162,6 +163,23 @@ impl Docker {
 
     pub async fn info(&self) -> Result<Value, Status> {
         self.read(get("/info")).await
+    }
+
+    /// The digest by which a registry knows a local image; empty if none does, and `None` if the
+    /// engine lacks the image.
+    pub async fn digest_of(&self, name: &str) -> Result<Option<String>, Status> {
+        let Some(image) = ImageReference::parse(name) else { return Ok(None) };
+        let found = match self.read::<Value>(get(&format!("/images/{}/json", encoded(name)))).await
+        {
+            Err(status) if status.code() == tonic::Code::NotFound => return Ok(None),
+            found => found?,
+        };
+        let pulled = found["RepoDigests"].as_array().into_iter().flatten();
+        let mut pulled = pulled.filter_map(|name| ImageReference::parse(name.as_str()?));
+        let own = pulled.find(|other| {
+            (other.registry(), other.repository()) == (image.registry(), image.repository())
+        });
+        Ok(Some(own.and_then(|pulled| pulled.digest).unwrap_or_default().to_owned()))
     }
 
     /// Pulls an image, unless the engine has it.

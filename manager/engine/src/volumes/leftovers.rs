@@ -1,14 +1,21 @@
 //! What the engine has under the names that a stack is about to use.
 
+use serde_json::json;
+use skep_objects::labels::COMPOSE_PROJECT;
 use skep_proto::skep::{Leftovers, VolumeCommand};
 use tonic::Status;
 
 use super::Volumes;
 
+/// A label of the containers that Compose starts.
+const CONTAINER_NUMBER: &str = "com.docker.compose.container-number";
+
 impl Volumes {
     pub(super) async fn leftovers(&self, command: &VolumeCommand) -> Result<Leftovers, Status> {
         let mut found = Leftovers::default();
         for volume in self.docker.volumes().await? {
+            let project = volume.labels.as_ref().and_then(|labels| labels.get(COMPOSE_PROJECT));
+            found.has_project |= project == Some(&command.project);
             if !volume.is_local() || !command.volume_names.contains(&volume.name) {
                 continue;
             }
@@ -20,6 +27,21 @@ impl Volumes {
         }
         found.network_names = self.docker.local_networks().await?;
         found.network_names.retain(|name| command.network_names.contains(name));
+
+        let filters = json!({ "label": [format!("{COMPOSE_PROJECT}={}", command.project)] });
+        let mut containers = self.docker.containers_with(&filters).await?;
+        // The images that Compose builds have its labels, and pass them to any container.
+        containers.retain(|container| {
+            container.label(CONTAINER_NUMBER).is_some() && !container.is_task()
+        });
+        found.has_project |= !containers.is_empty();
+        let running = containers.iter().find(|container| container.is_running());
+        found.project_container = running.map_or("", |container| container.name()).to_owned();
+        for name in &command.image_names {
+            found
+                .image_digests
+                .extend(self.docker.digest_of(name).await?.map(|digest| (name.clone(), digest)));
+        }
         Ok(found)
     }
 }

@@ -15,6 +15,7 @@ mod inventory;
 mod kept;
 mod leftovers;
 mod marks;
+mod merge;
 mod saved_paths;
 mod streams;
 #[cfg(test)]

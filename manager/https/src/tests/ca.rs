@@ -47,6 +47,8 @@ pub struct State {
     pub is_repaired: bool,
     pub is_behind_nat: bool,
     pub are_daemons_away: bool,
+    /// The addresses of tasks that refuse connections.
+    pub closed: Vec<String>,
     pub limited_until: i64,
     pub refusals: usize,
     pub busy_until: i64,
@@ -200,6 +202,10 @@ impl Nodes for Outside {
         let mut state = self.state.lock();
         if state.are_daemons_away {
             return Err(Status::unavailable("no link"));
+        } else if state.closed.contains(&command.probe_address) {
+            return Err(Status::aborted("connection refused"));
+        } else if !command.probe_address.is_empty() {
+            return Ok(());
         }
         let (last, stored) = state.daemons.entry(id.into()).or_default();
         if !file.is_empty() {

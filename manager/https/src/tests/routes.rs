@@ -1,3 +1,4 @@
+use skep_objects::readiness::{self, awaited_port};
 use skep_proto::{
     leaving::LEAVING_LABEL,
     swarmkit::{ContainerSpec, Service, Task, TaskState, service_spec::Mode},
@@ -204,4 +205,42 @@ async fn a_job_is_no_proxy_but_a_service_whose_old_tasks_have_the_mount_is() {
     assert!(!is_proxy_service(&view, &Service { id: "idle".into(), ..updated }));
     job.spec.as_mut().unwrap().mode = Some(Mode::GlobalJob(Default::default()));
     assert!(!is_proxy_service(&view, &job));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_task_gets_visitors_only_when_it_accepts_connections() {
+    let mut world = World::new().await;
+    world.deploy("web", &["skep.https=a.org"]).await;
+    world.start_task("web", "inner", 5).await;
+    let start = async |world: &World, number: u8| {
+        world.start_task("web", "inner", number).await;
+        let site = spec("web", &["skep.https=a.org"], ContainerSpec::default());
+        let (id, mark) =
+            (number.to_string().parse().unwrap(), |task: &mut Task| readiness::mark(task, &site));
+        world.store.update(|tx| tx.modify::<Task>(&id, mark)).await.unwrap();
+    };
+    let close = |world: &World, numbers: &[u8]| {
+        world.outside.state.lock().closed =
+            numbers.iter().map(|number| format!("10.0.0.{number}:80")).collect();
+    };
+    start(&world, 6).await;
+    assert_eq!(servers(&world).await, ["5:80"], "it may still crash");
+    close(&world, &[6]);
+    world.change_leader();
+    pass(60).await;
+    assert_eq!(servers(&world).await, ["5:80"]);
+    let why = awaited_port(world.store.view().get_text::<Task>("6").unwrap()).unwrap().to_owned();
+    assert!(why.contains("no connection on port 80"), "{why}");
+    close(&world, &[]);
+    pass(2).await;
+    assert_eq!(servers(&world).await, ["5:80", "6:80"]);
+
+    // Neither a site that is down already nor a silent daemon holds an update.
+    close(&world, &[5, 6, 7]);
+    start(&world, 7).await;
+    assert_eq!(servers(&world).await.len(), 3);
+    world.outside.state.lock().are_daemons_away = true;
+    start(&world, 8).await;
+    pass(15).await;
+    assert_eq!(awaited_port(world.store.view().get_text::<Task>("8").unwrap()), None);
 }

@@ -133,7 +133,8 @@ async fn under_skep_up_an_exit_with_0_counts_only_if_the_engine_has_not_caused_i
     // The tasks that run afterwards, and after the same spec was sent again.
     for (condition, is_compose, was_node_away, expected) in [
         (OnFailure, true, true, [1, 1]),
-        (OnFailure, true, false, [0, 0]),
+        // It has run for long, so it is a server that somebody has stopped.
+        (OnFailure, true, false, [0, 1]),
         (OnFailure, false, true, [0, 0]),
         (None, true, true, [0, 1]),
         (None, true, false, [0, 0]),

@@ -1,13 +1,13 @@
 //! Moving a service to another spec, and back.
 
 use skep_proto::swarmkit::{
-    ServiceSpec, TaskState, UpdateConfig,
+    ServiceSpec, Task, TaskState, UpdateConfig,
     node_spec::Availability,
     update_config::{FailureAction, UpdateOrder},
     update_status::UpdateState,
 };
 
-use super::world::{Image, World, replicated, seconds, set_image, wire_seconds};
+use super::world::{Image, World, replicated, seconds, set_image, set_label, wire_seconds};
 
 fn config(parallelism: u64) -> UpdateConfig {
     UpdateConfig { parallelism, ..Default::default() }
@@ -350,4 +350,28 @@ async fn a_new_task_that_finds_a_node_in_time_is_no_failure() {
     world.pass(seconds(100)).await;
     assert_eq!(world.update_message(web), "update completed");
     assert_eq!((world.running(web).len(), world.running_images(web).as_str()), (2, "v2"));
+}
+
+#[tokio::test]
+async fn the_old_task_of_a_site_stays_until_the_new_one_accepts_connections() {
+    let mut spec =
+        with_config(1, UpdateConfig { order: UpdateOrder::StartFirst.into(), ..config(1) });
+    set_label(&mut spec, skep_objects::labels::HTTPS, "a.org");
+    set_label(&mut spec, skep_objects::labels::DRAIN_DELAY, "0s");
+    let (mut world, web) = up(spec).await;
+    let old = world.running(web)[0].id.clone();
+    world.update(web, |spec| set_image(spec, "2")).await;
+    world.pass(seconds(30)).await;
+    world.change_leader();
+    world.pass(seconds(30)).await;
+    assert_eq!((world.wanted(web).len(), world.update_state(web)), (2, UpdateState::Updating));
+
+    let new = world.wanted(web).into_iter().find(|task| task.id != old).unwrap().id.clone();
+    let accept = |task: &mut Task| task.annotations = None;
+    world.write(|tx| tx.modify::<Task>(&new.parse().unwrap(), accept).map(drop)).await;
+    world.pass(seconds(30)).await;
+    assert_eq!(
+        (world.running_images(web), world.update_state(web)),
+        ("2".into(), UpdateState::Completed)
+    );
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
+    readiness::awaited_port,
     task::{ended_by_itself, is_wanted},
     task_end::{has_exited, run_time},
 };
@@ -207,6 +208,7 @@ impl<'a> UpdateSetup<'a> {
         let status = clean.status.as_ref();
         let running = status
             .filter(|status| status.state >= TaskState::Running as i32)
+            .filter(|_| awaited_port(clean).is_none())
             .map(UnixMicros::of_status);
         let failed = tasks
             .iter()

@@ -40,6 +40,9 @@ pub fn detail(
                 requirements.max_replicas
             )
         }
+        Filter::EngineVersion => {
+            format!("the task needs Docker Engine {} or newer", requirements.min_engine)
+        }
         Filter::SwarmImage => {
             "the managers keep the image, and no skepd on the node serves it".to_owned()
         }

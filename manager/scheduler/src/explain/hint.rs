@@ -68,6 +68,11 @@ pub fn hint(
             "set `--replicas-max-per-node` above {}, or add a node",
             requirements.max_replicas
         ),
+        Filter::EngineVersion => format!(
+            "upgrade Docker Engine to {} on {}, or do without the subpath of a volume and the label skep.min-engine",
+            requirements.min_engine,
+            any_of(worth.len())
+        ),
         Filter::SwarmImage => "run a current skepd beside the engine, with port 377 of 127.0.0.1 free, or use an image of a registry".to_owned(),
         Filter::Ingress => "the ingress network is full: free addresses or replace it (`skep doctor` has the steps)".to_owned(),
         Filter::Volumes => "check the volume with `skep volume ls`, and its plugin".to_owned(),

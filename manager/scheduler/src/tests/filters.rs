@@ -233,6 +233,19 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
             let limited = |task| with_placement(task, |placement| placement.max_replicas = 1);
             (node("n"), on_node(limited(super::task("web.2"))), limited(task))
         }
+        Filter::EngineVersion => {
+            let mut old = node("n");
+            let description = old.description.get_or_insert_default();
+            description.engine.get_or_insert_default().engine_version = "20.10.24".into();
+            let mut mount = skep_proto::swarmkit::Mount::default();
+            mount.volume_options.get_or_insert_default().subpath = "public".into();
+            let container =
+                skep_proto::swarmkit::ContainerSpec { mounts: vec![mount], ..Default::default() };
+            let mut task = task;
+            task.spec.get_or_insert_default().runtime =
+                Some(skep_proto::swarmkit::task_spec::Runtime::Container(container));
+            (old, Vec::new(), task)
+        }
         Filter::SwarmImage => {
             let image = "127.0.0.1:377/shop/web".into();
             let container = skep_proto::swarmkit::ContainerSpec { image, ..Default::default() };

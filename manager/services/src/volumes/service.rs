@@ -1,6 +1,6 @@
 //! `skep.v1.LocalVolumes`.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{
     StreamExt as _, TryStreamExt as _,
@@ -17,17 +17,18 @@ use skep_proto::skep::{
     ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
     ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest,
     ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse,
-    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest,
-    PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest,
-    RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreVolumeRequest,
-    RestoreVolumeResponse, SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest,
-    UnusedVolumes, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
+    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MergeFilesRequest, MergedFiles,
+    MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest, PruneStickySlotsResponse,
+    RemoveLocalVolumeRequest, RemoveStackVolumesRequest, RemoveStackVolumesResponse,
+    RestoreFilesRequest, RestoreFilesResponse, RestoreVolumeRequest, RestoreVolumeResponse,
+    SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes,
+    UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
     local_volumes_server::LocalVolumes,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
 use skep_store::{Tables, Tx, UpdateError};
-use skep_volumes::{Rights, VolumeError, Volumes, cancel, kept, listing, pins};
+use skep_volumes::{MERGE_BYTES_MAX, Rights, VolumeError, Volumes, cancel, kept, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{node_data, rights};
@@ -81,6 +82,27 @@ fn owned_by(stack: &str) -> impl Fn(&Tables, &str) -> bool + Sync + use<> {
     let stack = stack.to_owned();
     // The first test spares reading the policy for the volumes of all other stacks.
     move |tables, name| name.starts_with(&stack) && Checker::new(tables, &stack).owns_name(name)
+}
+
+/// Reads the files of a merge, by their paths.
+async fn contents(
+    mut parts: Streaming<MergeFilesRequest>,
+) -> Result<BTreeMap<String, Vec<u8>>, Status> {
+    /// What a path takes besides its text, so that many empty files count too.
+    const ENTRY_BYTES: usize = 64;
+    let mut contents = BTreeMap::<String, Vec<u8>>::new();
+    let mut bytes = 0;
+    while let Some(part) = parts.message().await? {
+        if part.is_end {
+            return Ok(contents);
+        }
+        bytes += (ENTRY_BYTES + part.path.len() + part.data.len()) as u64;
+        if bytes > MERGE_BYTES_MAX {
+            return Err(Status::invalid_argument("the changed files are too large"));
+        }
+        contents.entry(part.path).or_default().extend_from_slice(&part.data);
+    }
+    Err(Status::aborted("the request is incomplete"))
 }
 
 #[tonic::async_trait]
@@ -246,7 +268,8 @@ impl LocalVolumes for VolumesService {
     ) -> Reply<ListStackVolumesResponse> {
         self.queries.read_barrier().await?;
         let names = self.volumes.with_data(owned_by(&request.get_ref().stack)).await;
-        Ok(Response::new(ListStackVolumesResponse { names }))
+        let kept_names = self.volumes.with_kept_data(owned_by(&request.get_ref().stack));
+        Ok(Response::new(ListStackVolumesResponse { names, kept_names }))
     }
 
     async fn list_stack_obstacles(
@@ -254,8 +277,7 @@ impl LocalVolumes for VolumesService {
         request: Request<ListStackObstaclesRequest>,
     ) -> Reply<ListStackObstaclesResponse> {
         self.queries.read_barrier().await?;
-        let obstacles = self.volumes.obstacles(request.get_ref()).await?;
-        Ok(Response::new(ListStackObstaclesResponse { obstacles }))
+        Ok(Response::new(self.volumes.obstacles(request.get_ref()).await?))
     }
 
     async fn seed_volume(
@@ -273,6 +295,27 @@ impl LocalVolumes for VolumesService {
             }
         });
         Ok(Response::new(self.volumes.seed(&first, transfer_id, archive.boxed()).await?))
+    }
+
+    async fn merge_files(
+        &self,
+        request: Request<Streaming<MergeFilesRequest>>,
+    ) -> Reply<MergedFiles> {
+        let mut parts = request.into_inner();
+        let first = parts.message().await?.unwrap_or_default();
+        let contents = if first.is_end { BTreeMap::new() } else { contents(parts).await? };
+        self.queries.read_barrier().await?;
+        let merged = self.volumes.merge_files(&first, contents).await?;
+        let changed = [&merged.written[..], &merged.removed].concat();
+        Ok(audit_summary::response(merged, "", changed))
+    }
+
+    async fn restore_files(
+        &self,
+        request: Request<RestoreFilesRequest>,
+    ) -> Reply<RestoreFilesResponse> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.restore_files(request.get_ref()).await?))
     }
 
     async fn remove_stack_volumes(

@@ -6,7 +6,7 @@ mod auto_engine;
 mod broken_containers;
 mod builds;
 mod canary;
-mod compose;
+pub mod compose;
 mod copies;
 mod curl;
 mod dashboard;

@@ -2,6 +2,7 @@
 //!
 //! `owns` says whether a name is reserved for the stack, and not for one with a longer name.
 
+mod files;
 mod obstacles;
 mod removal;
 mod seed;
@@ -26,6 +27,14 @@ impl Volumes {
         let asked = Vec::from_iter(keys.into_iter().map(|key| self.name_if_used(key)));
         let names: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
         Vec::from_iter(BTreeSet::from_iter(names.into_iter().flatten()))
+    }
+
+    /// The names of the volumes whose data a node keeps since their removal.
+    pub fn with_kept_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
+        let view = self.store.view();
+        let kept = crate::kept::list(&view, &self.reports.samples(), &[]).into_iter();
+        let removed = kept.filter(|kept| kept.is_removed && owns(&view, &kept.name));
+        Vec::from_iter(BTreeSet::from_iter(removed.map(|kept| kept.name)))
     }
 
     /// In doubt a volume has data. An empty one that no task has had is what a seed may leave.

@@ -1,14 +1,25 @@
 //! Finds what `docker compose` has left on the nodes, before a project is deployed as a stack.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
-use skep_objects::{names::hostname, node::machines, task::is_on_worker};
+use skep_objects::{
+    labels::{self, STACK},
+    names::hostname,
+    node::machines,
+    task::is_on_worker,
+};
 use skep_placement::copies;
 use skep_proto::{
-    skep::{Leftovers, ListStackObstaclesRequest, VolumeCommand, volume_command::Action},
-    swarmkit::Node,
+    skep::{
+        Leftovers, ListStackObstaclesRequest, ListStackObstaclesResponse, VolumeCommand,
+        volume_command::Action,
+    },
+    swarmkit::{Node, Service},
 };
 
 use super::QUESTIONS_MAX;
@@ -27,10 +38,14 @@ const OBSTACLES_MAX: usize = 10;
 
 impl Volumes {
     /// A sentence for each obstacle. A node that does not answer has none.
-    pub async fn obstacles(&self, request: &ListStackObstaclesRequest) -> Result<Vec<String>> {
-        let ListStackObstaclesRequest { volume_names, network_names, .. } = request;
-        match volume_names.len() + network_names.len() {
-            0 => return Ok(Vec::new()),
+    pub async fn obstacles(
+        &self,
+        request: &ListStackObstaclesRequest,
+    ) -> Result<ListStackObstaclesResponse> {
+        let ListStackObstaclesRequest { stack, volume_names, network_names, image_names, .. } =
+            request;
+        match volume_names.len() + network_names.len() + image_names.len() {
+            0 => return Ok(ListStackObstaclesResponse::default()),
             1..=NAMES_MAX => {}
             _ => return refuse(format!("a stack may have {NAMES_MAX} volumes and networks")),
         }
@@ -39,9 +54,15 @@ impl Volumes {
         let answers: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
 
         let (mut obstacles, mut copies) = (Vec::new(), Vec::new());
+        let answers = Vec::from_iter(answers.into_iter().flatten());
+        let image_digests = images_of_compose(request, &answers);
         let view = self.store.view();
-        for (node, found) in answers.into_iter().flatten() {
+        let mut specs = view.all::<Service>().filter_map(|service| service.spec.as_ref());
+        let is_new = !specs.any(|spec| labels::text(spec, STACK) == Some(stack));
+        drop(specs);
+        for (node, found) in answers {
             let host = hostname(&node);
+            let known = obstacles.len();
             for name in volume_names.iter().filter(|name| found.volume_names.contains(name)) {
                 copies.push([name.clone(), node.id.clone()]);
                 // Beside running tasks, such a container is the operator's, such as a backup.
@@ -56,12 +77,17 @@ impl Volumes {
             let networks = network_names.iter().filter(|name| found.network_names.contains(name));
             obstacles
                 .extend(networks.map(|name| format!("{host} has a network {name} of its own")));
+            // A project with only paths and external networks leaves no other trace.
+            let container = &found.project_container;
+            if is_new && obstacles.len() == known && !container.is_empty() {
+                obstacles.push(format!("container {container:.100} on {host} runs this project"));
+            }
         }
         drop(view);
         // The plan must know these volumes, and the inventory may be seconds behind.
         self.store.batch(&copies, inventory::add).await;
         obstacles.truncate(OBSTACLES_MAX);
-        Ok(obstacles)
+        Ok(ListStackObstaclesResponse { obstacles, image_digests })
     }
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {
@@ -84,9 +110,23 @@ impl Volumes {
         let command = VolumeCommand {
             volume_names: request.volume_names.clone(),
             network_names: request.network_names.clone(),
+            project: request.stack.clone(),
+            image_names: request.image_names.clone(),
             ..VolumeCommand::new(Action::FindLeftovers, "", 0)
         };
         let answer = self.ask_at_once(&node.id, command).await.ok()?;
         Some((node, Leftovers::decode(&*answer).ok()?))
     }
+}
+
+/// The images of the nodes on which the project has run. A node that shows that comes first.
+fn images_of_compose(
+    request: &ListStackObstaclesRequest,
+    answers: &[(Arc<Node>, Leftovers)],
+) -> BTreeMap<String, String> {
+    let all = || answers.iter().map(|(_, found)| found);
+    let is_shown = all().any(|found| found.has_project);
+    let hosts = all().filter(|found| found.has_project || request.has_run && !is_shown);
+    let images = hosts.flat_map(|found| found.image_digests.clone());
+    images.filter(|(name, _)| request.image_names.contains(name)).collect()
 }

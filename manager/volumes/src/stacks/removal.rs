@@ -16,7 +16,7 @@ use skep_resources::volumes::hostname;
 use skep_store::{Tables, Tx};
 use tokio::time::{sleep, timeout};
 
-use super::keys;
+use super::{files::forget_removed, keys};
 use crate::{
     Volumes,
     error::{Result, VolumeError},
@@ -76,8 +76,9 @@ impl Volumes {
             }
         }
         if !request.dry_run {
-            let names = services_without_data(&self.store.view(), owns);
+            let names = services_without_data(&self.store.view(), &owns);
             self.prune_slots(&names).await?;
+            self.store.update(|tx| forget_removed(tx, &request.stack, &owns)).await?;
         }
         Ok(response)
     }

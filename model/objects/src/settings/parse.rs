@@ -55,6 +55,10 @@ pub(super) fn local_data(text: &str) -> Parsed<()> {
     require(text == DISPOSABLE, DISPOSABLE)
 }
 
+pub(super) fn engine_version(text: &str) -> Parsed<u32> {
+    text.trim().parse().map_err(|_| InvalidValue::new("write a major version, such as 26"))
+}
+
 pub(super) fn slot(text: &str) -> Parsed<u64> {
     require(["0", "1"].contains(&text), "write 1, or 0 for the slot of a job")?;
     Ok((text == "1").into())

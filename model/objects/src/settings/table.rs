@@ -128,6 +128,13 @@ settings! {
         without_skep: "may get a node that lacks their host paths, and are no longer protected \
             from docker stack deploy",
     }
+    MIN_ENGINE = "skep.min-engine", min_engine: u32 = parse::engine_version {
+        help: "Run only on this major version of Docker Engine or a newer one; set by skep up for \
+            fields that older ones ignore",
+        form: Named("NUMBER"),
+        since: Since::Projects,
+        without_skep: "may run on an older engine",
+    }
 
     LOCAL_DATA = LOCAL_DATA_LABEL, local_data: () = parse::local_data {
         help: "Let tasks move without their local data",

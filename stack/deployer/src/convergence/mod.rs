@@ -12,10 +12,11 @@ use skep_objects::{
     cron::is_scheduled,
     labels::{self, PRE_START_DONE},
     one_off::is_only_attempt,
+    readiness::{awaited_port, is_ready},
     service::is_global,
     slot_failures::failure_times,
     task::{created_at, ended_by_itself},
-    task_end::has_completed,
+    task_end::{has_completed, is_stopped_server},
     update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
@@ -81,6 +82,8 @@ pub struct Progress {
     pub running: u64,
     /// How many have exited with code 0, and have no successor.
     pub completed: u64,
+    /// Whether one of these is a server, which a deployment starts again.
+    pub has_stopped_server: bool,
 }
 
 impl Progress {
@@ -180,6 +183,7 @@ fn by_slot<K: Ord>(
     let (mut running, mut alive, mut moving, mut shown) = (0, 0, false, Vec::new());
     let (mut started, mut failures, mut completed, mut kept_old) = (0, 0, 0, 0);
     let mut last_trouble = String::new();
+    let mut has_stopped_server = false;
     for (label, tasks) in slots.values() {
         // After a change of the constraints, a new task counts before the one that it replaces.
         let current = tasks
@@ -187,9 +191,8 @@ fn by_slot<K: Ord>(
             .filter(|task| is_wanted(task) && is_current(task, service, spec))
             .max_by_key(|task| (task.spec == spec.task, state_of(task), created_at(task)));
         let there = tasks.iter().any(|task| is_wanted(task));
-        let runs = current.is_some_and(|task| {
-            state_of(task) == TaskState::Running && !is_down((observed.node)(&task.node_id))
-        });
+        let runs =
+            current.is_some_and(|task| is_ready(task) && !is_down((observed.node)(&task.node_id)));
         alive += u64::from(there);
         running += u64::from(runs);
         started += u64::from(current.is_some_and(|task| state_of(task) >= TaskState::Starting));
@@ -199,11 +202,16 @@ fn by_slot<K: Ord>(
             failures = failures.max(inherited).max(of_spec.filter(|task| has_failed(task)).count());
         }
         let newest = tasks.iter().max_by_key(|task| created_at(task)).filter(|_| !there);
-        completed += u64::from(newest.is_some_and(|task| {
+        let ended = newest.filter(|task| {
             has_completed(task)
                 && task.desired_state() != TaskState::Remove
                 && is_current(task, service, spec)
-        }));
+        });
+        let stopped_server = ended.filter(|task| is_stopped_server(task));
+        has_stopped_server |= stopped_server.is_some();
+        // After an update, the orchestrator starts it again.
+        let is_due = stopped_server.is_some_and(|task| task.spec_version != service.spec_version);
+        completed += u64::from(ended.is_some() && !is_due);
         // A task that has failed during its restart delay is replaced when that is over.
         moving |=
             !runs && (there || tasks.iter().any(|task| task.desired_state() == TaskState::Ready));
@@ -214,7 +222,11 @@ fn by_slot<K: Ord>(
         // While the slot has a wanted task, the failures of an earlier spec say nothing about it.
         let is_relevant = |task: &&Task| !there || is_current(task, service, spec);
         let relevant = Vec::from_iter(tasks.iter().copied().filter(is_relevant));
-        let trouble = if runs { String::new() } else { trouble(&relevant) };
+        let trouble = match current.and_then(|task| awaited_port(task)) {
+            Some(why) => why.to_owned(),
+            None if runs => String::new(),
+            None => trouble(&relevant),
+        };
         if !trouble.is_empty() {
             last_trouble.clone_from(&trouble);
         }
@@ -269,6 +281,7 @@ fn by_slot<K: Ord>(
         wanted: want,
         running,
         completed,
+        has_stopped_server,
     }
 }
 
@@ -337,6 +350,7 @@ fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Pro
         wanted: want,
         running: active as u64,
         completed: done,
+        has_stopped_server: false,
     }
 }
 

@@ -155,6 +155,7 @@ fn plan_as(
         converts,
         mut files,
         reused,
+        project,
     } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -268,6 +269,9 @@ fn plan_as(
             .any(|change| change.action() != ChangeAction::Keep),
     };
 
+    if let Some(record) = project.filter(|_| changes.rollback_to == 0) {
+        writes.extend(crate::project::write(tables, &stack, record)?);
+    }
     writes.extend(queue::queue(
         swarm,
         &mut history,

@@ -18,11 +18,6 @@ const WARNINGS_MAX: usize = 20;
 /// The warnings for the services that a deployment creates or changes.
 pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec<String> {
     let data = DataWarnings::new(swarm.tables, changes.iter().flat_map(|change| &change.new));
-    let of_change = |change: &ServiceChange| {
-        let warnings =
-            change.new.iter().flat_map(|spec| [of_spec(spec), data.of_volumes(spec)].concat());
-        warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
-    };
     let services = swarm.tables.all::<Service>().map(|service| &**service);
     let outside = services.filter(|service| stack_of(*service) != Some(stack));
     let writers = Writers::of_services(swarm.tables, outside);
@@ -32,8 +27,26 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
         .chain(changes.iter().flat_map(lost_volumes).take(WARNINGS_MAX))
         .chain(split_volumes(&data, changes))
         .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
-        .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
+        .chain(of_specs(&data, changes).take(WARNINGS_MAX))
         .collect()
+}
+
+/// Each warning about a spec once, with all services that it concerns.
+fn of_specs(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> impl Iterator<Item = String> {
+    let mut all: Vec<(String, Vec<String>)> = Vec::new();
+    for change in changes {
+        let Some(spec) = &change.new else { continue };
+        for warning in [of_spec(spec), data.of_volumes(spec)].concat() {
+            match all.iter_mut().take(WARNINGS_MAX).find(|(known, _)| *known == warning) {
+                Some((_, names)) => names.push(change.name.clone()),
+                None => all.push((warning, vec![change.name.clone()])),
+            }
+        }
+    }
+    all.into_iter().map(|(warning, names)| {
+        let noun = if names.len() == 1 { "service" } else { "services" };
+        format!("{noun} {}: {warning}", listed(names, ", "))
+    })
 }
 
 /// The warning for host names that no service of the swarm has after all these changes.

@@ -19,10 +19,10 @@ const FILE_BYTES_LIMIT: u64 = 1000 * 1024;
 /// Links can make a few folders appear as very many.
 const ENTRIES_MAX: usize = 10 * FILES_MAX;
 /// The work for a file grows with the square of its depth.
-const DEPTH_MAX: usize = 64;
+pub const DEPTH_MAX: usize = 64;
 
 /// Names that are not content. The last two only make Git keep an empty folder.
-const SKIPPED: [&str; 3] = [".git", ".gitkeep", ".keep"];
+pub const SKIPPED: [&str; 3] = [".git", ".gitkeep", ".keep"];
 
 /// A file, or the files of a folder.
 #[derive(Default)]
@@ -36,6 +36,7 @@ pub struct Content {
     pub is_open: bool,
 }
 
+#[derive(Default)]
 pub struct File {
     /// The path below the folder; empty for a single file.
     pub path: PathBuf,

@@ -11,6 +11,7 @@ use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference};
 
 use super::{
     Bind, Source, below,
+    choices::shell_option,
     content::{Content, Request, Unreadable},
     guess::{self, Purpose},
     kept,
@@ -27,12 +28,22 @@ pub enum Decision {
     },
     /// It becomes an empty volume. The content has only folders.
     Empty(Option<Content>),
-    /// It becomes a volume with a copy of the content, because the user asks for it or by a guess.
+    /// It becomes a volume with a copy of the content.
     Copied {
         is_file: bool,
-        is_asked: bool,
+        reason: CopyReason,
     },
     Refused(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CopyReason {
+    /// By `--seed`.
+    Asked,
+    /// It looks like the first state of something that the application writes.
+    Written,
+    /// It has code or configuration, and is mounted without `:ro`.
+    Writable,
 }
 
 /// `decided` has the paths below this one.
@@ -50,8 +61,9 @@ pub fn decide(
     let request =
         Request { path: &source.absolute, shown: shown.as_ref(), root, skipped: &skipped };
 
-    let exists = |name: fn(&str, &Path) -> String| {
-        context.volumes.contains(&name(&project.name, &source.relative))
+    let exists = |name: fn(&str, &Path) -> String| match &source.renamed {
+        Some(place) => context.volumes.contains(&place.volume),
+        None => context.volumes.contains(&name(&project.name, &source.relative)),
     };
     let file_system = &project.project.file_system;
     let edit = file_system.edit();
@@ -65,14 +77,19 @@ pub fn decide(
         let has_files = |content: Content| !content.files.is_empty();
         let has_content =
             edit.is_none() && request.read().map_or(true, |content| content.is_some_and(has_files));
-        return Decision::Existing { is_file: !is_folder, has_content };
+        // The volume may be left from an earlier path of this name.
+        let has_own_files = source.binds.iter().any(|bind| runs_with_files(bind, context))
+            || has_content && is_placeholder(&project.name, source, context);
+        if is_seeded || !has_own_files {
+            return Decision::Existing { is_file: !is_folder, has_content };
+        }
     }
     if let Some(edit) = edit {
         return kept::decide(edit, file_system, source);
     }
     let outcome = if is_seeded {
         request.is_file().map(|is_file| match is_file {
-            Some(is_file) => Decision::Copied { is_file, is_asked: true },
+            Some(is_file) => Decision::Copied { is_file, reason: CopyReason::Asked },
             None => Decision::Refused(format!("--seed {shown}: it does not exist")),
         })
     } else {
@@ -135,10 +152,34 @@ fn by_content(source: &Source, content: Option<Content>, context: &Context) -> D
             advice_for_data(&shown)
         )),
         Purpose::Written if with_files.is_none() => {
-            Decision::Copied { is_file: content.is_file, is_asked: false }
+            Decision::Copied { is_file: content.is_file, reason: CopyReason::Written }
+        }
+        Purpose::Read
+            if with_files.is_none() && !content.is_file && can_stay_writable(source, context) =>
+        {
+            Decision::Copied { is_file: false, reason: CopyReason::Writable }
         }
         Purpose::Written | Purpose::Read => Decision::Files(content),
     }
+}
+
+/// Whether a volume for this folder works wherever configs would. It ties its services to one node,
+/// and a path within another needs a newer engine.
+fn can_stay_writable(source: &Source, context: &Context) -> bool {
+    context.volume_files.is_some()
+        && !context.has_plain_workers
+        && !source.is_nested
+        && source.binds.iter().all(|bind| bind.can_stay)
+}
+
+/// Whether the path's volume only stands for a read-only folder that had no files yet.
+fn is_placeholder(stack: &str, source: &Source, context: &Context) -> bool {
+    let volume = names::folder_volume(stack, &source.relative);
+    let list = context.volume_files.as_ref().and_then(|lists| lists.get(&volume));
+    source.is_read_only()
+        && source.renamed.is_none()
+        && !source.is_nested
+        && list.is_some_and(|list| list.is_unwritten)
 }
 
 fn advice_for_data(shown: &str) -> String {
@@ -148,10 +189,8 @@ fn advice_for_data(shown: &str) -> String {
     )
 }
 
-/// The option that seeds a path, as it can be pasted into a shell.
 pub fn seed_option(path: &str) -> String {
-    // A NUL is all that quoting cannot express, and no path has one.
-    format!("--seed {}", shlex::Quoter::new().allow_nul(true).quote(path).unwrap_or_default())
+    shell_option("seed", path)
 }
 
 fn must_exist(bind: &Bind) -> bool {

@@ -60,7 +60,8 @@ impl Payloads {
             let (mut configs, mut secrets) = (0, 0);
             for (file, is_secret) in files.iter().filter(|(file, _)| bind.shows(&file.path)) {
                 let name = names::payload(stack.name, &joined(&source.relative, &file.path));
-                let target = file_target(file, &joined(&bind.target, &file.path));
+                let path = joined(&bind.target, &file.path).display().to_string();
+                let target = access_in_container(path, file.uid, file.gid, file.mode);
                 if file.is_reused {
                     stack.trace.reuse(*is_secret, &name);
                 }
@@ -94,10 +95,10 @@ impl Payloads {
             report.change(&bind.entry, format!("{shown} becomes {}", counted(configs, secrets)));
             if !bind.is_read_only {
                 let instead = format!(
-                    "add :ro if that is right, or copy it into a volume once with {}",
+                    "add :ro if that is right, or give it a volume with {}",
                     seed_option(&shown)
                 );
-                report.warn(&bind.entry, format!("{shown} is mounted read-only"), instead);
+                report.note(&bind.entry, format!("{shown} is mounted read-only"), instead);
             }
         }
     }
@@ -145,18 +146,13 @@ impl Payloads {
 }
 
 /// The owner and mode of a file that everybody can read depend on the checkout and do not matter.
-fn file_target(file: &File, path: &Path) -> FileTarget {
-    let (uid, gid, mode) = match (file.mode & 0o004 != 0, file.mode & 0o111 != 0) {
+pub fn access_in_container(name: String, uid: u32, gid: u32, mode: u32) -> FileTarget {
+    let (uid, gid, mode) = match (mode & 0o004 != 0, mode & 0o111 != 0) {
         (true, false) => (0, 0, 0o444),
         (true, true) => (0, 0, 0o555),
-        (false, _) => (file.uid, file.gid, file.mode),
+        (false, _) => (uid, gid, mode & 0o777),
     };
-    FileTarget {
-        name: path.display().to_string(),
-        uid: uid.to_string(),
-        gid: gid.to_string(),
-        mode,
-    }
+    FileTarget { name, uid: uid.to_string(), gid: gid.to_string(), mode }
 }
 
 /// Hides what the image has at a path. The engine mounts files inside it before it makes it

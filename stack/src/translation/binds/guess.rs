@@ -36,8 +36,15 @@ const WRITTEN_FOLDERS: [&str; 16] = [
     "uploads",
 ];
 const WRITTEN_PLACES: [&str; 5] = ["/config", "/var/lib", "/var/spool", "/run", "/var/run"];
-const DATABASE_FILES: [&str; 5] =
-    ["PG_VERSION", "ibdata1", "WiredTiger", "CURRENT", "aria_log_control"];
+/// A folder with one of these is a database.
+pub const DATABASE_FILES: [&str; 6] = [
+    "PG_VERSION",
+    "ibdata1",
+    "WiredTiger",
+    "CURRENT",
+    "aria_log_control",
+    "appendonly.aof.manifest",
+];
 const DATABASE_EXTENSIONS: [&str; 7] = ["aof", "db", "ibd", "mdb", "rdb", "sqlite", "sqlite3"];
 /// Binary files that are part of an application or its configuration.
 const ASSET_EXTENSIONS: [&str; 26] = [
@@ -91,6 +98,16 @@ pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
         None if is_written => Purpose::Written,
         None => Purpose::Read,
     }
+}
+
+/// Whether a file is a database or a part of one, by the start of its content. Programs, images and
+/// keys are binary too.
+pub fn is_part_of_database(file: &File) -> bool {
+    let is_known = ASSET_EXTENSIONS.contains(&extension(&file.name).as_str())
+        || file.data.starts_with(b"\x7fELF")
+        || is_key(Path::new(""), file);
+    let is_journal = ["-wal", "-shm", "-journal"].iter().any(|end| file.name.ends_with(end));
+    is_database(file) || is_journal || is_binary(file) && !is_known
 }
 
 fn is_written_place(source: &Path, target: &Path) -> bool {

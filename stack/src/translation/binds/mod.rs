@@ -1,14 +1,23 @@
 //! Bind mounts of the project's own files and folders, which no node has.
 //!
-//! `content` reads a path, and `decide` says what it is on the cluster. `files` then sends it as
-//! configs and secrets, or `volumes` gives it a volume. `kept` stands in for the project's folder
-//! in an edit.
+//! 1. `renamed` finds the volume that each path had, and refuses to leave data behind.
+//! 2. `content` reads a path, and `decide` says what it is on the cluster.
+//! 3. `files` sends it as configs and secrets, or `volumes` gives it a volume.
+//! 4. `scan` lists the files of each volume's paths, and `merges` compares them with the last list.
+//!
+//! `kept` stands in for the project's folder in an edit.
 
+mod choices;
+mod compare;
 mod content;
 mod decide;
 mod files;
 mod guess;
 mod kept;
+mod merges;
+mod messages;
+mod renamed;
+mod scan;
 mod volumes;
 
 use std::{
@@ -17,18 +26,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference};
+use skep_proto::{
+    skep::project_record,
+    swarmkit::{config_reference, mount::Type, secret_reference},
+};
 
-pub use self::files::allow_empty_payloads;
-use self::{content::joined, decide::Decision};
+use self::{choices::Choices, content::joined, decide::Decision};
+pub use self::{
+    choices::shell_option,
+    files::{access_in_container, allow_empty_payloads},
+    merges::{FileMerge, MergeBase},
+};
 use super::{
     ComposeProject, Context,
     draft::{Draft, Mounted},
+    groups::has_opted_out,
+    record::{Earlier, PathsOfVolumes},
     report::Report,
 };
 use crate::{
     Error, Objects,
     forms::Entry,
+    names,
     objects::Stack,
     source::{cleaned, relative},
 };
@@ -40,6 +59,10 @@ struct Source<'t> {
     relative: PathBuf,
     /// Not empty.
     binds: Vec<Bind<'t>>,
+    /// Its place, if that is not the volume of its name.
+    renamed: Option<project_record::Place>,
+    /// Whether another path of the project is above or below it.
+    is_nested: bool,
 }
 
 /// One mount of a [`Source`].
@@ -50,6 +73,8 @@ struct Bind<'t> {
     target: PathBuf,
     is_read_only: bool,
     entry: Entry<'t>,
+    /// Whether all tasks of the service can stay on one node.
+    can_stay: bool,
     /// The paths below the source that other mounts of the service cover.
     covered: Vec<PathBuf>,
 }
@@ -78,26 +103,51 @@ pub fn translate(
     stack: &Stack,
     drafts: &mut [Draft],
     objects: &mut Objects,
+    earlier: &Earlier,
     context: &Context,
     report: &mut Report,
-) {
-    let sources = take_sources(project, drafts);
-    let seeded = seeded(project, &sources, context, report);
+) -> PathsOfVolumes {
+    let mut sources = take_sources(project, drafts);
+    let choices = Choices::new(project, &sources, context, report);
+    let refused =
+        renamed::resolve(stack.name, &mut sources, drafts, &choices, earlier, context, report);
     // The content of a folder depends on what becomes of the paths below it.
     let mut decisions: BTreeMap<&Path, Decision> = BTreeMap::new();
     for source in sources.values().rev() {
-        let is_seeded = seeded.contains(&source.absolute);
-        let decision = decide::decide(project, source, is_seeded, &decisions, context);
+        let decision = if refused.contains(&source.absolute) {
+            // Advice about its content would lead away from the data.
+            Decision::Empty(None)
+        } else {
+            decide::decide(
+                project,
+                source,
+                choices.is_seeded(&source.absolute),
+                &decisions,
+                context,
+            )
+        };
         kept::note(stack, source, &decision);
         decisions.insert(&source.absolute, decision);
     }
     let places = volumes::places(stack.name, &sources, &decisions, context);
     let mut payloads = files::Payloads::default();
+    let mut paths = PathsOfVolumes::new();
     for (source, decision) in sources.values().zip(decisions.values()) {
-        match (places.get(source.absolute.as_path()), decision) {
+        let place = places.get(source.absolute.as_path());
+        match (place, decision) {
             (Some(place), _) => {
-                let is_seeded = seeded.contains(&source.absolute);
-                volumes::mount(stack, source, place, is_seeded, drafts, context, report)
+                volumes::mount(stack, source, place, drafts);
+                if !refused.contains(&source.absolute) {
+                    messages::explain(source, place, drafts, &choices, earlier, context, report);
+                }
+                paths.insert(
+                    (place.volume.clone(), place.subpath.display().to_string()),
+                    source.shown(),
+                );
+                let renamed =
+                    source.renamed.clone().filter(|renamed| renamed.volume == place.volume);
+                let key = names::folder_volume(stack.name, &source.relative);
+                report.record.renamed.extend(renamed.map(|place| (key, place)));
             }
             (None, Decision::Files(content)) => {
                 payloads.mount(stack, source, content, drafts, report)
@@ -105,13 +155,19 @@ pub fn translate(
             (None, _) => {}
         }
         if let Decision::Refused(cause) = decision
-            && !places.get(source.absolute.as_path()).is_some_and(|place| place.is_chosen)
+            && !place.is_some_and(|place| place.is_chosen)
         {
             source.binds.iter().for_each(|bind| report.refuse(&bind.entry, cause));
         }
         volumes::mount_nested(stack, source, &places, drafts);
     }
+    renamed::keep_unmounted(context, report);
     objects.seeds = volumes::seeds(&sources, &decisions, &places, context);
+    if refused.is_empty() {
+        report.merges = merges::plan(stack, &sources, &places, &choices, context, report);
+    }
+    merges::limit_seeds(&report.merges, &mut objects.seeds);
+    merges::label(&report.merges, drafts, context);
     if stack.file_system.edit().is_some() {
         for seed in objects.seeds.extract_if(.., |seed| seed.source.is_some()) {
             let cause = format!("the new volume {} needs files of the project", seed.volume);
@@ -119,6 +175,7 @@ pub fn translate(
         }
     }
     payloads.add_to(stack, objects, report);
+    paths
 }
 
 /// Removes the mounts of the project's paths from the services.
@@ -126,9 +183,10 @@ fn take_sources<'t>(
     project: &ComposeProject,
     drafts: &mut [Draft<'t>],
 ) -> BTreeMap<PathBuf, Source<'t>> {
-    let mut sources = BTreeMap::new();
+    let mut sources = BTreeMap::<PathBuf, Source>::new();
     for (service, draft) in drafts.iter_mut().enumerate() {
         let targets = targets(draft);
+        let can_stay = draft.is_single() && !has_opted_out(draft);
         for Mounted { mount, entry } in std::mem::take(&mut draft.mounts) {
             let absolute = cleaned(Path::new(&mount.source));
             if mount.r#type() != Type::Bind || !project.own_paths.contains(&absolute) {
@@ -140,10 +198,23 @@ fn take_sources<'t>(
             let covered =
                 below.filter(|below| *below != Path::new("")).map(PathBuf::from).collect();
             let relative = relative(&project.folder, &absolute);
-            let source = Source { absolute: absolute.clone(), relative, binds: Vec::new() };
+            let source = Source {
+                absolute: absolute.clone(),
+                relative,
+                binds: Vec::new(),
+                renamed: None,
+                is_nested: false,
+            };
             let (service_name, is_read_only) = (draft.name().to_owned(), mount.readonly);
-            let bind = Bind { service, service_name, target, is_read_only, entry, covered };
+            let bind =
+                Bind { service, service_name, target, is_read_only, entry, can_stay, covered };
             sources.entry(absolute).or_insert(source).binds.push(bind);
+        }
+    }
+    for path in Vec::from_iter(sources.keys().cloned()) {
+        let outer = path.ancestors().skip(1).find(|above| sources.contains_key(*above));
+        for nested in outer.into_iter().flat_map(|outer| [outer, &path]) {
+            sources.entry(nested.to_owned()).and_modify(|source| source.is_nested = true);
         }
     }
     sources
@@ -161,28 +232,6 @@ fn targets(draft: &Draft) -> Vec<PathBuf> {
         _ => None,
     });
     mounts.chain(secrets).chain(configs).map(|target| cleaned(&target)).collect()
-}
-
-/// The sources that the user has named, from the project's folder or from the working directory.
-fn seeded(
-    project: &ComposeProject,
-    sources: &BTreeMap<PathBuf, Source>,
-    context: &Context,
-    report: &mut Report,
-) -> Vec<PathBuf> {
-    let mut seeded = Vec::new();
-    for path in &context.seeded {
-        let paths =
-            [&project.folder, &project.working_folder].map(|base| cleaned(&base.join(path)));
-        match paths.into_iter().find(|path| sources.contains_key(path)) {
-            Some(path) => seeded.push(path),
-            None => {
-                let cause = "no service has a relative bind mount of it; write it as in the file";
-                report.fail(Error::in_file("", format!("--seed {}: {cause}", path.display())));
-            }
-        }
-    }
-    seeded
 }
 
 /// The entries strictly below a folder, each with its path from there.

@@ -11,40 +11,43 @@ use skep_proto::swarmkit::{
     mount::{Type, VolumeOptions},
 };
 
-use super::{Bind, Source, below, content::joined, decide::Decision, guess};
+use super::{
+    Bind, Source, below,
+    content::joined,
+    decide::{CopyReason, Decision},
+    renamed,
+};
 use crate::{
     Context, Seed, names,
     objects::Stack,
-    translation::{
-        draft::{Draft, Mounted},
-        report::Report,
-    },
+    translation::draft::{Draft, Mounted},
 };
 
 /// Where a path is on the cluster.
 #[derive(Clone)]
 pub struct Place {
-    volume: String,
+    pub volume: String,
     /// Empty for the whole volume.
-    subpath: PathBuf,
-    start: Start,
+    pub subpath: PathBuf,
+    pub start: Start,
     /// Whether the user has chosen the volume, now or earlier. No content below it is refused then.
     pub is_chosen: bool,
-    is_written: bool,
+    /// Whether any service may write to the volume.
+    pub is_written: bool,
 }
 
 /// The first content of a volume.
 #[derive(Clone, PartialEq, Eq)]
-enum Start {
+pub enum Start {
     /// Whether the path has content here that the volume does not get.
     Existing {
         has_content: bool,
     },
     Empty,
-    Copy(PathBuf),
+    Copy(PathBuf, CopyReason),
 }
 
-type Places<'s> = BTreeMap<&'s Path, Place>;
+pub type Places<'s> = BTreeMap<&'s Path, Place>;
 
 /// The places of all paths that are in volumes.
 pub fn places<'s>(
@@ -54,6 +57,7 @@ pub fn places<'s>(
     context: &Context,
 ) -> Places<'s> {
     let mut places = Places::new();
+    let taken = renamed::taken(sources, context);
     for (source, decision) in sources.values().zip(decisions.values()) {
         let path = source.absolute.as_path();
         let has_content = match decision {
@@ -73,25 +77,32 @@ pub fn places<'s>(
             let file_name = path.file_name().filter(|_| is_file).unwrap_or_default();
             let mut all = sources.values().filter(|other| other.absolute.starts_with(path));
             let is_written = all.any(|other| !other.is_read_only());
-            let volume = name(stack, &source.relative);
-            Place { volume, subpath: file_name.into(), start, is_chosen, is_written }
+            let (volume, subpath) = match source.renamed.clone() {
+                Some(place) => (place.volume, place.subpath.into()),
+                None => (name(stack, &source.relative), file_name.into()),
+            };
+            Place { volume, subpath, start, is_chosen, is_written }
         };
         let outer = path
             .ancestors()
             .skip(1)
             .find_map(|above| Some(inside(places.get(above)?, path.strip_prefix(above).ok()?)));
-        let place = match (decision, outer.or_else(|| earlier(stack, source, decision, context))) {
+        let unmounted = || {
+            earlier(stack, source, decision, context).filter(|place| !taken.contains(&place.volume))
+        };
+        let place = match (decision, outer.or_else(unmounted)) {
             (Decision::Existing { is_file, .. }, _) => {
                 whole(*is_file, Start::Existing { has_content }, true)
             }
             (_, Some(place)) => place,
-            (Decision::Copied { is_file, is_asked }, None) => {
-                whole(*is_file, Start::Copy(path.into()), *is_asked)
+            (Decision::Copied { is_file, reason }, None) => {
+                whole(*is_file, Start::Copy(path.into(), *reason), *reason == CopyReason::Asked)
             }
             (Decision::Empty(_), None) => {
                 let has_files = nested()
                     .any(|nested| matches!(nested, Decision::Files(_) | Decision::Copied { .. }));
-                whole(false, if has_files { Start::Copy(path.into()) } else { Start::Empty }, false)
+                let copy = Start::Copy(path.into(), CopyReason::Written);
+                whole(false, if has_files { copy } else { Start::Empty }, false)
             }
             (Decision::Files(_) | Decision::Refused(_), None) => continue,
         };
@@ -119,80 +130,15 @@ fn earlier(stack: &str, source: &Source, decision: &Decision, context: &Context)
     })
 }
 
-/// Mounts the place of a path in its services, and says so.
-pub fn mount<'t>(
-    stack: &Stack,
-    source: &Source<'t>,
-    place: &Place,
-    is_seeded: bool,
-    drafts: &mut [Draft<'t>],
-    context: &Context,
-    report: &mut Report,
-) {
-    let shown = source.shown();
-    let name = match place.subpath.to_string_lossy() {
-        subpath if subpath.is_empty() => format!("the volume {}", place.volume),
-        subpath => format!("{subpath} in the volume {}", place.volume),
-    };
+/// Mounts the place of a path in its services.
+pub fn mount<'t>(stack: &Stack, source: &Source<'t>, place: &Place, drafts: &mut [Draft<'t>]) {
     for bind in &source.binds {
         drafts[bind.service].mounts.push(mounted(stack, bind, &bind.target, place));
-        let (entry, becomes) = (&bind.entry, format!("{shown} becomes {name}"));
-        let task = context.running.get(&bind.service_name).and_then(|spec| spec.task.as_deref());
-        let before = mounts(task).iter().find(|mount| Path::new(&mount.target) == bind.target);
-        if place.start == Start::Empty {
-            report.starts_empty(drafts[bind.service].key, bind.target.display());
-        }
-        match (&place.start, before.filter(|mount| mount.r#type() == Type::Bind)) {
-            (Start::Existing { .. }, _) if is_new_part(place, context) => {
-                let what = format!("{shown} is {name}, and no task starts unless that exists");
-                report.warn(entry, what, "create it there, for example with 'skep cp'");
-            }
-            (Start::Existing { .. }, _) if is_seeded => {
-                let what = format!("--seed {shown} copies nothing, because it is {name} already");
-                report.warn(entry, what, how_to_replace(&shown, place));
-            }
-            (Start::Existing { has_content: true }, _) => {
-                let what = format!("{shown} is {name} already, and is not copied again");
-                let instead = "to deploy its files each time, give it another name";
-                report.warn(entry, what, if place.is_written { "" } else { instead });
-            }
-            (Start::Existing { .. }, _) => report.change(entry, format!("{shown} is {name}")),
-            (Start::Copy(_), _) if place.is_chosen => {
-                report.change(entry, format!("{becomes}, and is copied there once"));
-            }
-            (Start::Copy(_), _) => {
-                let what = format!("{becomes}: it is copied there once, and later changes are not");
-                report.warn(entry, what, "add :ro if the service only reads it");
-            }
-            (Start::Empty, Some(before)) => {
-                let what = format!("{becomes}, without the data in {} on the node", before.source);
-                report.warn(entry, what, "write that path to keep using it");
-            }
-            (Start::Empty, None) if guess::is_file_name(&source.relative) => {
-                let what = format!("{becomes}, an empty folder, because it is missing or empty");
-                report.warn(entry, what, "create it if it is meant to be a file");
-            }
-            (Start::Empty, None) if !place.is_written => {
-                let what = format!("{becomes}, which stays empty, because no service writes to it");
-                report.warn(entry, what, "add its files, or remove the mount");
-            }
-            (Start::Empty, None) => report.change(entry, becomes),
-        }
     }
 }
 
-fn how_to_replace(shown: &str, place: &Place) -> String {
-    let own_way = if place.subpath.as_os_str().is_empty() {
-        let import = format!("skep volume import --replace --stop {}", place.volume);
-        format!("an administrator runs 'tar -C {shown} -cf - . | {import}'")
-    } else {
-        "copy it into a task with 'skep cp'".to_owned()
-    };
-    format!("to replace the data, {own_way}; or remove all volumes with 'skep down --volumes'")
-}
-
 /// Whether services run with the volume, but none with this subpath. An engine does not create it.
-fn is_new_part(place: &Place, context: &Context) -> bool {
+pub fn is_new_part(place: &Place, context: &Context) -> bool {
     let all = context.running.values().flat_map(|spec| mounts(spec.task.as_deref()));
     let mut of_volume = all.filter(|mount| mount.source == place.volume).peekable();
     let has_subpath = |mount: &Mount| {
@@ -255,7 +201,7 @@ pub fn seeds(
         let seed = seeds.entry(&place.volume).or_insert(Seed { volume, ..Seed::default() });
         let is_whole = place.subpath.as_os_str().is_empty();
         match (&place.start, decision) {
-            (Start::Copy(source), _) => seed.source = Some(source.clone()),
+            (Start::Copy(source, _), _) => seed.source = Some(source.clone()),
             // An application that is not root relies on the owner and mode of its folder.
             (_, Decision::Empty(Some(content))) if is_whole && content.is_open => {
                 seed.source = Some(path.clone());

@@ -7,6 +7,7 @@ mod case;
 pub mod compose;
 mod deliberate;
 mod fields;
+mod overrides;
 mod variables;
 mod view;
 mod yaml;

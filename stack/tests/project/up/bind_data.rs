@@ -98,8 +98,9 @@ fn deployed_files_do_not_become_a_volume_when_they_are_emptied() {
 #[test]
 fn data_that_stays_behind_on_the_node_is_named() {
     let before = project("/srv/z:/z, /srv/d:/d", &[]).up().deployed();
-    let warnings = project("./d:/d", &[]).up_with(&before).warnings.join("\n");
-    assert!(warnings.contains("without the data in /srv/d on the node"), "{warnings}");
+    let left = "without the data in /srv/d on the node";
+    assert_lines(&project("./d:/d", &[]).refusals(&before), &[left]);
+    assert_lines(&project("./d:/d", &[("d/a.log", "a")]).up_with(&before).warnings, &[left]);
 }
 
 #[test]
@@ -107,6 +108,6 @@ fn a_path_beside_the_project_is_no_part_of_its_volume() {
     let before = project(".:/all", &[]).up_with(&seeding(".")).deployed();
     let beside = tempfile::tempdir().unwrap();
     let mount = format!("../{}:/d", beside.path().file_name().unwrap().display());
-    let mounts = project(&mount, &[]).up_with(&before).mounts("web");
-    assert!(!mounts[0].contains(".."), "{mounts:?}");
+    let mounts = project(&format!(".:/all, {mount}"), &[]).up_with(&before).mounts("web");
+    assert!(!mounts[1].contains(".."), "{mounts:?}");
 }

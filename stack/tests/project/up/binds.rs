@@ -9,7 +9,8 @@ use std::{
     path::PathBuf,
 };
 
-use skep_stack::{Context, Seed};
+use skep_resources::volume_files::changes;
+use skep_stack::{Context, Seed, load_project};
 
 use super::assert_lines;
 use crate::Files;
@@ -82,8 +83,9 @@ fn another_checkout_gives_the_same_objects() {
 
 #[test]
 fn content_without_ro_is_read_only_or_seeded_and_never_silently() {
-    const READ: &str = "is mounted read-only; add :ro if that is right, or copy it into a volume once with --seed ./";
-    const SEEDED: &str = "it is copied there once";
+    const READ: &str =
+        "is mounted read-only; add :ro if that is right, or give it a volume with --seed ./";
+    const SEEDED: &str = "with a copy of its files";
     for (mount, file, expected, warning) in [
         ("./a.conf:/etc/a.conf", ("a.conf", "a"), "/etc/a.conf config 444", READ),
         ("./db:/init.d", ("db/a.txt", "a"), "/init.d tmpfs ro", READ),
@@ -99,7 +101,7 @@ fn content_without_ro_is_read_only_or_seeded_and_never_silently() {
     ] {
         let up = project(mount, &[file]).up();
         assert_eq!(up.mounts("web")[0], expected);
-        assert_lines(&up.warnings, &[warning]);
+        assert_lines(&up.notes, &[warning]);
         assert_eq!(up.objects.seeds.len(), usize::from(warning == SEEDED), "{mount}");
     }
 }
@@ -117,10 +119,7 @@ fn data_is_refused_until_it_is_seeded_and_then_stays_a_volume() {
         let second = project.up_with(&first.deployed());
         assert!(second.objects.services == first.objects.services);
         assert_eq!(second.objects.seeds, []);
-        assert_lines(&second.warnings, &["is not copied again"]);
-        let again = Context { seeded: vec!["d".into()], ..first.deployed() };
-        let import = "'tar -C ./d -cf - . | skep volume import --replace --stop shop_d-";
-        assert_lines(&project.up_with(&again).warnings, &[import]);
+        assert_lines(&second.warnings, &["are not copied again; upgrade all managers"]);
 
         fs::remove_dir_all(project.path("d")).unwrap();
         assert_lines(&project.up_with(&first.deployed()).warnings, &[]);
@@ -133,7 +132,10 @@ fn data_is_refused_until_it_is_seeded_and_then_stays_a_volume() {
 fn a_missing_path_is_a_volume_unless_the_service_runs_with_its_files() {
     let up = project("./a/b:/1, ./a-b:/2, ./x.conf:/3, ./in:/4:ro", &[]).up();
     assert_eq!(up.deployed().volumes.len(), 4);
-    assert_lines(&up.warnings, &["no service writes to it", "meant to be a file"]);
+    assert_lines(
+        &up.warnings,
+        &["empty volumes: ./a-b, ./a/b.", "no service writes to it", "meant to be a file"],
+    );
     assert_eq!(up.objects.seeds, []);
 
     let before = project("./a:/a:ro, ./b:/b:ro", &[("a", "a"), ("b/c", "c")]).up();
@@ -147,8 +149,44 @@ fn paths_that_start_empty_are_known_and_so_is_the_volume_that_a_path_leaves() {
     assert_eq!(first.empty_paths, ["web:/cache", "web:/data"]);
     let same = project("/cache, ./data:/data", &[]).up_with(&first.deployed());
     assert_lines(&same.warnings, &[]);
-    let other = project("./cache:/cache, ./new:/data", &[]).up_with(&first.deployed());
-    assert_lines(&other.warnings, &["'name: shop_web-cache-", "'name: shop_data-"]);
+    let other = project("./cache:/cache, ./new:/data", &[]);
+    assert_lines(&other.refusals(&first.deployed()), &["add --renamed ./new"]);
+    let replaced = other.up_with(&Context { replaced: vec!["new".into()], ..first.deployed() });
+    assert_lines(
+        &replaced.warnings,
+        &["empty volumes", "'name: shop_web-cache-", "'name: shop_data-"],
+    );
+}
+
+#[test]
+fn the_anonymous_volume_of_a_renamed_service_follows_it_on_request() {
+    let before = project("/data", &[]).up();
+    let files = crate::file("services: {app: {image: a, volumes: [/data]}}");
+    let mut context = before.deployed();
+    context.volumes =
+        context.volumes.iter().map(|name| name.replace("{{.Task.Slot}}", "1")).collect();
+    assert_lines(&files.refusals(&context), &["add --renamed app:/data"]);
+    context.renamed.push("app:/data".into());
+    assert_eq!(files.up_with(&context).mounts("app"), before.mounts("web"));
+}
+
+#[test]
+fn a_seeded_database_is_never_merged_into() {
+    let files =
+        project("./d:/data", &[("d/db/PG_VERSION", "17"), ("d/db/rows", "1"), ("d/a.conf", "a")]);
+    let mut context = Context { volume_files: Some(Default::default()), ..seeding("d") };
+    let translate =
+        |context: &Context| load_project(&files.search()).unwrap().translate(context).unwrap();
+    let list = translate(&context).merges.remove(0).wanted;
+    assert_eq!(Vec::from_iter(list.files.iter().map(|file| &file.path)), ["a.conf", "db"]);
+    context = Context {
+        volume_files: Some([(list.volume.clone(), list.clone())].into()),
+        ..files.up_with(&context).deployed()
+    };
+    fs::write(files.path("d/db/rows"), "2").unwrap();
+    assert_lines(&files.refusals(&context), &["does not merge a database"]);
+    context.kept.push("d/db".into());
+    assert_eq!(changes(&list.files, &translate(&context).merges[0].wanted.files, &[]), []);
 }
 
 #[test]
@@ -164,7 +202,7 @@ fn nested_paths_are_parts_of_one_volume() {
     assert_eq!(up.mounts("web"), ["/all volume shop_data ro", "/db volume shop_data db"]);
     let [Seed { source: None, folders, .. }] = &up.objects.seeds[..] else { panic!() };
     assert_eq!(folders, &[PathBuf::from("db")]);
-    assert_lines(&up.warnings, &[]);
+    assert_lines(&up.warnings, &["empty volumes: ./data, ./data/db."]);
 
     let without_parent = project("./data/db:/db", &[]).up_with(&up.deployed());
     assert_eq!(without_parent.mounts("web"), ["/db volume shop_data db"]);

@@ -102,7 +102,7 @@ fn a_path_of_the_nodes_is_created_where_compose_would() {
     let created = created.map(|mount| mount.bind_options.is_some_and(|bind| bind.createmountpoint));
     assert_eq!(Vec::from_iter(created), [true, false, true, false]);
     assert_lines(
-        &up.warnings,
+        &up.notes,
         &["/home/ann/c is a path on the nodes", "only the containers on the node"],
     );
 }

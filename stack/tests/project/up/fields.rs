@@ -56,7 +56,7 @@ fn no_port_is_opened_wider_than_the_file_says() {
     let up = files.up_with(&Context { ignored: vec!["host_ip".into()], ..Context::default() });
     let ports = &up.spec("web").endpoint.as_ref().unwrap().ports;
     assert_eq!(Vec::from_iter(ports.iter().map(|port| port.target_port)), [80]);
-    assert_lines(&up.warnings, &["'skep port-forward shop_web 15432:5432'", "port 1 is not"]);
+    assert_lines(&up.notes, &["'skep port-forward shop_web 15432:5432'", "port 1 is not"]);
 }
 
 #[test]

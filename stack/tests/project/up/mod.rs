@@ -5,10 +5,16 @@ mod binds;
 mod data;
 mod edits;
 mod fields;
+mod histories;
 mod search;
+mod starts;
+mod variables;
 
 use skep_objects::{labels, volumes::spec_name};
-use skep_proto::swarmkit::{ServiceSpec, config_reference, secret_reference};
+use skep_proto::{
+    skep::ProjectRecord,
+    swarmkit::{ServiceSpec, config_reference, secret_reference},
+};
 use skep_stack::{Context, Note, Search, Source, Translation, load_project};
 
 use crate::{Files, container};
@@ -26,12 +32,16 @@ impl Files {
         let shown =
             |notes: &[Note]| notes.iter().map(|note| self.short(&note.to_string())).collect();
         match load_project(&self.search()).unwrap().translate(context) {
-            Ok(Translation { objects, changes, warnings, empty_paths }) => Ok(Up {
-                objects,
-                changes: shown(&changes),
-                warnings: shown(&warnings),
-                empty_paths,
-            }),
+            Ok(Translation { objects, changes, notes, warnings, empty_paths, record, .. }) => {
+                Ok(Up {
+                    objects,
+                    changes: shown(&changes),
+                    notes: shown(&notes),
+                    record,
+                    warnings: shown(&warnings),
+                    empty_paths,
+                })
+            }
             Err(errors) => Err(errors.iter().map(|error| self.short(&error.to_string())).collect()),
         }
     }
@@ -52,7 +62,9 @@ impl Files {
 struct Up {
     objects: skep_stack::Objects,
     changes: Vec<String>,
+    notes: Vec<String>,
     warnings: Vec<String>,
+    record: ProjectRecord,
     empty_paths: Vec<String>,
 }
 
@@ -100,6 +112,7 @@ impl Up {
         Context {
             volumes: mounts.map(|mount| mount.source).collect(),
             running: specs().map(|spec| (spec_name(spec).to_owned(), spec.clone())).collect(),
+            record: self.record.clone(),
             ..Context::default()
         }
     }

@@ -14,7 +14,7 @@ use skep_proto::{
     roles::Permission,
     swarmkit::{ContainerSpec, Platform},
 };
-use skep_registry::{Distribution, Registry, RegistryError};
+use skep_registry::{Distribution, ImageConfig, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
 use super::{Credentials, login::CredentialsError};
@@ -53,9 +53,6 @@ impl LookupError {
 
 /// The result of a lookup, or the cause of its failure.
 pub type Lookup = Result<Pinned, LookupError>;
-
-/// The paths that an image declares as volumes.
-pub type Volumes = BTreeSet<String>;
 
 /// For whom images are looked up.
 pub enum Requester {
@@ -96,22 +93,22 @@ impl Answer for Pinned {
     }
 }
 
-impl Answer for Volumes {
+impl Answer for ImageConfig {
     async fn ask(
         registry: &Registry,
         _: &str,
         image: &ImageReference<'_>,
         credentials: Option<&skep_registry::Credentials>,
-    ) -> Result<Volumes, RegistryError> {
-        registry.volumes(image, credentials).await
+    ) -> Result<ImageConfig, RegistryError> {
+        registry.config(image, credentials).await
     }
 }
 
-/// Looks up the paths that each image declares with `VOLUME`.
-pub async fn look_up_volumes(
+/// Looks up the configuration of each image.
+pub async fn look_up_configs(
     images: BTreeSet<&str>,
     requester: &Requester,
-) -> BTreeMap<String, Result<Volumes, LookupError>> {
+) -> BTreeMap<String, Result<ImageConfig, LookupError>> {
     ask_all(images, requester, None).await
 }
 

@@ -1,7 +1,9 @@
 //! The same projects give the same answers under `docker compose` on one engine, and under
 //! `skep up` on three machines. The kernel may lack IPVS, so the files ask for `dnsrr`.
 
+pub mod histories;
 mod image;
+mod later;
 mod probes;
 
 use std::{path::Path, thread};

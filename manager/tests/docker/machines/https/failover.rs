@@ -1,20 +1,16 @@
 //! Three machines under constant load.
 
-use std::{thread, time::Duration};
-
 use skep_testkit::wait::until_blocking;
-use tokio::task::block_in_place;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     lab::Lab,
+    load,
     site::{self, SHOP},
 };
 use crate::docker::support::ENGINE_LIMIT;
 
 /// Nobody asks for its renewal.
 const BLOG: &str = "blog.example.org";
-const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Kills the leader as soon as the CA has got this request of an order. Orders again if the
 /// certificate is issued without that request.
@@ -40,31 +36,14 @@ fn kill_leader_at(lab: &Lab, step: &str) {
 
 /// Sends requests to so many machines during `work`. None may fail.
 fn under_load(lab: &Lab, machines: usize, work: impl FnOnce()) {
-    let over = CancellationToken::new();
-    let send = || {
-        let targets =
-            lab.machines[..machines].iter().flat_map(|machine| [(machine, SHOP), (machine, BLOG)]);
-        let outcomes =
-            targets.cycle().take_while(|_| !over.is_cancelled()).map(|(machine, name)| {
-                thread::sleep(REQUEST_INTERVAL);
-                lab.get(machine, name, 200)
-                    .and_then(|_| if name == SHOP { site::visit(lab, machine) } else { Ok(()) })
-                    .err()
-                    .map(|error| format!("{}: {error}", machine.host().name()))
-            });
-        outcomes.collect::<Vec<_>>()
+    let request = |number: usize| {
+        let (machine, name) = (&lab.machines[number / 2 % machines], [SHOP, BLOG][number % 2]);
+        let outcome = lab
+            .get(machine, name, 200)
+            .and_then(|_| if name == SHOP { site::visit(lab, machine) } else { Ok(()) });
+        outcome.map_err(|error| format!("{}: {error}", machine.host().name()).into())
     };
-    let outcomes = block_in_place(|| {
-        thread::scope(|scope| {
-            let (load, stop) = (scope.spawn(send), over.clone().drop_guard());
-            work();
-            drop(stop);
-            load.join().unwrap()
-        })
-    });
-    println!("{} requests to {machines} machines", outcomes.len());
-    assert!(outcomes.len() >= 2 * machines);
-    assert_eq!(Vec::from_iter(outcomes.into_iter().flatten()), [""; 0]);
+    assert!(load::without_failure(request, work) >= 2 * machines);
 }
 
 mod timed {

@@ -4,6 +4,8 @@ mod dashboard;
 mod dns;
 mod failover;
 pub mod lab;
+mod load;
 mod one_machine;
 mod options;
 mod site;
+mod updates;

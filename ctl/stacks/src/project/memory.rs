@@ -1,0 +1,93 @@
+//! What the swarm remembers of a project: its record, its variables and the files of its volumes.
+
+use std::collections::BTreeMap;
+
+use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_proto::skep::{GetProjectRequest, GetProjectResponse, ProjectRecord};
+use skep_stack::Context;
+use tonic::{Code, Status};
+
+/// The variables that say where a project is and what it is called. They belong to the client.
+pub const LOCAL_VARIABLES: [&str; 7] = [
+    "COMPOSE_DISABLE_ENV_FILE",
+    "COMPOSE_ENV_FILES",
+    "COMPOSE_FILE",
+    "COMPOSE_PATH_SEPARATOR",
+    "COMPOSE_PROJECT_NAME",
+    "HOME",
+    "PWD",
+];
+
+/// `None` under a stock or older leader.
+#[derive(Default)]
+pub struct Memory(Option<GetProjectResponse>);
+
+impl Memory {
+    pub async fn read(
+        connection: &Connection,
+        stack: &str,
+        folder_id: &str,
+    ) -> Result<Memory, Failure> {
+        match get(connection, stack, folder_id).await {
+            Ok(found) => Ok(Memory(Some(found))),
+            // The deployment of a user without rights is refused with a better message.
+            Err(status)
+                if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
+            {
+                Ok(Memory(None))
+            }
+            Err(status) => Err(Failure::call(format!("read the project {stack}"))(status)),
+        }
+    }
+
+    /// The stored variables.
+    pub fn variables(&self) -> BTreeMap<String, String> {
+        let stored = self.0.as_ref().and_then(|found| found.variables.clone());
+        let mut values = stored.unwrap_or_default().values;
+        values.retain(|name, _| !LOCAL_VARIABLES.contains(&name.as_str()));
+        values
+    }
+
+    pub fn record(&self) -> Option<&ProjectRecord> {
+        self.0.as_ref()?.record.as_ref()
+    }
+
+    /// The stack that was deployed from the same folder, if this one is new.
+    pub fn stack_of_folder(&self) -> Option<&str> {
+        Some(self.0.as_ref()?.stack_of_folder.as_str()).filter(|stack| !stack.is_empty())
+    }
+
+    /// The part of a translation's context that comes from here.
+    pub fn context(&self) -> Context {
+        let Some(found) = &self.0 else { return Context::default() };
+        let mut record = found.record.clone().unwrap_or_default();
+        if record.salt.is_empty() {
+            record.salt = rand::random::<[u8; 16]>().to_vec().into();
+        }
+        let lists = found.volume_files.iter().map(|list| (list.volume.clone(), list.clone()));
+        Context {
+            record,
+            volume_files: Some(lists.collect()),
+            has_plain_workers: found.has_plain_workers,
+            newest_engine: Some(found.newest_engine).filter(|version| *version != 0),
+            ..Context::default()
+        }
+    }
+}
+
+/// The stored variables of a stack.
+pub async fn variables(
+    connection: &Connection,
+    stack: &str,
+) -> Result<BTreeMap<String, String>, Failure> {
+    Ok(Memory::read(connection, stack, "").await?.variables())
+}
+
+pub async fn get(
+    connection: &Connection,
+    stack: &str,
+    folder_id: &str,
+) -> Result<GetProjectResponse, Status> {
+    let request = GetProjectRequest { stack: stack.to_owned(), folder_id: folder_id.to_owned() };
+    Ok(connection.deployments().get_project(connection.request(request)).await?.into_inner())
+}

@@ -1,0 +1,195 @@
+//! Tags that mean another image than last time. Under Compose, only a pull would change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
+use skep_ctl_services::service::registry::{Pinned, look_up, look_up_configs};
+use skep_deployer::content::listed;
+use skep_proto::local_data::spec_needs_local_data;
+use skep_shapes::image::ImageReference;
+use skep_stack::{Context, Image, Pull};
+
+use super::{
+    images::{Images, previous},
+    question::is_declined,
+    volumes,
+};
+
+/// The variable in which the official image of a database has its version, the database, and how
+/// many numbers of the version its files depend on.
+const VERSIONS: [(&str, &str, usize); 10] = [
+    ("PG_MAJOR", "PostgreSQL", 1),
+    ("MYSQL_VERSION", "MySQL", 2),
+    ("MARIADB_VERSION", "MariaDB", 2),
+    ("MONGO_MAJOR", "MongoDB", 2),
+    ("REDIS_VERSION", "Redis", 1),
+    ("VALKEY_VERSION", "Valkey", 1),
+    ("CASSANDRA_VERSION", "Cassandra", 1),
+    ("COUCHDB_VERSION", "CouchDB", 1),
+    ("INFLUXDB_VERSION", "InfluxDB", 1),
+    ("RABBITMQ_VERSION", "RabbitMQ", 2),
+];
+
+/// Gives a project that has run under Compose the images that Compose would run. `has_run` says
+/// that it has, even if no node shows it.
+pub async fn adopt(
+    images: &mut Images,
+    connection: &Connection,
+    stack: &str,
+    has_run: bool,
+) -> Result<(), Failure> {
+    let is_pulled = |name: &str| {
+        let mut users = images.of_services.iter().filter(|image| image.name == name);
+        users.any(|image| images.pull.unwrap_or(image.pull) == Pull::Always)
+    };
+    let found = images
+        .lookups
+        .iter()
+        .filter(|(name, found)| found.is_ok() && !name.contains('@') && !is_pulled(name));
+    let names = Vec::from_iter(found.map(|(name, _)| name.clone()));
+    for (name, digest) in volumes::images_of_compose(connection, stack, names, has_run).await? {
+        let Some((Ok(pinned), parsed)) =
+            images.lookups.get_mut(&name).zip(ImageReference::parse(&name))
+        else {
+            continue;
+        };
+        let ran = parsed.with_digest(&digest);
+        if digest.is_empty() {
+            let text = format!(
+                "{name} comes from its registry, and Compose ran an image that was made on the node"
+            );
+            eprintln!("Warning: {}", one_line(&text));
+        } else if ran != pinned.image {
+            let text =
+                format!("{name} stays the image that Compose ran; the registry has a newer one");
+            eprintln!("Note: {}", one_line(&text));
+            // The registry may have deleted it. Its node still has it.
+            let found = look_up([ran.as_str()].into(), &images.requester, None).await.remove(&ran);
+            *pinned = found.and_then(Result::ok).unwrap_or(Pinned { image: ran, ..pinned.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// A name whose services would get another image.
+struct Change {
+    old: Pinned,
+    new: String,
+    services: Vec<String>,
+    with_data: Vec<String>,
+}
+
+/// Prints each new digest. A name keeps its old image if a database would get another major
+/// version, or if the user says so.
+pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Result<(), Failure> {
+    let changes = changes(images, context);
+    let is_asked_for = images.pull == Some(Pull::Always);
+    let with_data = changes.values().filter(|change| !change.with_data.is_empty());
+    let compared =
+        BTreeSet::from_iter(with_data.flat_map(|change| [&*change.old.image, &change.new]));
+    let configs = look_up_configs(compared, &images.requester).await;
+    let version = |image: &str| major_version(&configs.get(image)?.as_ref().ok()?.env);
+
+    for (name, Change { old, new, services, with_data }) in changes {
+        let digest = new.split_once('@').map_or("", |(_, digest)| digest);
+        let (all, with_data) = (listed(services, ", "), listed(with_data, ", "));
+        let versions = version(&old.image).zip(version(&new)).filter(|(old, new)| old != new);
+        let stays = match versions {
+            Some((old, new)) if !is_asked_for => {
+                warn(&format!(
+                    "{name} is {new} now, and {with_data} has data of {old}, so it keeps its image; write a tag with that version, or back up and upgrade with --pull always"
+                ));
+                true
+            }
+            _ if with_data.is_empty() || is_asked_for => false,
+            _ => {
+                warn(&format!(
+                    "{with_data} has data, and {name} is a new image, {digest}; to keep the running one, give the service 'pull_policy: never'"
+                ));
+                may_ask && is_declined(&one_line(&format!("Update {all} to it?")))?
+            }
+        };
+        if stays {
+            images.lookups.insert(name, Ok(old));
+        } else {
+            eprintln!("{}", one_line(&format!("New image for {all}: {new}")));
+        }
+    }
+    Ok(())
+}
+
+fn warn(text: &str) {
+    eprintln!("Warning: {}", one_line(text));
+}
+
+/// By the name of the image.
+fn changes(images: &Images, context: &Context) -> BTreeMap<String, Change> {
+    let mut changes = BTreeMap::<String, Change>::new();
+    for Image { service, name, .. } in &images.of_services {
+        let Some((Ok(new), old)) = images.lookups.get(name).zip(previous(service, name, context))
+        else {
+            continue;
+        };
+        if old.image == new.image || images.is_held(service) {
+            continue;
+        }
+        let first = || Change {
+            old: old.clone(),
+            new: new.image.clone(),
+            services: vec![],
+            with_data: vec![],
+        };
+        let change = changes.entry(name.clone()).or_insert_with(first);
+        change.services.push(service.clone());
+        if has_data(service, context) {
+            change.old = old;
+            change.with_data.push(service.clone());
+        }
+    }
+    changes
+}
+
+fn has_data(service: &str, context: &Context) -> bool {
+    let mut recorded = context.record.mounts.iter();
+    match context.running.get(service) {
+        Some(spec) => spec_needs_local_data(spec),
+        None => recorded.any(|mount| {
+            mount.service == service
+                && !mount.is_read_only
+                && (mount.is_bind || context.volumes.contains(&mount.source))
+        }),
+    }
+}
+
+/// Such as "PostgreSQL 17", from the variables of an image.
+fn major_version(env: &[String]) -> Option<String> {
+    VERSIONS.iter().find_map(|(variable, database, count)| {
+        let value = env.iter().find_map(|entry| entry.strip_prefix(variable)?.strip_prefix('='))?;
+        // Debian's versions may begin with an epoch.
+        let version = value.split_once(':').map_or(value, |(_, version)| version);
+        let numbers = version.split(|c: char| !c.is_ascii_digit()).take(*count);
+        Some(format!("{database} {}", Vec::from_iter(numbers).join(".")))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_variables_of_an_image_give_its_major_version() {
+        for (entry, expected) in [
+            ("PG_MAJOR=17", Some("PostgreSQL 17")),
+            ("MARIADB_VERSION=1:11.4.2+maria~ubu2404", Some("MariaDB 11.4")),
+            ("MYSQL_VERSION=8.4.3-1.el9", Some("MySQL 8.4")),
+            ("REDIS_VERSION=7.2.4", Some("Redis 7")),
+            ("PG_MAJOR_OLD=16", None),
+            ("NGINX_VERSION=1.27.0", None),
+        ] {
+            assert_eq!(major_version(&[entry.into()]).as_deref(), expected, "{entry}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! A project without a name is named after its folder. So a renamed folder or another clone would
+//! make a second stack, without the data of the first.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    time::SystemTime,
+};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::{Selection, Stored as _},
+};
+use skep_objects::{
+    labels::{self, COMPOSE, STACK},
+    one_off,
+};
+use skep_proto::{local_data::needs_local_data, swarmkit::Service};
+use skep_stack::ComposeProject;
+
+use super::memory::Memory;
+use crate::stack::files::invalid;
+
+/// What stays the same when a folder is renamed; empty if the file system cannot tell. Without the
+/// time of its creation, a new folder could get the ID of a removed one.
+pub fn folder_id(folder: &Path) -> String {
+    let Ok(metadata) = folder.metadata() else { return String::new() };
+    let age =
+        metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+    age.map(|age| format!("{}-{}", metadata.ino(), age.as_nanos())).unwrap_or_default()
+}
+
+/// Refuses the first deployment of a folder that was deployed under another name.
+pub fn check_renamed(memory: &Memory, name: &str) -> Result<(), Failure> {
+    let Some(old) = memory.stack_of_folder() else { return Ok(()) };
+    Err(Failure::Invalid(one_line(&format!(
+        "this folder was deployed as {old}, and its new name would make a second stack without that data: write 'name: {old}' into the file, or add -p {old}. For a second stack, add -p {name}"
+    ))))
+}
+
+/// Warns if a stack with data has the services of a new project.
+pub async fn warn_of_same_services(
+    connection: &Connection,
+    project: &ComposeProject,
+) -> Result<(), Failure> {
+    let images = project.images().map_err(invalid)?;
+    let key = |service: &str, stack: &str| service.get(stack.len()..).map(str::to_owned);
+    let builds = project.files().builds(project.name()).map_err(invalid)?;
+    let built = builds.iter().map(|build| project.service_name(&build.key));
+    let names = images.into_iter().map(|image| image.service).chain(built);
+    let own = BTreeSet::from_iter(names.map(|name| key(&name, project.name())));
+
+    let labels = [(COMPOSE.to_owned(), String::new())].into();
+    let all = Service::list(connection, Selection { labels, ..Selection::default() }).await;
+    let all = all.map_err(Failure::call("list services"))?;
+    let mut stacks = BTreeMap::<&str, Vec<&Service>>::new();
+    for service in
+        all.iter().filter(|service| service.spec.as_ref().and_then(one_off::purpose).is_none())
+    {
+        stacks
+            .entry(
+                service
+                    .spec
+                    .as_ref()
+                    .and_then(|spec| labels::text(spec, STACK))
+                    .unwrap_or_default(),
+            )
+            .or_default()
+            .push(service);
+    }
+    let same = stacks.into_iter().find(|(stack, services)| {
+        services.iter().any(|service| needs_local_data(service))
+            && own == services.iter().map(|service| key(service.name(), stack)).collect()
+    });
+    if let Some((stack, _)) = same {
+        let text = format!(
+            "the name of this folder makes a new stack {}, without the data of {stack}, which has the same services; to update that one, write 'name: {stack}' into the file",
+            project.name()
+        );
+        eprintln!("Warning: {}", one_line(&text));
+    }
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! The services whose tasks a deployment replaces.
+
+use std::collections::BTreeSet;
+
+use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
+use skep_ctl_operations::task;
+use skep_objects::task::state;
+use skep_proto::{
+    skep::{ChangeAction, DeploymentRequest, ServiceChange},
+    swarmkit::{ServiceSpec, TaskSpec, TaskState, list_tasks_request::Filters},
+};
+
+use crate::stack::{
+    deployments,
+    list::{of_stack, services},
+};
+
+/// Those services of a request that lose no running task by a further change.
+pub async fn anyway(
+    connection: &Connection,
+    request: &DeploymentRequest,
+) -> Result<BTreeSet<String>, Failure> {
+    let plan = deployments::plan(connection, request).await?;
+    let mut names = BTreeSet::new();
+    names.extend(plan.services.into_iter().filter(replaces_tasks).map(|change| change.name));
+    names.extend(never_started(connection, &request.stack).await?);
+    Ok(names)
+}
+
+/// The services whose tasks keep failing, and that have none that runs.
+async fn never_started(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
+    let labels = of_stack(stack).labels.into_iter().collect();
+    let tasks = task::list(connection, Filters { labels, ..Filters::default() }).await?;
+    let ids = |meant: TaskState| {
+        let meant = tasks.iter().filter(|task| state(task) == meant as i32);
+        BTreeSet::from_iter(meant.map(|task| &task.service_id))
+    };
+    let (failed, running) = (ids(TaskState::Failed), ids(TaskState::Running));
+    let mut all = services(connection, stack).await?;
+    all.retain(|service| failed.contains(&service.id) && !running.contains(&service.id));
+    Ok(all.iter().map(|service| service.name().to_owned()).collect())
+}
+
+/// A task stays through a new login, and through a change of placement that its node satisfies.
+pub fn replaces_tasks(change: &ServiceChange) -> bool {
+    let task = |spec: &Option<ServiceSpec>| {
+        let mut task = TaskSpec { placement: None, ..spec.as_ref()?.task.as_deref()?.clone() };
+        task.container_mut()?.pull_options = None;
+        Some(task)
+    };
+    change.action() == ChangeAction::Replace
+        || change.action() == ChangeAction::Update && task(&change.old) != task(&change.new)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{
+        ContainerSpec, Placement, container_spec::PullOptions, task_spec::Runtime,
+    };
+
+    use super::*;
+
+    #[test]
+    fn only_another_task_spec_replaces_tasks() {
+        let task = |container| TaskSpec {
+            runtime: Some(Runtime::Container(container)),
+            ..Default::default()
+        };
+        let old = || task(ContainerSpec::default());
+        let spec =
+            |task: TaskSpec| Some(ServiceSpec { task: Some(task.into()), ..Default::default() });
+        let update = |new| ServiceChange {
+            action: ChangeAction::Update.into(),
+            old: spec(old()),
+            new: spec(new),
+            ..Default::default()
+        };
+        let (placement, pull_options) = (Some(Placement::default()), Some(PullOptions::default()));
+        assert!(!replaces_tasks(&update(TaskSpec { placement, ..old() })));
+        assert!(!replaces_tasks(&update(task(ContainerSpec {
+            pull_options,
+            ..Default::default()
+        }))));
+        assert!(replaces_tasks(&update(TaskSpec { force_update: 1, ..old() })));
+    }
+}

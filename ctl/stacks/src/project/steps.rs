@@ -1,0 +1,180 @@
+//! The steps of a [`Sequence`] for files with the meaning of `docker compose`.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::{Selection, Stored as _},
+    session::Session,
+};
+use skep_ctl_services::service::registry::Requester;
+use skep_deployer::content::name;
+use skep_objects::proxy;
+use skep_proto::swarmkit::{Network, ServiceSpec};
+use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable};
+
+use super::{
+    images::{Images, PullPolicy},
+    memory::Memory,
+    new_images, other_stacks, restarts, volumes,
+};
+use crate::{
+    sequence::Sequence,
+    stack::{
+        builds::ProjectBuilds,
+        files::{invalid, warn_of_files},
+        list::services,
+    },
+};
+
+/// The options of `skep up` that the steps need.
+#[derive(Default)]
+pub struct ComposeOptions {
+    pub ignored: Vec<String>,
+    pub seed: Vec<PathBuf>,
+    pub keep: Vec<PathBuf>,
+    pub replace: Vec<PathBuf>,
+    pub renamed: Vec<PathBuf>,
+    pub pull: Option<PullPolicy>,
+    pub yes: bool,
+    pub memory: Memory,
+    /// That of the project's folder, if the project is named after it.
+    pub folder_id: Option<String>,
+}
+
+impl ComposeOptions {
+    /// Checks the fields of `--ignore`. Each may be written with its path, as the manual has it.
+    pub fn ignoring(fields: &[String]) -> Result<ComposeOptions, Failure> {
+        let name = |field: &String| match field.trim().rsplit('.').next() {
+            Some(name) if is_ignorable(name) => Ok(name.to_owned()),
+            _ => Err(Failure::Usage(one_line(&format!(
+                "--ignore {field}: no such field is refused; 'skep up --dry-run' names those that are"
+            )))),
+        };
+        let ignored = fields.iter().map(name).collect::<Result<_, _>>()?;
+        Ok(ComposeOptions { ignored, ..ComposeOptions::default() })
+    }
+
+    /// Checks the files, and reads what their translation must know about the swarm.
+    pub async fn check(
+        &self,
+        session: &Session,
+        project: &ComposeProject,
+    ) -> Result<Context, Failure> {
+        let connection = &session.connection;
+        warn_of_files(project.files());
+        let running = running(connection, project.name()).await?;
+        let volumes = volumes::list(connection, project.name()).await?;
+        if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
+            other_stacks::warn_of_same_services(connection, project).await?;
+        }
+        Ok(Context {
+            ignored: self.ignored.clone(),
+            seeded: self.seed.clone(),
+            kept: self.keep.clone(),
+            replaced: self.replace.clone(),
+            renamed: self.renamed.clone(),
+            volumes: volumes.names.into_iter().collect(),
+            removed_volumes: volumes.kept_names.into_iter().collect(),
+            running,
+            has_proxy: has_proxy(connection).await?,
+            ..self.memory.context()
+        })
+    }
+
+    /// Gives the services with `build` their images.
+    pub async fn build(
+        &self,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &mut ComposeProject,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
+        let builds = ProjectBuilds::of(project.files(), project.name())?;
+        if !sequence.build || builds.is_empty() {
+            builds.without_named_images().use_last_images(project.files_mut());
+            return Ok(());
+        }
+        // A mistake in the file is found before a long build.
+        let mut checked = project.clone();
+        builds.use_last_images(checked.files_mut());
+        translate(&checked, context)?;
+        for (key, has_check) in
+            builds.run(connection, project.files_mut(), &sequence.rollout).await?
+        {
+            context.image_checks.insert(project.service_name(&key), has_check);
+        }
+        Ok(())
+    }
+
+    /// Makes the objects, prints the warnings, and pins the images.
+    pub async fn translate(
+        &self,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &ComposeProject,
+        mut context: Context,
+    ) -> Result<Translation, Failure> {
+        let is_dry_run = sequence.rollout.is_dry_run();
+        let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
+        let nobody = Requester::User { local_registries: Vec::new() };
+        images.requester = Requester::of(connection).await?.unwrap_or(nobody);
+        images.look_up(&context).await;
+        if context.running.is_empty() && self.memory.record().is_none() {
+            new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
+                .await?;
+        }
+        new_images::review(&mut images, &context, !self.yes && !is_dry_run).await?;
+        images.read_configs(connection, &mut context).await?;
+
+        let mut translation = translate(project, &context)?;
+        images.pin(&mut translation.objects, &context).await;
+        if !translation.postponed.is_empty() {
+            let request = sequence.request(project.name(), project.files(), translation.objects);
+            context.restarting = restarts::anyway(connection, &request).await?;
+            translation = translate(project, &context)?;
+            images.pin(&mut translation.objects, &context).await;
+        }
+        let is_first = is_dry_run || context.running.is_empty();
+        print_notes(&mut translation, if is_first { &[] } else { &context.record.notes });
+        images.warn(&translation.objects);
+        translation.record.images = images.record(&translation.objects, &context);
+        translation.record.folder_id = self.folder_id.clone().unwrap_or(context.record.folder_id);
+        Ok(translation)
+    }
+}
+
+fn translate(project: &ComposeProject, context: &Context) -> Result<Translation, Failure> {
+    let failure = |error: skep_stack::Error| Failure::Invalid(one_line(&error.to_string()));
+    let all = |errors: Vec<_>| Failure::Several(errors.into_iter().map(failure).collect());
+    project.translate(context).map_err(all)
+}
+
+/// Prints all warnings, and the notes that are not among the `known` ones. Records the notes.
+fn print_notes(translation: &mut Translation, known: &[u64]) {
+    for note in &translation.notes {
+        let digest = note.digest();
+        if !known.contains(&digest) {
+            eprintln!("Note: {}", one_line(&note.to_string()));
+        }
+        translation.record.notes.push(digest);
+    }
+    for note in &translation.warnings {
+        eprintln!("Warning: {}", one_line(&note.to_string()));
+    }
+}
+
+async fn running(
+    connection: &Connection,
+    stack: &str,
+) -> Result<BTreeMap<String, ServiceSpec>, Failure> {
+    let specs = services(connection, stack).await?.into_iter().filter_map(|service| service.spec);
+    Ok(specs.map(|spec| (name(Some(&spec)).to_owned(), spec)).collect())
+}
+
+async fn has_proxy(connection: &Connection) -> Result<bool, Failure> {
+    let selection = Selection { names: vec![proxy::STACK.into()], ..Selection::default() };
+    let networks = Network::list(connection, selection).await;
+    Ok(!networks.map_err(Failure::call("list networks"))?.is_empty())
+}

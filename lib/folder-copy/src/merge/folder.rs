@@ -1,0 +1,216 @@
+//! Reads and writes single paths of a folder that is in use. No link is followed.
+
+use std::{
+    fs::File,
+    io::{self, Read as _, Write as _},
+    os::fd::{AsFd as _, OwnedFd},
+    path::Path,
+};
+
+use rustix::{
+    fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Stat, Uid},
+    io::Errno,
+};
+
+use super::{Change, FILE_BYTES_MAX, Kind, digest};
+use crate::{
+    entry::kind,
+    error::invalid,
+    walk::{DEPTH_MAX, SAFELY, is_gone, open_folder},
+};
+
+/// Merges of one folder do not overlap, so one name is enough.
+const TEMPORARY_NAME: &str = ".skep-new";
+const EXECUTE: u32 = 0o111;
+const READ: u32 = 0o444;
+const READ_BY_OTHERS: u32 = 0o004;
+const PERMISSIONS: u32 = 0o777;
+const FOLDER_MODE: u32 = 0o755;
+
+/// What a path has now.
+pub enum Present {
+    Entry {
+        kind: Kind,
+        data: Vec<u8>,
+        access: Option<Access>,
+    },
+    /// A special or very large file, or a path below something that is no folder.
+    Other,
+}
+
+/// An owner and a mode.
+#[derive(Clone, Copy)]
+pub struct Access {
+    uid: u32,
+    gid: u32,
+    mode: u32,
+}
+
+impl Access {
+    fn of(stat: &Stat) -> Access {
+        Access { uid: stat.st_uid, gid: stat.st_gid, mode: stat.st_mode & PERMISSIONS }
+    }
+
+    fn set(self, file: &File) -> io::Result<()> {
+        if self.uid == u32::MAX || self.gid == u32::MAX {
+            return Err(invalid("invalid owner"));
+        }
+        fs::fchown(file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))?;
+        Ok(fs::fchmod(file, Mode::from_raw_mode(self.mode))?)
+    }
+}
+
+impl Present {
+    pub const NOTHING: Present =
+        Present::Entry { kind: Kind::Nothing, data: Vec::new(), access: None };
+
+    pub fn is_folder(&self) -> bool {
+        matches!(self, Present::Entry { kind: Kind::Folder, .. })
+    }
+
+    pub fn into_data(self) -> Option<Vec<u8>> {
+        let Present::Entry { data, .. } = self else { return None };
+        Some(data)
+    }
+
+    /// Whether the change was made already.
+    pub fn is_as_in(&self, change: &Change) -> bool {
+        let Present::Entry { kind, data, access } = self else { return false };
+        let has_mode =
+            |access: Access| (access.mode & EXECUTE == 0) == (change.mode & EXECUTE == 0);
+        digest(*kind, data) == change.digest
+            && (*kind != Kind::File || access.is_some_and(has_mode))
+    }
+
+    /// Whether the change replaces only what it may. A file replaces a folder only by force.
+    pub fn may_get(&self, change: &Change) -> bool {
+        let Present::Entry { kind, data, .. } = self else { return false };
+        let found = digest(*kind, data);
+        let replaces_folder = self.is_folder() && matches!(change.kind(), Kind::File | Kind::Link);
+        change.is_forced
+            || found == change.digest
+            || change.expected.contains(&found) && !replaces_folder
+    }
+}
+
+pub struct Folder(OwnedFd);
+
+impl Folder {
+    pub fn open(root: &Path) -> io::Result<Folder> {
+        Ok(Folder(File::open(root)?.into()))
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        Ok(fs::syncfs(&self.0)?)
+    }
+
+    pub fn read(&self, path: &str) -> io::Result<Present> {
+        let read = self.parent(path, false).and_then(|(parent, name)| read_at(&parent, name));
+        match read {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Present::NOTHING),
+            Err(error) if is_gone(&error) => Ok(Present::Other),
+            read => read,
+        }
+    }
+
+    /// Makes a change at a path that has `present`.
+    pub fn write(&self, change: &Change, present: &Present) -> io::Result<()> {
+        let (parent, name) = self.parent(&change.path, change.kind() != Kind::Nothing)?;
+        if present.is_folder() {
+            match (fs::unlinkat(&parent, name, AtFlags::REMOVEDIR), change.kind()) {
+                (Err(Errno::NOTEMPTY | Errno::BUSY), Kind::Nothing | Kind::Folder) => return Ok(()),
+                (removed, _) => removed?,
+            }
+        }
+        let data = change.data.as_deref().unwrap_or_default();
+        let access = access(change, present, Access::of(&fs::fstat(&parent)?));
+        match change.kind() {
+            Kind::Nothing => return remove(&parent, name),
+            Kind::Folder => {
+                remove(&parent, name)?;
+                return create_folder(&parent, name, access).map(drop);
+            }
+            Kind::Link => {
+                remove(&parent, TEMPORARY_NAME)?;
+                fs::symlinkat(data, &parent, TEMPORARY_NAME)?;
+            }
+            Kind::File => {
+                remove(&parent, TEMPORARY_NAME)?;
+                let flags = SAFELY | OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+                let mut file = File::from(fs::openat(&parent, TEMPORARY_NAME, flags, Mode::RUSR)?);
+                if let Err(error) = file.write_all(data).and_then(|()| access.set(&file)) {
+                    return remove(&parent, TEMPORARY_NAME).and(Err(error));
+                }
+            }
+        }
+        Ok(fs::renameat(&parent, TEMPORARY_NAME, &parent, name)?)
+    }
+
+    /// The folder and the name of a path.
+    fn parent<'p>(&self, path: &'p str, creates: bool) -> io::Result<(OwnedFd, &'p str)> {
+        let mut names = Vec::from_iter(path.split('/'));
+        if names.len() > DEPTH_MAX || names.iter().any(|name| ["", ".", ".."].contains(name)) {
+            return Err(invalid("the path leads out of the folder, or is too deep"));
+        }
+        let last = names.pop().unwrap_or_default();
+        let mut parent = self.0.try_clone()?;
+        for name in names {
+            parent = match open_folder(&parent, name.as_bytes()) {
+                Err(error) if creates && error.kind() == io::ErrorKind::NotFound => {
+                    let access = Access { mode: FOLDER_MODE, ..Access::of(&fs::fstat(&parent)?) };
+                    create_folder(&parent, name, access)?
+                }
+                opened => opened?,
+            };
+        }
+        Ok((parent, last))
+    }
+}
+
+/// The program that uses the folder may have given its files to another user, and relies on that.
+fn access(change: &Change, present: &Present, of_parent: Access) -> Access {
+    let mode = change.mode & PERMISSIONS;
+    match present {
+        Present::Entry { kind: Kind::File, access: Some(old), .. }
+            if change.kind() == Kind::File =>
+        {
+            let execute = if mode & EXECUTE == 0 { 0 } else { (old.mode & READ) >> 2 };
+            Access { mode: old.mode & !EXECUTE | execute, ..*old }
+        }
+        _ if mode & READ_BY_OTHERS != 0 => Access { mode, ..of_parent },
+        _ => Access { uid: change.uid, gid: change.gid, mode },
+    }
+}
+
+fn read_at(parent: &OwnedFd, name: &str) -> io::Result<Present> {
+    let stat = fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    let entry = |kind, data| Present::Entry { kind, data, access: Some(Access::of(&stat)) };
+    Ok(match kind(&stat) {
+        FileType::Directory => entry(Kind::Folder, Vec::new()),
+        FileType::Symlink => entry(Kind::Link, fs::readlinkat(parent, name, Vec::new())?.into()),
+        FileType::RegularFile => {
+            let file = File::from(fs::openat(parent, name, SAFELY, Mode::empty())?);
+            let found = file.metadata()?;
+            if !found.is_file() || found.len() > FILE_BYTES_MAX {
+                return Ok(Present::Other);
+            }
+            let mut data = Vec::new();
+            file.take(FILE_BYTES_MAX).read_to_end(&mut data)?;
+            entry(Kind::File, data)
+        }
+        _ => Present::Other,
+    })
+}
+
+fn remove(parent: &OwnedFd, name: &str) -> io::Result<()> {
+    match fs::unlinkat(parent, name, AtFlags::empty()) {
+        Err(Errno::NOENT) => Ok(()),
+        removed => Ok(removed?),
+    }
+}
+
+fn create_folder(parent: &OwnedFd, name: &str, access: Access) -> io::Result<OwnedFd> {
+    fs::mkdirat(parent, name, Mode::RWXU)?;
+    let folder = File::from(open_folder(parent.as_fd(), name.as_bytes())?);
+    access.set(&folder).map(|()| folder.into())
+}

@@ -1,0 +1,191 @@
+//! Changes files in a folder that another program uses, unless that program has changed them too.
+//!
+//! 1. Compare each path with what it is expected to have. With a conflict, nothing is changed.
+//! 2. Remove files, the deepest first. Then write the others, each by a rename.
+//!
+//! What is replaced or removed goes into a `store`, from which a later merge can take it again.
+
+mod folder;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeSet, io, path::Path};
+
+use twox_hash::XxHash3_128;
+
+use self::{
+    folder::{Folder, Present},
+    store::Store,
+};
+use crate::error::{at, invalid};
+
+/// The largest file that is compared or written.
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The content of all files of one merge, which is held in memory.
+pub const BYTES_MAX: u64 = 64 << 20;
+
+/// What a path has after its change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Kind {
+    /// The path is removed. A folder stays unless it is empty.
+    Nothing = 0,
+    /// A regular file.
+    File = 1,
+    /// A symbolic link, whose content is its target.
+    Link = 2,
+    /// A folder, without content.
+    Folder = 3,
+}
+
+/// The change of one path.
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+pub struct Change {
+    /// Relative to the folder.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    /// What it is afterwards.
+    #[prost(enumeration = "Kind", tag = "2")]
+    pub kind: i32,
+    /// The [`digest`] that it has afterwards.
+    #[prost(bytes = "vec", tag = "3")]
+    pub digest: Vec<u8>,
+    /// The content. Without it, the store must have it.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    pub data: Option<Vec<u8>>,
+    /// A file that exists gets only the permission to execute from it.
+    #[prost(uint32, tag = "5")]
+    pub mode: u32,
+    /// The owner of a new entry that others may not read. Any other gets that of its folder.
+    #[prost(uint32, tag = "6")]
+    pub uid: u32,
+    /// Its group.
+    #[prost(uint32, tag = "7")]
+    pub gid: u32,
+    /// The digests that the path may have now.
+    #[prost(bytes = "vec", repeated, tag = "8")]
+    pub expected: Vec<Vec<u8>>,
+    /// Whether it may have any other.
+    #[prost(bool, tag = "9")]
+    pub is_forced: bool,
+}
+
+impl std::fmt::Debug for Change {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{:?} at {}", self.kind(), self.path)
+    }
+}
+
+/// The changes of one folder.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Merge {
+    /// Each folder comes before its content.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: Vec<Change>,
+    /// Whether to stop after the comparison.
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
+    /// Whether to make the other changes if some are not possible.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+}
+
+/// What a merge has found. Folders are listed only if they are in conflict.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Outcome {
+    /// The files that get other content.
+    #[prost(string, repeated, tag = "1")]
+    pub written: Vec<String>,
+    /// The files that are removed.
+    #[prost(string, repeated, tag = "2")]
+    pub removed: Vec<String>,
+    /// The paths that have something unexpected.
+    #[prost(string, repeated, tag = "3")]
+    pub conflicts: Vec<String>,
+    /// The files whose content is neither in their change nor in the store.
+    #[prost(string, repeated, tag = "4")]
+    pub unavailable: Vec<String>,
+}
+
+/// Identifies content. That of nothing is empty.
+pub fn digest(kind: Kind, data: &[u8]) -> Vec<u8> {
+    match kind {
+        Kind::Nothing => Vec::new(),
+        Kind::Folder => b"/".to_vec(),
+        _ => XxHash3_128::oneshot_with_seed(kind as u64, data).to_le_bytes().to_vec(),
+    }
+}
+
+impl Merge {
+    /// Compares, and then changes the folder at `root`. Repeating it changes nothing more.
+    pub fn apply(mut self, root: &Path, store: &Path) -> io::Result<Outcome> {
+        let folder = Folder::open(root)?;
+        let store = Store::new(store);
+        let (steps, outcome) = self.compare(&folder, &store)?;
+        let is_blocked = !outcome.conflicts.is_empty() || !outcome.unavailable.is_empty();
+        if self.dry_run || is_blocked && !self.is_partial || steps.is_empty() {
+            return Ok(outcome);
+        }
+        let (removals, writes): (Vec<_>, Vec<_>) =
+            steps.iter().partition(|change| change.kind() == Kind::Nothing);
+        for change in removals.into_iter().rev().chain(writes) {
+            make(change, &folder, &store).map_err(at(change.path.as_bytes()))?;
+        }
+        store.trim()?;
+        folder.sync().map(|()| outcome)
+    }
+
+    /// Takes out the changes that are necessary and possible, each with its content.
+    fn compare(&mut self, folder: &Folder, store: &Store) -> io::Result<(Vec<Change>, Outcome)> {
+        let mut steps = Vec::new();
+        let mut outcome = Outcome::default();
+        let mut new_folders = BTreeSet::new();
+        for mut change in std::mem::take(&mut self.changes) {
+            let path = change.path.clone();
+            let mut parents = path.match_indices('/').map(|(end, _)| &path[..end]);
+            let present = if parents.any(|parent| new_folders.contains(parent)) {
+                Present::NOTHING
+            } else {
+                folder.read(&path).map_err(at(path.as_bytes()))?
+            };
+            if present.is_as_in(&change) {
+                continue;
+            }
+            if !present.may_get(&change) {
+                outcome.conflicts.push(path);
+                continue;
+            }
+            match change.kind() {
+                Kind::Folder => drop(new_folders.insert(path)),
+                Kind::Nothing if present.is_folder() => {}
+                Kind::Nothing => outcome.removed.push(path),
+                kind => {
+                    let is_right = |data: &Vec<u8>| digest(kind, data) == change.digest;
+                    let sent = change.data.take().filter(is_right);
+                    let kept = || store.get(&change.digest).filter(is_right);
+                    change.data = sent.or(present.into_data().filter(is_right)).or_else(kept);
+                    if change.data.is_none() && (self.is_partial || !self.dry_run) {
+                        outcome.unavailable.push(path);
+                        continue;
+                    }
+                    outcome.written.push(path);
+                }
+            }
+            steps.push(change);
+        }
+        Ok((steps, outcome))
+    }
+}
+
+fn make(change: &Change, folder: &Folder, store: &Store) -> io::Result<()> {
+    let present = folder.read(&change.path)?;
+    if !present.may_get(change) {
+        return Err(invalid("it was changed during the merge"));
+    }
+    if let Present::Entry { kind: kind @ (Kind::File | Kind::Link), data, .. } = &present {
+        store.put(&digest(*kind, data), data)?;
+    }
+    folder.write(change, &present)
+}

@@ -1,0 +1,64 @@
+//! The content that merges have replaced or removed, in files that are named by their digests.
+
+use std::{
+    cmp::Reverse,
+    fs::{self, DirBuilder},
+    io::{self, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use tempfile::NamedTempFile;
+
+/// Enough to undo two merges of the largest size.
+const BYTES_MAX: u64 = 2 * super::BYTES_MAX;
+/// The least space that a file takes.
+const PAGE_BYTES: u64 = 4096;
+
+pub struct Store<'p>(&'p Path);
+
+impl<'p> Store<'p> {
+    /// The folder is created with its first file.
+    pub fn new(folder: &'p Path) -> Store<'p> {
+        Store(folder)
+    }
+
+    /// `None` if it is missing or cannot be read. The caller checks the digest.
+    pub fn get(&self, digest: &[u8]) -> Option<Vec<u8>> {
+        fs::read(self.path(digest)).ok()
+    }
+
+    pub fn put(&self, digest: &[u8], data: &[u8]) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(self.0)?;
+        let mut file = NamedTempFile::new_in(self.0)?;
+        file.write_all(data)?;
+        Ok(file.persist(self.path(digest)).map(drop)?)
+    }
+
+    /// Deletes the oldest files beyond the limit.
+    pub fn trim(&self) -> io::Result<()> {
+        let entries = match fs::read_dir(self.0) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            entries => entries?,
+        };
+        let mut files = Vec::new();
+        for entry in entries {
+            let entry = entry?;
+            let found = entry.metadata()?;
+            files.push((Reverse(found.modified()?), found.len().max(PAGE_BYTES), entry.path()));
+        }
+        files.sort();
+        let mut total = 0;
+        for (_, bytes, path) in files {
+            total += bytes;
+            if total > BYTES_MAX {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn path(&self, digest: &[u8]) -> PathBuf {
+        self.0.join(String::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))))
+    }
+}

@@ -1,0 +1,130 @@
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
+    path::PathBuf,
+};
+
+use tempfile::TempDir;
+
+use super::*;
+
+struct Volume(TempDir);
+
+impl Volume {
+    fn with(files: &[(&str, &str)]) -> Volume {
+        let volume = Volume(tempfile::tempdir().unwrap());
+        fs::create_dir(volume.path("")).unwrap();
+        for (path, text) in files {
+            fs::create_dir_all(volume.path(path).parent().unwrap()).unwrap();
+            fs::write(volume.path(path), text).unwrap();
+        }
+        volume
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join("data").join(path)
+    }
+
+    fn text(&self, path: &str) -> Option<String> {
+        fs::read_to_string(self.path(path)).ok()
+    }
+
+    fn try_merge(&self, merge: Merge) -> io::Result<Outcome> {
+        merge.apply(&self.path(""), &self.0.path().join("store"))
+    }
+
+    fn merge(&self, changes: &[Change]) -> Outcome {
+        self.try_merge(Merge { changes: changes.to_vec(), ..Merge::default() }).unwrap()
+    }
+}
+
+/// From one content of a file to another.
+fn change(path: &str, old: Option<&str>, new: Option<&str>) -> Change {
+    let kind = |text: Option<&str>| text.map_or(Kind::Nothing, |_| Kind::File);
+    let of = |text: Option<&str>| digest(kind(text), text.unwrap_or_default().as_bytes());
+    Change {
+        path: path.into(),
+        kind: kind(new).into(),
+        digest: of(new),
+        data: new.map(Into::into),
+        mode: 0o644,
+        expected: vec![of(old)],
+        ..Change::default()
+    }
+}
+
+#[test]
+fn a_file_changes_only_if_it_has_what_is_expected() {
+    let states = [None, Some("old"), Some("new"), Some("theirs")];
+    for found in states {
+        for (old, new) in [(None, Some("new")), (Some("old"), Some("new")), (Some("old"), None)] {
+            let volume = Volume::with(&Vec::from_iter(found.map(|text| ("a/b", text))));
+            let outcome = volume.merge(&[change("a/b", old, new)]);
+            let is_conflict = found != old && found != new;
+            let expected = if is_conflict { found } else { new };
+            assert_eq!(volume.text("a/b").as_deref(), expected, "{found:?}: {old:?} to {new:?}");
+            assert_eq!(!outcome.conflicts.is_empty(), is_conflict);
+        }
+    }
+}
+
+#[test]
+fn one_conflict_stops_all_changes_unless_the_merge_is_partial() {
+    let volume = Volume::with(&[("a", "1"), ("b", "theirs")]);
+    let changes = vec![change("a", Some("1"), Some("2")), change("b", Some("1"), Some("2"))];
+    assert_eq!(volume.merge(&changes).conflicts, ["b"]);
+    assert_eq!(volume.text("a").unwrap(), "1");
+    volume.try_merge(Merge { changes, is_partial: true, dry_run: false }).unwrap();
+    assert_eq!([volume.text("a").unwrap(), volume.text("b").unwrap()], ["2", "theirs"]);
+}
+
+#[test]
+fn replaced_content_can_be_brought_back_without_sending_it() {
+    let volume = Volume::with(&[("a", "theirs")]);
+    volume.merge(&[Change { is_forced: true, ..change("a", None, Some("ours")) }]);
+    let unsent = |text| Change { data: None, ..change("a", Some("ours"), Some(text)) };
+    assert_eq!(volume.merge(&[unsent("unknown")]).unavailable, ["a"]);
+    assert_eq!(volume.merge(&[unsent("theirs")]).written, ["a"]);
+    assert_eq!(volume.text("a").unwrap(), "theirs");
+}
+
+#[test]
+fn no_link_and_no_path_leads_out_of_the_folder() {
+    let volume = Volume::with(&[]);
+    let outside = Volume::with(&[("key", "old")]);
+    symlink(outside.path(""), volume.path("folder")).unwrap();
+    symlink(outside.path("key"), volume.path("file")).unwrap();
+    symlink(outside.path("key"), volume.path(".skep-new")).unwrap();
+    let forced = |path| Change { is_forced: true, ..change(path, Some("old"), Some("new")) };
+    assert_eq!(volume.merge(&[forced("folder/key")]).conflicts, ["folder/key"]);
+    assert_eq!(volume.merge(&[forced("file")]).written, ["file"]);
+    let merge = Merge { changes: vec![forced("../key")], ..Merge::default() };
+    assert!(volume.try_merge(merge).is_err());
+    assert_eq!(outside.text("key").unwrap(), "old");
+}
+
+#[test]
+fn a_file_keeps_its_mode_and_gets_only_the_permission_to_execute() {
+    let volume = Volume::with(&[("run", "1")]);
+    fs::set_permissions(volume.path("run"), Permissions::from_mode(0o640)).unwrap();
+    let setuid = |change| Change { mode: 0o4755, ..change };
+    volume
+        .merge(&[change("new", None, Some("1")), change("run", Some("1"), Some("1"))].map(setuid));
+    let mode = |path| volume.path(path).metadata().unwrap().mode() & 0o7777;
+    assert_eq!([mode("run"), mode("new")], [0o750, 0o755]);
+}
+
+#[test]
+fn a_file_becomes_a_folder_and_a_folder_with_other_files_stays() {
+    let volume = Volume::with(&[("a", "1"), ("old/ours", "1"), ("old/theirs", "1")]);
+    let of_folder = digest(Kind::Folder, &[]);
+    let folder = Change { kind: Kind::Folder.into(), mode: 0o755, ..change("a", Some("1"), None) };
+    let outcome = volume.merge(&[
+        Change { digest: of_folder.clone(), ..folder },
+        change("a/b", None, Some("2")),
+        Change { expected: vec![of_folder], ..change("old", None, None) },
+        change("old/ours", Some("1"), None),
+    ]);
+    assert_eq!((outcome.written, outcome.removed), (vec!["a/b".into()], vec!["old/ours".into()]));
+    assert_eq!([volume.text("a/b").unwrap(), volume.text("old/theirs").unwrap()], ["2", "1"]);
+}

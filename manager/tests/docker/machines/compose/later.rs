@@ -1,0 +1,88 @@
+//! A project after its first day: an upgrade of Skep, a stopped server, slow starts, and `down`.
+
+use std::fs;
+
+use skep_testkit::released::releases;
+
+use crate::docker::machines::machine::{IMAGE, Machine};
+
+const UP: &str = "cd shop && skep up --quiet --pull never";
+const CONTAINERS: &str = "env -u DOCKER_HOST docker ps --quiet";
+
+fn save(machine: &Machine, more: &str) {
+    let file = format!(
+        "x-all: &all
+  image: {IMAGE}
+  command: [sh, -c, 'trap \"exit 0\" TERM; sleep 9999 & wait; exit 0']
+  deploy: {{endpoint_mode: dnsrr, update_config: {{monitor: 100ms}}}}
+services:
+  app:
+    <<: *all
+    volumes: [./data:/data, ./conf:/etc/app, './large:/large:ro']
+    healthcheck: {{test: [CMD, 'true', app], interval: 1s}}
+    secrets: [key]
+{more}
+secrets: {{key: {{file: key}}}}"
+    );
+    fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_changes() {
+    let Some(release) = releases().into_iter().find(|one| one.name() == "77de5bd") else { return };
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    let inside = |line: &str| machine.sh(&format!("skep exec shop_app sh -c '{line}'"));
+    let wait_for_reports = || machine.sh_until("skep volume ls 2>&1 | grep -c Warning", "0");
+    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.init();
+    wait_for_reports();
+    machine.sh("mkdir -p shop/{data,conf,large} && cd shop && echo old | tee key {data,conf,large}/a && chmod 600 key");
+    save(machine, "");
+    machine.sh(&format!(
+        "cd shop && {} up --quiet --pull never --seed ./large",
+        release.skep_program().display()
+    ));
+    inside("echo rows > /data/a");
+    let before = machine.sh(CONTAINERS);
+
+    machine.stop_skepd();
+    machine.start_skepd(&[]);
+    wait_for_reports();
+    machine.sh("echo edited > shop/large/a");
+    machine.refuses(UP, 1, "add --replace ./large/a");
+    machine.sh("echo old > shop/large/a");
+    assert!(machine.sh(UP).contains("does not have this checkout's ./data/a"));
+    assert_eq!(machine.sh(UP), "");
+    assert_eq!(machine.sh(CONTAINERS), before);
+
+    machine.sh("echo new | tee shop/{data,conf,large}/a");
+    machine.refuses(UP, 1, "./data/a has changed both");
+    machine.sh(&format!("{UP} --keep ./data"));
+    let shown = "cat /data/a /etc/app/a /large/a; hostname";
+    assert_eq!(inside(shown), "rows\nnew\nnew\napp");
+
+    // Without its start period, the engine would kill it after a second.
+    let slow = "  slow: {<<: *all, command: [sh, -c, 'sleep 4; exec httpd -f'], stop_signal: KILL, \
+                healthcheck: {test: [CMD, nc, slow, '80', -e, 'true'], interval: 500ms, retries: 1}}";
+    save(machine, slow);
+    machine.sh(UP);
+    assert_eq!(machine.sh("skep service ps --quiet shop_slow | wc -l"), "1");
+
+    machine.sh(&format!("env -u DOCKER_HOST docker exec $({CONTAINERS} -f name=shop_app) sh -c 'kill $(pidof sleep); sleep 1' || true"));
+    machine
+        .sh_until("skep service ps --format '{{.CurrentState}}' shop_app | head -n 1", "Complete");
+    machine.sh(UP);
+    assert_eq!(inside("cat /data/a"), "rows");
+
+    machine.sh("cd shop && skep down --volumes --keep-folders");
+    machine.sh(UP);
+    assert_eq!(inside("cat /data/a; stat -c %a /run/secrets/key"), "rows\n600");
+    assert!(
+        machine
+            .sh("cd shop && skep down --volumes")
+            .contains("what the swarm has in ./data, ./large")
+    );
+    machine.sh_until("skep volume ls --kept", "shop_data-");
+    assert!(machine.sh(&format!("{UP} --detach")).contains("skep volume restore --kept"));
+}

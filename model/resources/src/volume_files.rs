@@ -1,0 +1,127 @@
+//! What a volume has got from a project's folder, and the changes from one such list to another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_folder_copy::merge::{self, Change};
+use skep_proto::skep::{VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_store::Tables;
+
+use crate::{ReadError, Typed};
+
+impl Typed for VolumeFiles {
+    const KIND: &'static str = "skep.volume-files";
+    const MESSAGE: &'static str = "skep.v1.VolumeFiles";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.stack.clone(), self.volume.clone()]
+    }
+}
+
+/// The lists of a stack's volumes. A damaged one is left out: without a list, no file is replaced.
+pub fn of_stack(tables: &Tables, stack: &str) -> Result<Vec<VolumeFiles>, ReadError> {
+    let all = crate::list(tables, &[stack]);
+    all.filter(|found| !matches!(found, Err(ReadError::Damaged(_)))).collect()
+}
+
+/// The changes that give a volume the `wanted` files, without their content.
+pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String]) -> Vec<Change> {
+    let [current, wanted] = [current, wanted].map(by_path);
+    let forced = BTreeSet::from_iter(forced.iter().map(String::as_str));
+    let is_in_fixed = |path: &str| {
+        let ends = path.match_indices('/').map(|(end, _)| end).chain([0, path.len()]);
+        let mut above = ends.filter_map(|end| wanted.get(&path[..end]));
+        above.any(|file| matches!(file.kind(), Kind::Database | Kind::Large))
+    };
+    let state = |file: &VolumeFile| (file.digest.clone(), file.mode & 0o111 != 0);
+    let nothing = VolumeFile::default();
+    let mut changes = Vec::new();
+    for path in BTreeSet::from_iter(current.keys().chain(wanted.keys()).copied()) {
+        let [old, new] = [&current, &wanted].map(|all| all.get(path).copied().unwrap_or(&nothing));
+        let is_forced = forced.contains(path);
+        let is_same = state(old) == state(new) && old.pending_digests.is_empty();
+        let was_fixed = matches!(old.kind(), Kind::Database | Kind::Large);
+        if is_same && !is_forced || was_fixed || is_in_fixed(path) {
+            continue;
+        }
+        let kind = match new.kind() {
+            _ if new.digest.is_empty() => merge::Kind::Nothing,
+            Kind::Link => merge::Kind::Link,
+            Kind::Folder => merge::Kind::Folder,
+            _ => merge::Kind::File,
+        };
+        let expected = old.pending_digests.iter().chain([&old.digest]);
+        changes.push(Change {
+            path: path.to_owned(),
+            kind: kind.into(),
+            digest: new.digest.to_vec(),
+            data: None,
+            mode: new.mode,
+            uid: new.uid,
+            gid: new.gid,
+            expected: expected.map(|digest| digest.to_vec()).collect(),
+            is_forced,
+        });
+    }
+    changes
+}
+
+/// The list while these changes are made. If they are interrupted, the next merge makes or undoes
+/// them.
+pub fn during(current: &[VolumeFile], changes: &[Change]) -> Vec<VolumeFile> {
+    let mut files = BTreeMap::from_iter(current.iter().map(|file| (&file.path, file.clone())));
+    for change in changes {
+        let new = || VolumeFile { path: change.path.clone(), ..VolumeFile::default() };
+        let pending = &mut files.entry(&change.path).or_insert_with(new).pending_digests;
+        if pending.iter().all(|digest| *digest != change.digest) {
+            pending.push(change.digest.clone().into());
+        }
+    }
+    files.into_values().collect()
+}
+
+/// The list after a merge that has left out some paths.
+pub fn after(current: &[VolumeFile], wanted: &[VolumeFile], left: &[String]) -> Vec<VolumeFile> {
+    let [current, mut files] = [current, wanted].map(by_path);
+    for path in left {
+        files.remove(path.as_str());
+        files.extend(current.get_key_value(path.as_str()));
+    }
+    files.into_values().cloned().collect()
+}
+
+fn by_path(files: &[VolumeFile]) -> BTreeMap<&str, &VolumeFile> {
+    files.iter().map(|file| (file.path.as_str(), file)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(path: &str, kind: Kind, digest: &'static str) -> VolumeFile {
+        let (path, digest) = (path.to_owned(), digest.into());
+        VolumeFile { path, kind: kind.into(), digest, ..VolumeFile::default() }
+    }
+
+    #[test]
+    fn an_interrupted_change_is_undone_when_the_checkout_returns_to_the_old_content() {
+        let old = [file("a", Kind::File, "1")];
+        let new = [file("a", Kind::File, "2"), file("b", Kind::File, "2")];
+        assert_eq!(changes(&old, &old, &[]), []);
+        let interrupted = during(&old, &changes(&old, &new, &[]));
+        let [a, b] = &changes(&interrupted, &old, &[])[..] else { panic!() };
+        assert_eq!((&a.digest[..], a.expected.concat()), (&b"1"[..], b"21".to_vec()));
+        assert_eq!((b.kind(), b.expected.concat()), (merge::Kind::Nothing, b"2".to_vec()));
+    }
+
+    #[test]
+    fn nothing_in_a_database_or_a_large_folder_changes() {
+        for kind in [Kind::Database, Kind::Large] {
+            for path in ["", "db"] {
+                let (plain, fixed) = ([file("db/a", Kind::File, "1")], [file(path, kind, "2")]);
+                assert_eq!(changes(&plain, &fixed, &["db/a".into()]), []);
+                assert_eq!(changes(&fixed, &[], &[path.into()]), []);
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Stores and removes the record that `skep up` keeps of a project.
+
+use prost::Message as _;
+use skep_proto::skep::ProjectRecord;
+use skep_resources::projects;
+use skep_store::Tables;
+
+use crate::{Refused, Write};
+
+/// A resource must fit into one entry of the log, with room to spare.
+const RECORD_BYTES_MAX: usize = 768 << 10;
+
+/// `None` if the stack has this record already.
+pub(crate) fn write(
+    tables: &Tables,
+    stack: &str,
+    record: ProjectRecord,
+) -> Result<Option<Write>, Refused> {
+    let record = ProjectRecord { stack: stack.to_owned(), ..record };
+    if record.encoded_len() > RECORD_BYTES_MAX {
+        return Err(Refused("the project has too many services and mounts; split it".into()));
+    }
+    if projects::record(tables, stack)?.as_ref() == Some(&record) {
+        return Ok(None);
+    }
+    Ok(Some(Write::Resource(skep_resources::repair(tables, &record)?)))
+}
+
+/// Removes the record with the stack's history, unless the project has left data.
+pub(crate) fn removal(tables: &Tables, stack: &str) -> Result<Option<Write>, Refused> {
+    let has_data = |record: ProjectRecord| !record.mounts.is_empty();
+    if projects::record(tables, stack)?.is_some_and(has_data) {
+        return Ok(None);
+    }
+    Ok(skep_resources::remove::<ProjectRecord>(tables, &[stack]).map(Write::Resource))
+}

@@ -82,6 +82,11 @@ impl Note {
         }
     }
 
+    /// A note about no single field.
+    pub fn of_project(reason: String) -> Note {
+        Note { file: String::new(), line: 0, field: String::new(), reason, instead: String::new() }
+    }
+
     /// Identifies what the note says, also after its line has moved.
     pub fn digest(&self) -> u64 {
         let text = [self.field.as_str(), &self.reason, &self.instead].join("\n");

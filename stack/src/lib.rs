@@ -35,10 +35,10 @@ pub use names::is_path_volume;
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use source::{
-    ProjectName, Search, Source, find_name, load, load_project, load_uploaded, project_name,
-    read_env_file,
+    ProjectName, Search, Source, cleaned, find_name, load, load_project, load_uploaded,
+    project_name, read_env_file,
 };
 pub use translation::{
-    ComposeProject, Context, FileMerge, Image, MergeBase, Pull, START_PERIOD, Translation,
-    common_platforms, shell_option,
+    Checkout, ComposeProject, Context, FileMerge, Image, MergeBase, Pull, START_PERIOD,
+    Translation, common_platforms, shell_option,
 };

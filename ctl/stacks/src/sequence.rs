@@ -9,7 +9,7 @@
 //! 6. Submit the request and follow the rollout, or show the plan of a dry run.
 
 use skep_ctl_base::{
-    console::is_captured,
+    console::{is_captured, was_interrupted},
     errors::{Failure, one_line},
     session::Session,
 };
@@ -113,7 +113,17 @@ impl Sequence {
                 // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
                 merges.apply(session).await?;
-                seed(session, &stack, &seeds, file).await?;
+                let deployed = async {
+                    seed(session, &stack, &seeds, file).await?;
+                    self.rollout.run(session, request.clone()).await
+                };
+                let Err(failure) = deployed.await else { return Ok(()) };
+                if !was_interrupted()
+                    && let Err(why) = merges.undo(&session.connection, &stack, file).await
+                {
+                    eprintln!("Warning: volumes keep the new files: {why}");
+                }
+                return Err(failure);
             }
         }
         self.rollout.run(session, request).await

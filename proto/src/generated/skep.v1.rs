@@ -2255,6 +2255,12 @@ pub struct ProjectRecord {
     /// Random. It keeps the digests in labels from revealing the content of files.
     #[prost(bytes = "bytes", tag = "9")]
     pub salt: ::prost::bytes::Bytes,
+    /// Some of the files that became configs or secrets and that Git does not track, each with its checkout.
+    #[prost(btree_map = "string, fixed64", tag = "10")]
+    pub untracked_files: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {
@@ -2347,6 +2353,9 @@ pub struct VolumeFiles {
     /// Whether files were changed after the first copy.
     #[prost(bool, tag = "6")]
     pub has_changed: bool,
+    /// The checkout from which --seed has copied data, until another one is deployed; or 0.
+    #[prost(fixed64, tag = "7")]
+    pub seed_checkout: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeFile {
@@ -2376,6 +2385,9 @@ pub struct VolumeFile {
     /// How often the user has asked to write it again.
     #[prost(uint32, tag = "10")]
     pub rewrites: u32,
+    /// The checkout that it came from, or 0 if Git tracks it. Other checkouts may lack it.
+    #[prost(fixed64, tag = "11")]
+    pub checkout: u64,
 }
 /// Nested message and enum types in `VolumeFile`.
 pub mod volume_file {

@@ -106,7 +106,6 @@ pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposePr
     Ok(ComposeProject {
         project: project(tree, application, opened_from, &search.source.profiles, state)?,
         name: found.name,
-        paths: found.files,
         folder: found.folder,
         working_folder: search.absolute(Path::new("")),
         own_paths,

@@ -39,7 +39,7 @@ use skep_proto::{
 };
 
 pub use self::{
-    binds::{FileMerge, MergeBase, shell_option},
+    binds::{Checkout, FileMerge, MergeBase, shell_option},
     groups::common_platforms,
     images::{Image, Pull},
     starts::START_PERIOD,
@@ -58,8 +58,6 @@ use crate::{
 pub struct ComposeProject {
     pub(crate) project: Project,
     pub(crate) name: String,
-    /// As they are opened.
-    pub(crate) paths: Vec<PathBuf>,
     /// This and the following paths are absolute.
     pub(crate) folder: PathBuf,
     pub(crate) working_folder: PathBuf,
@@ -83,6 +81,7 @@ pub struct Context {
     /// The paths that take the data of their former names. Here and in `replaced`, an anonymous
     /// volume is named `SERVICE:/PATH`.
     pub renamed: Vec<PathBuf>,
+    pub checkout: Checkout,
     /// The volumes of the stack that have or had data.
     pub volumes: BTreeSet<String>,
     /// Those that were removed, and whose data a node keeps.
@@ -157,9 +156,14 @@ impl ComposeProject {
         &mut self.project
     }
 
-    /// The paths of the files, and the base of the relative paths in them.
-    pub fn paths(&self) -> (&[PathBuf], &std::path::Path) {
-        (&self.paths, &self.folder)
+    /// Whether a service mounts a path of the project.
+    pub fn has_own_paths(&self) -> bool {
+        !self.own_paths.is_empty()
+    }
+
+    /// The base of the relative paths in the files.
+    pub fn folder(&self) -> &std::path::Path {
+        &self.folder
     }
 
     /// Whether one of Compose's own variables, such as `COMPOSE_REMOVE_ORPHANS`, is turned on.

@@ -50,12 +50,12 @@ impl<'r> Report<'r> {
 
     /// Like [`Report::note`], about the whole project.
     pub fn note_of_project(&mut self, what: String) {
-        self.notes.insert(of_project(what));
+        self.notes.insert(Note::of_project(what));
     }
 
     /// Like [`Report::warn`], about the whole project.
     pub fn warn_of_project(&mut self, what: String) {
-        self.warnings.insert(of_project(what));
+        self.warnings.insert(Note::of_project(what));
     }
 
     /// Records something that is probably a mistake.
@@ -124,10 +124,6 @@ impl<'r> Report<'r> {
         self.refusals.dedup();
         Err(self.refusals)
     }
-}
-
-fn of_project(reason: String) -> Note {
-    Note { file: String::new(), line: 0, field: String::new(), reason, instead: String::new() }
 }
 
 fn sorted(notes: IndexSet<Note>) -> Vec<Note> {

@@ -147,7 +147,7 @@ impl Set {
         {
             if self.env_file.is_none() {
                 let text = format!(
-                    "the last deployment took {name} from {file}, which comes first; remove it there"
+                    "the last deployment took {name} from {file}, which comes first; remove it there, and run 'skep up'"
                 );
                 eprintln!("Warning: {}", one_line(&text));
             }

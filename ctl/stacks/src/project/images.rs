@@ -48,6 +48,8 @@ pub struct Images {
     /// It overrules the policies in the file.
     pub pull: Option<Pull>,
     pub requester: Requester,
+    /// Not in an edit, where a new digest would restart services unasked.
+    pub renews_latest: bool,
     pub of_services: Vec<Image>,
     /// What each name means in this deployment.
     pub lookups: BTreeMap<String, Lookup>,
@@ -68,6 +70,7 @@ impl Images {
         Images {
             pull,
             requester: Requester::Owner,
+            renews_latest: true,
             of_services,
             lookups: BTreeMap::new(),
             unnamed: BTreeMap::new(),
@@ -243,7 +246,10 @@ impl Images {
         });
         match self.pull.unwrap_or(pull) {
             Pull::Always => true,
-            Pull::Missing => is_latest || !context.running.values().any(|spec| runs(spec, name)),
+            Pull::Missing => {
+                is_latest && self.renews_latest
+                    || !context.running.values().any(|spec| runs(spec, name))
+            }
             Pull::Never => false,
         }
     }

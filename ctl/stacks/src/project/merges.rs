@@ -2,6 +2,7 @@
 //!
 //! 1. Ask for each volume what would change. A file that a task has changed too refuses them all.
 //! 2. Send each list with the content of its changed files. That of a new volume is only stored.
+//! 3. If the deployment fails, undo the merges that no service has got, as after a failed step.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,23 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_deployer::history::Record;
 use skep_folder_copy::merge::Kind;
-use skep_proto::skep::{MergeFilesRequest, MergedFiles, RestoreFilesRequest};
+use skep_objects::{
+    labels::FILES_DIGEST,
+    one_off,
+    volumes::{mounts, spec_name},
+};
+use skep_proto::{
+    skep::{MergeFilesRequest, MergedFiles, RestoreFilesRequest, StackFile},
+    swarmkit::ServiceSpec,
+};
 use skep_resources::volume_files::changes;
 use skep_stack::{FileMerge, MergeBase};
 use tonic::Code;
 
 use super::volumes::{failed, slow_request};
+use crate::stack::{deployments, list::services};
 
 const PART_BYTES: usize = 256 << 10;
 /// The paths that one line names.
@@ -78,10 +89,63 @@ impl Merges {
             let merged = without_conflict(merge, send(&session.connection, messages).await?)?;
             if !merged.unavailable.is_empty() {
                 let (paths, _) = merge.describe(&merged.unavailable, "");
-                let text = format!("{paths} has changed while it was read; run the command again");
+                let text = format!(
+                    "files have changed while they were read: {paths}; run the command again"
+                );
                 return Err(Failure::Invalid(one_line(&text)));
             }
             print(session, &merged, false, |path| merge.shown(path))?;
+        }
+        Ok(())
+    }
+
+    /// After a failure, gives a volume its earlier files if all its services have their earlier
+    /// specs.
+    pub async fn undo(
+        &self,
+        connection: &Connection,
+        stack: &str,
+        file: &StackFile,
+    ) -> Result<(), Failure> {
+        let changed = self
+            .0
+            .iter()
+            .filter(|(_, found)| !found.written.is_empty() || !found.removed.is_empty());
+        let changed = Vec::from_iter(changed.map(|(merge, _)| merge));
+        if changed.is_empty()
+            || deployments::records(connection, stack).await?.iter().any(Record::is_active)
+        {
+            return Ok(());
+        }
+        let live = services(connection, stack).await?;
+        let digest = |spec: &ServiceSpec| spec.container()?.labels.get(FILES_DIGEST).cloned();
+        let is_applied = |spec: &ServiceSpec| {
+            let mut specs = live.iter().filter_map(|service| service.spec.as_ref());
+            specs.any(|stored| {
+                spec_name(stored) == spec_name(spec) && digest(stored) == digest(spec)
+            })
+        };
+        for merge in changed {
+            let MergeBase::Known(earlier) = &merge.base else { continue };
+            let volume = &earlier.volume;
+            let specs = file.services.iter().filter_map(|service| service.spec.as_ref());
+            let mut users = specs.filter(|spec| {
+                one_off::purpose(spec).is_none()
+                    && mounts(spec.task.as_deref()).iter().any(|mount| mount.source == *volume)
+            });
+            if users.any(is_applied) {
+                continue;
+            }
+            let first = MergeFilesRequest { wanted: Some(earlier.clone()), ..Default::default() };
+            let merged = send(connection, vec![first]).await?;
+            let text = if merged.conflicts.is_empty() && merged.unavailable.is_empty() {
+                format!("Volume {volume} has its earlier files again")
+            } else {
+                format!(
+                    "Warning: volume {volume} keeps the new files, because tasks have changed some"
+                )
+            };
+            eprintln!("{}", one_line(&text));
         }
         Ok(())
     }
@@ -94,7 +158,7 @@ fn without_conflict(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles
     let [(paths, keep), (_, replace)] =
         ["keep", "replace"].map(|option| merge.describe(&found.conflicts, option));
     Err(Failure::Invalid(one_line(&format!(
-        "{paths} has changed both in this checkout and in the volume {}: to deploy the checkout's, add {replace}; to keep the volume's, add {keep}",
+        "both this checkout and the volume {} have changes in {paths}: to deploy the checkout's, add {replace}; to keep the volume's, add {keep}",
         found.volume
     ))))
 }
@@ -218,7 +282,7 @@ fn print(
     is_dry_run: bool,
     shown: impl Fn(&str) -> String,
 ) -> Result<(), Failure> {
-    let verbs = if is_dry_run { ["Would update", "Would remove"] } else { ["Updated", "Removed"] };
+    let verbs = if is_dry_run { ["Would write", "Would remove"] } else { ["Wrote", "Removed"] };
     for (verb, paths) in verbs.into_iter().zip([&merged.written, &merged.removed]) {
         if !paths.is_empty() {
             session.output.line(one_line(&format!(

@@ -4,6 +4,7 @@
 //! result like any other stack. `memory` reads what the swarm has of earlier deployments.
 
 pub(crate) mod anonymous;
+mod checkout;
 mod down;
 pub mod env;
 mod files;

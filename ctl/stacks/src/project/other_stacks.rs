@@ -1,12 +1,7 @@
 //! A project without a name is named after its folder. So a renamed folder or another clone would
 //! make a second stack, without the data of the first.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-    time::SystemTime,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -22,15 +17,6 @@ use skep_stack::ComposeProject;
 
 use super::memory::Memory;
 use crate::stack::files::invalid;
-
-/// What stays the same when a folder is renamed; empty if the file system cannot tell. Without the
-/// time of its creation, a new folder could get the ID of a removed one.
-pub fn folder_id(folder: &Path) -> String {
-    let Ok(metadata) = folder.metadata() else { return String::new() };
-    let age =
-        metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
-    age.map(|age| format!("{}-{}", metadata.ino(), age.as_nanos())).unwrap_or_default()
-}
 
 /// Refuses the first deployment of a folder that was deployed under another name.
 pub fn check_renamed(memory: &Memory, name: &str) -> Result<(), Failure> {
@@ -76,7 +62,7 @@ pub async fn warn_of_same_services(
     });
     if let Some((stack, _)) = same {
         let text = format!(
-            "the name of this folder makes a new stack {}, without the data of {stack}, which has the same services; to update that one, write 'name: {stack}' into the file",
+            "the name of this folder makes a new stack {}, without the data of {stack}, which has the same services; if it is the same project, write 'name: {stack}' into the file",
             project.name()
         );
         eprintln!("Warning: {}", one_line(&text));

@@ -1,14 +1,23 @@
-//! The services whose tasks a deployment replaces.
+//! The services whose tasks a deployment replaces, and those that it leaves stopped.
 
 use std::collections::BTreeSet;
 
 use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
 use skep_ctl_operations::task;
-use skep_objects::task::state;
+use skep_objects::{
+    service::is_job_spec,
+    task::state,
+    task_end::{has_finished, is_stopped_server},
+    volumes::spec_name,
+};
 use skep_proto::{
     skep::{ChangeAction, DeploymentRequest, ServiceChange},
-    swarmkit::{ServiceSpec, TaskSpec, TaskState, list_tasks_request::Filters},
+    swarmkit::{
+        ServiceSpec, TaskSpec, TaskState, list_tasks_request::Filters,
+        restart_policy::RestartCondition,
+    },
 };
+use skep_stack::{Context, Note, Objects};
 
 use crate::stack::{
     deployments,
@@ -39,6 +48,44 @@ async fn never_started(connection: &Connection, stack: &str) -> Result<Vec<Strin
     let mut all = services(connection, stack).await?;
     all.retain(|service| failed.contains(&service.id) && !running.contains(&service.id));
     Ok(all.iter().map(|service| service.name().to_owned()).collect())
+}
+
+/// A note for each unchanged service that has exited with code 0, and does not look like a server.
+pub async fn finished(
+    connection: &Connection,
+    stack: &str,
+    objects: &Objects,
+    context: &Context,
+) -> Result<Vec<Note>, Failure> {
+    let may_finish = |spec: &&ServiceSpec| {
+        let restart = spec.task.as_ref().and_then(|task| task.restart.as_ref());
+        !is_job_spec(spec)
+            && restart.is_some_and(|policy| policy.condition() == RestartCondition::OnFailure)
+    };
+    let wanted = objects.services.iter().map(|service| &service.spec).filter(may_finish);
+    let names = BTreeSet::from_iter(
+        wanted.map(spec_name).filter(|name| context.running.contains_key(*name)),
+    );
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let labels = of_stack(stack).labels.into_iter().collect();
+    let tasks = task::list(connection, Filters { labels, ..Filters::default() }).await?;
+    let all = services(connection, stack).await?;
+    let stopped = all.iter().filter(|service| {
+        let own = tasks.iter().filter(|task| task.service_id == service.id);
+        let newest = own.max_by_key(|task| {
+            task.meta.as_ref().and_then(|meta| meta.created_at).map(|at| (at.seconds, at.nanos))
+        });
+        names.contains(service.name())
+            && newest.is_some_and(|task| has_finished(task) && !is_stopped_server(task))
+    });
+    let note = |name| {
+        format!(
+            "{name} has exited with code 0 within seconds, so only a change runs it again; if it is a server, give it 'restart: always'"
+        )
+    };
+    Ok(stopped.map(|service| Note::of_project(note(service.name().to_owned()))).collect())
 }
 
 /// A task stays through a new login, and through a change of placement that its node satisfies.

@@ -9,10 +9,10 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_services::service::registry::Requester;
-use skep_deployer::content::name;
+use skep_deployer::content::{listed, name};
 use skep_objects::proxy;
 use skep_proto::swarmkit::{Network, ServiceSpec};
-use skep_stack::{ComposeProject, Context, Translation, fields::is_ignorable};
+use skep_stack::{Checkout, ComposeProject, Context, Note, Translation, fields::is_ignorable};
 
 use super::{
     images::{Images, PullPolicy},
@@ -41,6 +41,8 @@ pub struct ComposeOptions {
     pub memory: Memory,
     /// That of the project's folder, if the project is named after it.
     pub folder_id: Option<String>,
+    /// `None` in an edit.
+    pub checkout: Option<Checkout>,
 }
 
 impl ComposeOptions {
@@ -75,6 +77,7 @@ impl ComposeOptions {
             kept: self.keep.clone(),
             replaced: self.replace.clone(),
             renamed: self.renamed.clone(),
+            checkout: self.checkout.clone().unwrap_or_default(),
             volumes: volumes.names.into_iter().collect(),
             removed_volumes: volumes.kept_names.into_iter().collect(),
             running,
@@ -120,6 +123,7 @@ impl ComposeOptions {
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         let nobody = Requester::User { local_registries: Vec::new() };
         images.requester = Requester::of(connection).await?.unwrap_or(nobody);
+        images.renews_latest = self.checkout.is_some();
         images.look_up(&context).await;
         if context.running.is_empty() && self.memory.record().is_none() {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
@@ -136,12 +140,28 @@ impl ComposeOptions {
             translation = translate(project, &context)?;
             images.pin(&mut translation.objects, &context).await;
         }
+        translation.notes.extend(self.overridden(&translation));
+        translation.notes.extend(
+            restarts::finished(connection, project.name(), &translation.objects, &context).await?,
+        );
         let is_first = is_dry_run || context.running.is_empty();
         print_notes(&mut translation, if is_first { &[] } else { &context.record.notes });
         images.warn(&translation.objects);
         translation.record.images = images.record(&translation.objects, &context);
         translation.record.folder_id = self.folder_id.clone().unwrap_or(context.record.folder_id);
         Ok(translation)
+    }
+
+    /// Names the stored variables that a file has hidden.
+    fn overridden(&self, translation: &Translation) -> Option<Note> {
+        let files = &translation.record.variables;
+        let mut stored = self.memory.variables();
+        stored.retain(|name, _| files.get(name).is_some_and(|file| !file.is_empty()));
+        let (file, names) =
+            (&files[stored.keys().next()?], listed(Vec::from_iter(stored.into_keys()), ", "));
+        Some(Note::of_project(format!(
+            "{file} comes before 'skep env', and has given the values of {names}"
+        )))
     }
 }
 

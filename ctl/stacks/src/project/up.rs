@@ -6,7 +6,7 @@ use skep_ctl_base::{errors::Failure, session::Session};
 use skep_stack::{ProjectName, find_name, load_project};
 
 use super::{
-    ComposeOptions, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
+    ComposeOptions, checkout, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
     other_stacks,
 };
 use crate::{
@@ -84,7 +84,8 @@ impl Up {
         };
         let mut search = self.project.search();
         let ProjectName { name, folder } = find_name(&search).map_err(invalid)?;
-        options.folder_id = folder.as_deref().map(other_stacks::folder_id);
+        let folder_id = folder.map(|folder| checkout::folder_id(&folder));
+        options.folder_id = folder_id.map(|id| id.map(|id| format!("{id:x}")).unwrap_or_default());
         let folder_id = options.folder_id.as_deref().unwrap_or_default();
         options.memory = match Memory::read(&session.connection, &name, folder_id).await {
             Ok(memory) => memory,
@@ -95,6 +96,7 @@ impl Up {
         search.source.stored = options.memory.variables();
         search.name = Some(name);
         let project = load_project(&search).map_err(invalid)?;
+        options.checkout = Some(checkout::read(&project).await);
         let prune =
             orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }

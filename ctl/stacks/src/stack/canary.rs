@@ -12,13 +12,13 @@ use skep_ctl_operations::{
     wait::{Operation, WaitOptions},
 };
 use skep_ctl_services::service::canary::{abort, preview, promote};
-use skep_deployer::history::{History, Record};
+use skep_deployer::history::Record;
 use skep_proto::{
     skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
     swarmkit::Service,
 };
 
-use super::{deployments, fallback, follow::follow, list, show};
+use super::{deployments, follow::follow, list, show};
 use crate::project::merges;
 
 /// Promote the canaries of all services of a stack, or none if any has not passed
@@ -61,7 +61,7 @@ impl Promote {
             let all = list::services(&session.connection, &self.stack).await?;
             return preview(&mut session, all, Operation::Update).map(drop);
         }
-        let records = records(&session, &self.stack).await?;
+        let records = deployments::records(&session.connection, &self.stack).await?;
         let is_incomplete = records
             .first()
             .is_some_and(|newest| !newest.is_active() && !newest.deployment.has_worked);
@@ -99,7 +99,7 @@ impl Promote {
 impl Abort {
     /// Prints a line for each service, and waits until the stack is as it was before.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let records = records(&session, &self.stack).await?;
+        let records = deployments::records(&session.connection, &self.stack).await?;
         let services = if self.dry_run.is_asked() {
             let all = list::services(&session.connection, &self.stack).await?;
             preview(&mut session, all, Operation::Rollback)?
@@ -143,12 +143,6 @@ impl Abort {
         let number = plan.deployment.map_or(0, |deployment| deployment.number);
         follow(&mut session, &self.stack, number, &plan.services, &self.wait).await
     }
-}
-
-/// The deployments of a stack, the newest first.
-async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure> {
-    let tables = fallback::read::history(&session.connection, stack).await?;
-    Ok(History::read(&tables, stack)?.records)
 }
 
 fn report(session: &mut Session, doing: &str, services: &[Service]) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use skep_ctl_base::{
     wait::Wait,
 };
 use skep_ctl_operations::cluster::cluster;
+use skep_deployer::history::{History, Record};
 use skep_proto::skep::{
     CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
     DeploymentRequest, DeploymentRequestPart, WaitDeploymentRequest,
@@ -84,6 +85,12 @@ pub async fn clear(connection: &Connection, stack: &str) -> Result<(), Failure> 
             }
         })
         .await
+}
+
+/// The deployments of a stack, the newest first.
+pub async fn records(connection: &Connection, stack: &str) -> Result<Vec<Record>, Failure> {
+    let tables = fallback::read::history(connection, stack).await?;
+    Ok(History::read(&tables, stack)?.records)
 }
 
 /// Follows one deployment.

@@ -133,7 +133,7 @@ async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure>
         (false, _) => Ok(records),
         (true, 0) => Err(Failure::NotFound { noun: "stack", name: stack.to_owned() }),
         (true, _) => Err(Failure::Invalid(format!(
-            "stack {0} has no history, because only 'skep stack deploy' records deployments; see 'skep stack services {0}'",
+            "stack {0} has no history, because only 'skep up' and 'skep stack deploy' record deployments; see 'skep stack services {0}'",
             one_line(stack)
         ))),
     }

@@ -247,7 +247,7 @@ impl History {
     pub(crate) fn find(&self, stack: &str, number: u64) -> Result<&Record, Refused> {
         if self.records.is_empty() {
             return Err(Refused(format!(
-                "stack {stack} has no history; only 'skep stack deploy' records deployments"
+                "stack {stack} has no history; only 'skep up' and 'skep stack deploy' record deployments"
             )));
         }
         let is_wanted = |record: &&Record| number == 0 || record.deployment.number == number;

@@ -1,7 +1,7 @@
 //! Compares the files of a checkout with the list of what their volume has got. Pure.
 //!
-//! A fresh clone lacks the files that Git ignores. So a missing file counts as deleted only in a
-//! folder of code or configuration; elsewhere the user is asked.
+//! A missing file counts as deleted only if Git tracks it, or if it is code or configuration and
+//! came from this checkout. Otherwise it stays, or the user is asked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
 use skep_folder_copy::merge::{self, digest};
 use skep_proto::skep::{VolumeFile, VolumeFiles, volume_file::Kind};
 
-use super::{choices::Side, scan::Scan};
+use super::{Checkout, choices::Side, scan::Scan};
 
 /// The next list of a volume, or what the user must decide first.
 #[derive(Default)]
@@ -21,6 +21,10 @@ pub struct Comparison {
     pub forced: Vec<String>,
     /// The paths whose changes the user does not want deployed.
     pub declined: Vec<String>,
+    /// The files that get other content without the user's explicit choice.
+    pub changed: Vec<String>,
+    /// The files that a fresh clone would lack too. They stay.
+    pub not_cloned: Vec<String>,
     /// The files that the checkout lacks or has emptied.
     pub missing: Vec<String>,
     /// The databases and large folders that have changed in the checkout.
@@ -31,7 +35,13 @@ pub struct Comparison {
 pub type Choice<'c> = &'c dyn Fn(&str) -> (Option<Side>, bool);
 
 /// `roots` are the paths of the volume that were scanned.
-pub fn compare(current: &VolumeFiles, scan: &Scan, roots: &[&str], choice: Choice) -> Comparison {
+pub fn compare(
+    current: &VolumeFiles,
+    scan: &Scan,
+    roots: &[&str],
+    checkout: &Checkout,
+    choice: Choice,
+) -> Comparison {
     let is_below = |path: &str, folder: &str| Path::new(path).starts_with(folder);
     let empty = digest(merge::Kind::File, &[]);
     let has_content = |root: &str| {
@@ -55,7 +65,7 @@ pub fn compare(current: &VolumeFiles, scan: &Scan, roots: &[&str], choice: Choic
             (Some(_), Some(new)) if !is_emptied(new) => result.present(Some(old), new, choice),
             (Some(_), None) if fixed.iter().any(|new| is_below(path, &new.path)) => {}
             (Some((_, has_content)), new) if !is_unknown && !is_fixed(old) => {
-                result.absent(old, new, current.follows_removals, *has_content, choice);
+                result.absent(old, new, current.follows_removals, *has_content, checkout, choice);
             }
             _ => result.keep(old.clone()),
         }
@@ -94,7 +104,10 @@ impl Comparison {
                 self.forced.push(new.path.clone());
                 self.keep(VolumeFile { rewrites: old.rewrites + 1, ..new.clone() });
             }
-            _ if is_unchanged => self.keep(old.clone()),
+            // The volume never got it, and the user has accepted that.
+            _ if is_fixed(old) && old.digest.is_empty() => self.keep(old.clone()),
+            _ if is_unchanged && old.checkout != 0 && new.checkout != 0 => self.keep(old.clone()),
+            _ if is_unchanged => self.keep(VolumeFile { checkout: new.checkout, ..old.clone() }),
             (Some(Side::Swarm), _) if is_fixed(new) => self.keep(new.clone()),
             (Some(Side::Swarm), _) => {
                 self.declined.extend((new.kind() != Kind::Folder).then(|| new.path.clone()));
@@ -102,7 +115,11 @@ impl Comparison {
             }
             _ if is_fixed(new) => self.fixed.push(new.clone()),
             (side, _) => {
-                self.forced.extend(side.map(|_| new.path.clone()));
+                if side.is_some() {
+                    self.forced.push(new.path.clone());
+                } else if !old.digest.is_empty() {
+                    self.changed.push(new.path.clone());
+                }
                 self.keep(VolumeFile { rewrites: old.rewrites, ..new.clone() });
             }
         }
@@ -115,9 +132,17 @@ impl Comparison {
         empty: Option<&VolumeFile>,
         follows_removals: bool,
         has_content: bool,
+        checkout: &Checkout,
         choice: Choice,
     ) {
-        let is_deleted = follows_removals && has_content && !old.may_be_missing;
+        let is_own = old.checkout == 0 || old.checkout == checkout.id;
+        let is_deleted = (old.checkout == 0 || follows_removals && is_own)
+            && has_content
+            && empty.is_none()
+            && !old.may_be_missing;
+        // A path without any content is what a fresh clone has of data.
+        let is_not_cloned =
+            !has_content && !follows_removals || !is_own && checkout.tracked.is_some();
         match choice(&old.path) {
             _ if old.digest.is_empty() => {}
             (Some(Side::Checkout), is_exact) if is_exact || has_content || follows_removals => {
@@ -126,11 +151,9 @@ impl Comparison {
             }
             (Some(Side::Swarm), _) => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
             _ if is_deleted => {}
-            // A path without any content is what a fresh clone has of data.
-            _ if old.may_be_missing
-                || old.kind() == Kind::Folder
-                || !has_content && !follows_removals =>
-            {
+            _ if old.may_be_missing || old.kind() == Kind::Folder => self.keep(old.clone()),
+            _ if is_not_cloned => {
+                self.not_cloned.push(old.path.clone());
                 self.keep(old.clone());
             }
             _ => self.missing.push(old.path.clone()),

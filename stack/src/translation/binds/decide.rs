@@ -96,6 +96,12 @@ pub fn decide(
         request.read().map(|content| by_content(source, content, context))
     };
     outcome.unwrap_or_else(|cause| {
+        if !is_seeded && guess::is_database_folder(&source.absolute) {
+            return Decision::Refused(format!(
+                "{shown} is a database: {}",
+                advice_for_data(&shown)
+            ));
+        }
         let advice = match &cause {
             Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
                 "remove or replace that, or mount an absolute path of the nodes".to_owned()

@@ -37,7 +37,7 @@ const WRITTEN_FOLDERS: [&str; 16] = [
 ];
 const WRITTEN_PLACES: [&str; 5] = ["/config", "/var/lib", "/var/spool", "/run", "/var/run"];
 /// A folder with one of these is a database.
-pub const DATABASE_FILES: [&str; 6] = [
+const DATABASE_FILES: [&str; 6] = [
     "PG_VERSION",
     "ibdata1",
     "WiredTiger",
@@ -110,7 +110,13 @@ pub fn is_part_of_database(file: &File) -> bool {
     is_database(file) || is_journal || is_binary(file) && !is_known
 }
 
-fn is_written_place(source: &Path, target: &Path) -> bool {
+/// Whether a folder of this machine is a database.
+pub fn is_database_folder(folder: &Path) -> bool {
+    DATABASE_FILES.iter().any(|name| folder.join(name).is_file())
+}
+
+/// Whether applications usually write there.
+pub fn is_written_place(source: &Path, target: &Path) -> bool {
     let names = || target.iter().filter_map(|name| name.to_str());
     let is_written = |name: &str| WRITTEN_FOLDERS.contains(&name);
     if names().any(|name| name.ends_with(".d")) {

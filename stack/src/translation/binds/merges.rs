@@ -1,7 +1,7 @@
 //! Plans which of the project's files each volume gets, and restarts the services that see them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
 };
@@ -17,6 +17,8 @@ use super::{
     compare::{Comparison, compare, is_fixed},
     content::joined,
     decide::CopyReason,
+    differences::Differences,
+    guess,
     scan::{self, Scan, Unknown},
     volumes::{Place, Places, Start, is_new_part},
 };
@@ -28,6 +30,8 @@ use crate::{
 
 /// The paths that a message names.
 const NAMED_MAX: usize = 5;
+/// The options that it advises, before it falls back on the mounted folders.
+const ADVISED_MAX: usize = 30;
 
 /// The files that one volume is to have.
 #[derive(Clone)]
@@ -68,19 +72,30 @@ impl FileMerge {
         root_of(&self.roots, path).map_or_else(|| path.to_owned(), shown)
     }
 
-    /// The first of these paths, and the option that concerns all of them and little else.
+    /// The first of these paths, and the options that concern all of them and little else.
     pub fn describe(&self, paths: &[String], option: &str) -> (String, String) {
-        let shown = Vec::from_iter(paths.iter().take(NAMED_MAX).map(|path| self.shown(path)));
-        if paths.len() <= NAMED_MAX {
-            let options = shown.iter().map(|path| shell_option(option, path));
-            return (shown.join(", "), Vec::from_iter(options).join(" "));
+        let mut named =
+            Vec::from_iter(paths.iter().take(NAMED_MAX).map(|path| self.shown(path))).join(", ");
+        if paths.len() > NAMED_MAX {
+            named += &format!(" and {} more", paths.len() - NAMED_MAX);
         }
-        let concerned = self
-            .roots
-            .iter()
-            .filter(|root| paths.iter().any(|path| Path::new(path).starts_with(&root.subpath)));
-        let options = Vec::from_iter(concerned.map(|root| shell_option(option, &root.shown)));
-        (format!("{} and {} more", shown.join(", "), paths.len() - NAMED_MAX), options.join(" "))
+        let mut advised = BTreeSet::from_iter(paths.iter().map(|path| {
+            if paths.len() > NAMED_MAX { self.missing_folder(path) } else { self.shown(path) }
+        }));
+        if advised.len() > ADVISED_MAX {
+            advised = paths
+                .iter()
+                .filter_map(|path| Some(root_of(&self.roots, path)?.0.shown.clone()))
+                .collect();
+        }
+        (named, Vec::from_iter(advised.iter().map(|path| shell_option(option, path))).join(" "))
+    }
+
+    /// The highest folder above a path that the checkout lacks, or else the path.
+    fn missing_folder(&self, path: &str) -> String {
+        let Some((root, rest)) = root_of(&self.roots, path) else { return path.to_owned() };
+        let missing = rest.ancestors().take_while(|above| !joined(&root.absolute, above).exists());
+        joined(root.shown.as_ref(), missing.last().unwrap_or(rest)).display().to_string()
     }
 
     /// What the checkout has at a path of the volume.
@@ -125,10 +140,10 @@ pub fn plan(
             Some(list) => MergeBase::Known(list.clone()),
             None => MergeBase::Unknown,
         };
-        let mut merge = unchanged(stack.name, &members, base);
+        let mut merge = unchanged(stack.name, &members, base, context);
         if stack.file_system.edit().is_none() {
             let scan = scan_members(&merge, &members, places, context);
-            update(&mut merge, &scan, &members, choices, report);
+            update(&mut merge, &scan, &members, choices, context, report);
         } else if merge.base == MergeBase::Unknown {
             continue;
         }
@@ -138,7 +153,7 @@ pub fn plan(
 }
 
 /// The merge for a checkout that has what the volume has.
-fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
+fn unchanged(stack: &str, members: &Members, base: MergeBase, context: &Context) -> FileMerge {
     let mut roots: Vec<Root> = Vec::new();
     for (source, place) in members {
         if !roots.iter().any(|root| source.absolute.starts_with(&root.absolute)) {
@@ -148,6 +163,12 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
     }
     let place = members[0].1;
     let is_written = members.iter().any(|(_, place)| place.is_written);
+    let has_data = |(source, _): &(&Source, &Place)| {
+        let mut written = source.binds.iter().filter(|bind| !bind.is_read_only);
+        written.any(|bind| guess::is_written_place(&source.relative, &bind.target))
+    };
+    let is_seeded =
+        matches!(place.start, Start::Copy(_, CopyReason::Asked)) && members.iter().any(has_data);
     let wanted = match &base {
         MergeBase::Known(list) => {
             VolumeFiles { is_unwritten: list.is_unwritten && !is_written, ..list.clone() }
@@ -157,6 +178,7 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
             volume: place.volume.clone(),
             follows_removals: matches!(place.start, Start::Copy(_, CopyReason::Writable)),
             is_unwritten: place.start == Start::Empty && !is_written,
+            seed_checkout: if is_seeded { context.checkout.id } else { 0 },
             ..VolumeFiles::default()
         },
     };
@@ -179,8 +201,12 @@ fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: 
                 .filter(|path| !members.iter().any(|(other, _)| other.absolute.starts_with(path))),
         );
     }
-    let request =
-        scan::Request { skipped: &skipped, fixed: &fixed, is_copied: merge.base == MergeBase::New };
+    let request = scan::Request {
+        skipped: &skipped,
+        fixed: &fixed,
+        is_copied: merge.base == MergeBase::New,
+        checkout: &context.checkout,
+    };
     let mut scan = Scan::default();
     merge.roots.iter().for_each(|root| scan.add(&root.absolute, &root.subpath, &request));
     // An engine mounts only a part that exists.
@@ -194,6 +220,7 @@ fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: 
                 kind: Kind::Folder.into(),
                 digest,
                 mode: 0o755,
+                checkout: context.checkout.id,
                 ..Default::default()
             };
             scan.files.insert(path, folder);
@@ -208,87 +235,43 @@ fn update(
     scan: &Scan,
     members: &Members,
     choices: &Choices,
+    context: &Context,
     report: &mut Report,
 ) {
+    let absolute =
+        |path: &str| root_of(&merge.roots, path).map(|(root, rest)| joined(&root.absolute, rest));
     let choice = |path: &str| {
-        let Some((root, rest)) = root_of(&merge.roots, path) else { return (None, false) };
-        let absolute = joined(&root.absolute, rest);
-        (choices.above(&absolute), choices.at(&absolute).is_some())
+        absolute(path)
+            .map_or((None, false), |path| (choices.above(&path), choices.at(&path).is_some()))
     };
+    let checkout = &context.checkout;
     let roots = Vec::from_iter(merge.roots.iter().map(|root| root.subpath.as_str()));
-    let comparison = match merge.base {
-        MergeBase::Known(_) => compare(&merge.wanted, scan, &roots, &choice),
+    let mut comparison = match merge.base {
         MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
-        MergeBase::Unknown => {
-            let mut all = compare(&merge.wanted, scan, &roots, &choice);
-            all.files.extend(all.fixed.drain(..).map(|file| (file.path.clone(), file)));
-            all
-        }
+        _ => compare(&merge.wanted, scan, &roots, checkout, &choice),
     };
-    let entry = &members[0].0.binds[0].entry;
-    let volume = &merge.wanted.volume;
-    if !comparison.missing.is_empty() {
-        let (paths, keep) = merge.describe(&comparison.missing, "keep");
-        let (_, replace) = merge.describe(&comparison.missing, "replace");
-        let cause = format!(
-            "this checkout lacks files of the volume {volume}, or has them empty: {paths}. If it is \
-             a fresh clone, add {keep}; to delete them, add {replace}"
-        );
-        report.refuse(entry, cause);
+    if merge.base == MergeBase::Unknown {
+        comparison.files.extend(comparison.fixed.drain(..).map(|file| (file.path.clone(), file)));
     }
-    if !comparison.declined.is_empty() {
-        let (paths, _) = merge.describe(&comparison.declined, "keep");
-        report.note(
-            entry,
-            format!("because of --keep, this checkout's {paths} is not deployed"),
-            "",
-        );
-    }
-    for (kind, what) in [(Kind::Database, "a database"), (Kind::Large, "so much")] {
-        let changed = comparison.fixed.iter().filter(|file| file.kind() == kind);
-        let changed = Vec::from_iter(changed.map(|file| file.path.clone()));
-        if !changed.is_empty() {
-            let (paths, keep) = merge.describe(&changed, "keep");
-            let cause = format!(
-                "{paths} has changed in this checkout, and Skep does not merge {what} into the \
-                 volume {volume}: to deploy with what the volume has, add {keep}"
-            );
-            report.refuse(entry, cause);
+    let is_other_checkout = ![checkout.id, 0].contains(&merge.wanted.seed_checkout);
+    let mut messages = Differences { merge, entry: &members[0].0.binds[0].entry, report };
+    messages.of_comparison(&comparison, is_other_checkout);
+    for (path, why) in &scan.unknown {
+        if choice(path).0 != Some(Side::Swarm) {
+            let is_untracked = checkout.tracked.is_some()
+                && absolute(path).is_some_and(|path| checkout.origin(&path) != 0);
+            messages.of_unknown(path, why, is_untracked);
+        } else if matches!(why, Unknown::OtherDatabase) {
+            let declined = VolumeFile {
+                path: path.clone(),
+                kind: Kind::Database.into(),
+                ..Default::default()
+            };
+            comparison.files.entry(path.clone()).or_insert(declined);
         }
     }
-    let has_database = |path: &str| {
-        merge.wanted.files.iter().any(|file| file.path == path && file.kind() == Kind::Database)
-    };
-    for (path, why) in scan.unknown.iter().filter(|(path, _)| choice(path).0 != Some(Side::Swarm)) {
-        let shown = merge.shown(path);
-        match why {
-            Unknown::Unreadable(_) if has_database(path) => {}
-            Unknown::Unreadable(error) => {
-                let instead = format!("{} accepts that", shell_option("keep", &shown));
-                report.warn(
-                    entry,
-                    format!("{shown} cannot be read ({error}), so its changes are not deployed"),
-                    instead,
-                );
-            }
-            Unknown::OtherDatabase if merge.wanted.follows_removals => {
-                let advice = format!("move it away, or add {}", shell_option("keep", &shown));
-                report.refuse(
-                    entry,
-                    format_args!("{shown} looks like data, which is not deployed: {advice}"),
-                );
-            }
-            Unknown::OtherDatabase | Unknown::InDatabase => {
-                let root = root_of(&merge.roots, path).map_or(&shown, |(root, _)| &root.shown);
-                report.note(
-                    entry,
-                    format!(
-                        "{root} has a database, which the volume {volume} does not get from here"
-                    ),
-                    "",
-                );
-            }
-        }
+    if is_other_checkout && comparison.not_cloned.is_empty() {
+        merge.wanted.seed_checkout = 0;
     }
     merge.wanted.files = comparison.files.into_values().collect();
     merge.forced = comparison.forced;

@@ -7,10 +7,12 @@
 //!
 //! `kept` stands in for the project's folder in an edit.
 
+mod checkout;
 mod choices;
 mod compare;
 mod content;
 mod decide;
+mod differences;
 mod files;
 mod guess;
 mod kept;
@@ -31,12 +33,13 @@ use skep_proto::{
     swarmkit::{config_reference, mount::Type, secret_reference},
 };
 
-use self::{choices::Choices, content::joined, decide::Decision};
 pub use self::{
+    checkout::Checkout,
     choices::shell_option,
     files::{access_in_container, allow_empty_payloads},
     merges::{FileMerge, MergeBase},
 };
+use self::{choices::Choices, content::joined, decide::Decision};
 use super::{
     ComposeProject, Context,
     draft::{Draft, Mounted},
@@ -150,14 +153,20 @@ pub fn translate(
                 report.record.renamed.extend(renamed.map(|place| (key, place)));
             }
             (None, Decision::Files(content)) => {
-                payloads.mount(stack, source, content, drafts, report)
+                checkout::check_untracked(source, content, &choices, context, report);
+                payloads.mount(stack, source, content, drafts, report);
             }
             (None, _) => {}
         }
         if let Decision::Refused(cause) = decision
             && !place.is_some_and(|place| place.is_chosen)
         {
-            source.binds.iter().for_each(|bind| report.refuse(&bind.entry, cause));
+            let volume = names::folder_volume(stack.name, &source.relative);
+            let kept = context.removed_volumes.contains(&volume).then(|| {
+                format!("the swarm keeps data of this path that may be newer, and 'skep volume restore --kept {volume}' brings it back. Otherwise: ")
+            });
+            let cause = kept.unwrap_or_default() + cause;
+            source.binds.iter().for_each(|bind| report.refuse(&bind.entry, &cause));
         }
         volumes::mount_nested(stack, source, &places, drafts);
     }

@@ -14,6 +14,7 @@ use skep_folder_copy::merge::{self, BYTES_MAX, FILE_BYTES_MAX, digest};
 use skep_proto::skep::{VolumeFile, volume_file::Kind};
 
 use super::{
+    Checkout,
     content::{DEPTH_MAX, File, SKIPPED},
     guess,
 };
@@ -47,6 +48,7 @@ pub struct Request<'r> {
     pub fixed: &'r BTreeMap<&'r str, Kind>,
     /// Whether the volume gets a copy of everything, also of databases.
     pub is_copied: bool,
+    pub checkout: &'r Checkout,
 }
 
 /// An entry before its content is read.
@@ -89,6 +91,7 @@ impl Scan {
                 mode: found.metadata.mode() & 0o777,
                 uid: found.metadata.uid(),
                 gid: found.metadata.gid(),
+                checkout: request.checkout.origin(&found.absolute),
                 ..VolumeFile::default()
             };
             self.files.insert(found.path, file);
@@ -124,7 +127,7 @@ impl Scan {
             kind_of_file(absolute, &metadata)?
         } else if !metadata.is_dir() {
             return Ok(Vec::new());
-        } else if guess::DATABASE_FILES.iter().any(|name| absolute.join(name).is_file()) {
+        } else if guess::is_database_folder(absolute) {
             Kind::Database
         } else {
             Kind::Folder

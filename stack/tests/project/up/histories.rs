@@ -1,7 +1,12 @@
 //! Seeded histories against models of Compose and of a swarm. The translation and the merges of
 //! files are the real ones. `SKEP_HISTORIES=N` runs N of them.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    path::PathBuf,
+};
 
 use skep_folder_copy::merge::{Merge, Outcome};
 use skep_objects::volumes::spec_name;
@@ -10,7 +15,7 @@ use skep_proto::{
     swarmkit::{config_reference, mount::Type},
 };
 use skep_resources::volume_files::changes;
-use skep_stack::{Context, FileMerge, MergeBase, Objects, Search, load_project};
+use skep_stack::{Checkout, Context, FileMerge, MergeBase, Objects, Search, load_project};
 use skep_testkit::project_history::{self, Files, Project, Refused, Tool, put, read};
 
 use crate::container;
@@ -27,8 +32,12 @@ fn a_container_sees_what_it_sees_under_compose_or_nothing_changes() {
         let newest_engine = Some(if seed % 5 == 0 { 20 } else { 28 });
         let context =
             Context { volume_files: Some(BTreeMap::new()), newest_engine, ..Context::default() };
-        let mut swarm =
-            Swarm { folder: memory.path().join("node"), context, deployments: Vec::new() };
+        let mut swarm = Swarm {
+            folder: memory.path().join("node"),
+            context,
+            has_git: seed % 2 == 0,
+            deployments: Vec::new(),
+        };
         let counts =
             project_history::run(seed, ROUNDS, memory.path(), [&mut Compose(None), &mut swarm]);
         (comparisons, refusals) = (comparisons + counts.comparisons, refusals + counts.refusals);
@@ -65,6 +74,7 @@ impl Tool for Compose {
 struct Swarm {
     folder: PathBuf,
     context: Context,
+    has_git: bool,
     deployments: Vec<(Objects, Vec<VolumeFiles>)>,
 }
 
@@ -119,7 +129,11 @@ impl Tool for Swarm {
                 .map(|pair| (&pair[1]).into())
                 .collect()
         };
+        let files = project.files().into_keys().filter(|target| !target.starts_with("/data"));
+        let tracked = self.has_git.then(|| files.map(|target| project.file(&target)).collect());
+        let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&project.folder);
         let context = Context {
+            checkout: Checkout { id, tracked },
             kept: paths("--keep"),
             replaced: paths("--replace"),
             renamed: paths("--renamed"),

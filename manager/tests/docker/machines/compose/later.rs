@@ -57,10 +57,18 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     assert_eq!(machine.sh(CONTAINERS), before);
 
     machine.sh("echo new | tee shop/{data,conf,large}/a");
-    machine.refuses(UP, 1, "./data/a has changed both");
+    machine.refuses(UP, 1, "have changes in ./data/a");
     machine.sh(&format!("{UP} --keep ./data"));
     let shown = "cat /data/a /etc/app/a /large/a; hostname";
     assert_eq!(inside(shown), "rows\nnew\nnew\napp");
+
+    save(machine, "    pre_start: [{command: 'false'}]");
+    machine.refuses(
+        &format!("echo newest > shop/large/a && {UP}"),
+        3,
+        "has its earlier files again",
+    );
+    assert_eq!(inside("cat /large/a"), "new");
 
     // Without its start period, the engine would kill it after a second.
     let slow = "  slow: {<<: *all, command: [sh, -c, 'sleep 4; exec httpd -f'], stop_signal: KILL, \
@@ -81,7 +89,7 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     assert!(
         machine
             .sh("cd shop && skep down --volumes")
-            .contains("what the swarm has in ./data, ./large")
+            .contains("what the swarm has in ./conf, ./data, ./large")
     );
     machine.sh_until("skep volume ls --kept", "shop_data-");
     assert!(machine.sh(&format!("{UP} --detach")).contains("skep volume restore --kept"));

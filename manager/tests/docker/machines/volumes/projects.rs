@@ -1,5 +1,7 @@
 //! The storage of `skep up` on real engines: host paths, seeds, and what Compose has left.
 
+use skep_testkit::requirements::{missing_programs, skipped};
+
 use super::form_swarm;
 use crate::docker::machines::machine::{IMAGE, Machine};
 
@@ -35,4 +37,32 @@ async fn a_project_gets_its_host_paths_and_its_files() {
     let removed = manager.sh("skep down --volumes -p shop -f shop/compose.yaml");
     assert!(removed.contains("Removed volume shop_"), "{removed}");
     worker.sh("! docker volume ls -q | grep shop_ && test -d /run/new/logs");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fresh_clone_deploys_its_changes_and_removes_nothing_that_git_ignores() {
+    if skipped(missing_programs("the test of a clone", &["git"])) {
+        return;
+    }
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    let file = format!(
+        "{{name: shop, services: {{app: {{image: '{IMAGE}', command: [/bin/sleep, '1000'], \
+         stop_signal: KILL, volumes: ['./app:/app', './conf:/conf:ro'], \
+         deploy: {{update_config: {{monitor: 100ms}}}}}}}}}}"
+    );
+    machine.sh("mkdir -p shop/{app/uploads,conf} && cd shop && echo 1 | tee app/{new,old,uploads/a} conf/{a,local}");
+    std::fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    machine.sh("cd shop && git init -q && git add compose.yaml app/new app/old conf/a && git -c user.name=a -c user.email=a@example.org commit -qm first");
+    machine.sh("cd shop && skep up --quiet --pull never && git clone -q . ../clone");
+
+    let up = "cd clone && skep up --quiet --pull never";
+    machine.sh("cd clone && echo 2 > app/new && git rm -q app/old");
+    machine.refuses(up, 1, "not in Git, and this checkout lacks them: ./conf/local");
+    machine.sh(&format!("cp shop/conf/local clone/conf && {up}"));
+    assert_eq!(
+        machine.sh("skep exec shop_app grep -r . /app | sort"),
+        "/app/new:2\n/app/uploads/a:1"
+    );
 }

@@ -1,0 +1,90 @@
+//! Says where a checkout and a volume differ, and which option resolves it.
+
+use skep_proto::skep::volume_file::Kind;
+
+use super::{FileMerge, choices::shell_option, compare::Comparison, scan::Unknown};
+use crate::{forms::Entry, translation::report::Report};
+
+pub struct Differences<'d, 'r> {
+    pub merge: &'d FileMerge,
+    /// A mount of the volume.
+    pub entry: &'d Entry<'d>,
+    pub report: &'d mut Report<'r>,
+}
+
+impl Differences<'_, '_> {
+    /// The paths, and the options `--keep` and `--replace` for them; `None` without paths.
+    fn describe(&self, paths: &[String]) -> Option<[String; 3]> {
+        let [(named, keep), (_, replace)] =
+            ["keep", "replace"].map(|option| self.merge.describe(paths, option));
+        (!paths.is_empty()).then_some([named, keep, replace])
+    }
+
+    /// `is_other_checkout` says that the volume was seeded in another one.
+    pub fn of_comparison(&mut self, comparison: &Comparison, is_other_checkout: bool) {
+        let volume = &self.merge.wanted.volume;
+        if let Some([paths, keep, replace]) = self.describe(&comparison.missing) {
+            let cause = format!(
+                "this checkout lacks files of the volume {volume}, or has them empty: {paths}. If \
+                 it is a fresh clone, add {keep}; to delete them, add {replace}"
+            );
+            self.report.refuse(self.entry, cause);
+        }
+        // Git may have the first state of a file that the application had changed before the seed.
+        if let Some([paths, keep, replace]) =
+            self.describe(&comparison.changed).filter(|_| is_other_checkout)
+        {
+            let cause = format!(
+                "the volume {volume} was seeded in another checkout, and this one has other \
+                 content in {paths}. If that is older, add {keep}; to deploy it, add {replace}"
+            );
+            self.report.refuse(self.entry, cause);
+        }
+        if let Some([paths, ..]) = self.describe(&comparison.not_cloned) {
+            let what = format!("this checkout lacks {paths}, which the volume {volume} keeps");
+            self.report.note(self.entry, what, "--replace PATH deletes such a file");
+        }
+        if let Some([paths, _, replace]) = self.describe(&comparison.declined) {
+            let what = format!("--keep leaves out your changes in {paths}, also in later runs");
+            self.report.warn(self.entry, what, format!("{replace} deploys them"));
+        }
+        for (kind, what) in [(Kind::Database, "a database"), (Kind::Large, "so much")] {
+            let changed = comparison.fixed.iter().filter(|file| file.kind() == kind);
+            let changed = Vec::from_iter(changed.map(|file| file.path.clone()));
+            if let Some([paths, keep, _]) = self.describe(&changed) {
+                let cause = format!(
+                    "this checkout has changes in {paths}, and Skep does not merge {what} into the \
+                     volume {volume}: to deploy with what the volume has, add {keep}"
+                );
+                self.report.refuse(self.entry, cause);
+            }
+        }
+    }
+
+    /// For a path that cannot be compared. `is_untracked` says that Git leaves it out too.
+    pub fn of_unknown(&mut self, path: &str, why: &Unknown, is_untracked: bool) {
+        let (list, shown) = (&self.merge.wanted, self.merge.shown(path));
+        let keep = shell_option("keep", &shown);
+        let is_database =
+            list.files.iter().any(|file| file.path == path && file.kind() == Kind::Database);
+        match why {
+            Unknown::Unreadable(_) if is_database => {}
+            Unknown::Unreadable(error) => {
+                let what =
+                    format!("{shown} cannot be read ({error}), so its changes are not deployed");
+                self.report.warn(self.entry, what, format!("{keep} accepts that"));
+            }
+            Unknown::OtherDatabase if list.follows_removals && !is_untracked => {
+                let cause = format!(
+                    "{shown} looks like data, which is not deployed: move it away, or add {keep}"
+                );
+                self.report.refuse(self.entry, cause);
+            }
+            Unknown::OtherDatabase | Unknown::InDatabase => {
+                let what =
+                    format!("the volume {} gets no database from this checkout", list.volume);
+                self.report.note(self.entry, what, "");
+            }
+        }
+    }
+}

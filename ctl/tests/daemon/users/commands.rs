@@ -77,7 +77,8 @@ services:
     check(
         &daemon,
         &[
-            ("mkdir conf; touch conf/empty; echo a > conf/a; echo hunter2 > conf/.env", "exit 0"),
+            ("mkdir conf data; touch conf/empty", "exit 0"),
+            ("echo a > conf/a; echo hunter2 > conf/.env", "exit 0"),
             ("deployer: skep up -q -p shop", "!Warning"),
             ("deployer: skep up -q -p shop", "!Updating"),
             ("deployer: skep up -q -p blog", "in stack blog"),
@@ -101,7 +102,11 @@ fn only_who_may_deploy_a_stack_reads_and_edits_its_files() {
             ("deployer: skep stack files blog", "lacks the permission 'deploy' in stack blog"),
             ("operator: skep stack files shop", "lacks the permission 'deploy'"),
             ("viewer: skep stack redeploy shop", "lacks the permission 'deploy'"),
-            ("deployer: TAG=7 skep stack redeploy shop", "these variables need values: TAG"),
+            ("deployer: TAG=8 skep stack redeploy --dry-run shop", "No changes."),
+            ("deployer: skep env set -p shop KEY=hunter2", "Stored KEY"),
+            ("deployer: skep env ls -p blog", "lacks the permission 'deploy' in stack blog"),
+            ("operator: skep env ls -p shop", "lacks the permission 'deploy'"),
+            ("skep audit --format json", "!hunter2"),
             ("echo TAG=7 > values; sed -i 's|data:/data|/etc:/data|' shop.yml", "exit 0"),
             ("deployer: skep stack redeploy --env-file values --dry-run shop", "No changes."),
             ("deployer: skep stack redeploy --env-file values --file shop.yml shop", "bind=/etc"),

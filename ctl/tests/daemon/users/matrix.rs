@@ -189,7 +189,9 @@ fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
             }
             // Leadership stays where it is.
             ("target", _) => text("nobody"),
-            ("selector", Kind::Message(inner)) => Value::Message(request(inner, objects)),
+            ("selector" | "wanted", Kind::Message(inner)) => {
+                Value::Message(request(inner, objects))
+            }
             ("spec", Kind::Message(inner))
                 if has("NetworkSpec SecretSpec ConfigSpec ServiceSpec", inner.name()) =>
             {

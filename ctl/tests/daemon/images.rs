@@ -259,3 +259,15 @@ fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_versio
     assert!(setup.succeed(&format!("POLICY=never {up} --pull always")).contains(&third));
     assert_eq!(setup.pinned("shop_db").0, third);
 }
+
+#[test]
+fn a_database_whose_running_version_is_unknown_keeps_its_image() {
+    let Some(setup) = Setup::start() else { return };
+    let config = json!({ "os": "linux", "config": { "Env": ["PG_MAJOR=18"] } });
+    setup.registry.push_config("latest", OCI_IMAGE, &config);
+    let db = "{image: $APP, deploy: {replicas: 0}, volumes: [data:/data]}";
+    setup.daemon.write("compose.yaml", &format!("{{services: {{db: {db}}}, volumes: {{data: }}}}"));
+    setup.succeed("skep up -q -p shop --pull never");
+    assert!(setup.warn("skep up -q -p shop").contains("may be another major version"));
+    assert_eq!(setup.pinned("shop_db").0, ":latest");
+}

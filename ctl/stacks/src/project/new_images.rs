@@ -83,7 +83,7 @@ struct Change {
 }
 
 /// Prints each new digest. A name keeps its old image if a database would get another major
-/// version, or if the user says so.
+/// version, if that cannot be ruled out, or if the user says so.
 pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Result<(), Failure> {
     let changes = changes(images, context);
     let is_asked_for = images.pull == Some(Pull::Always);
@@ -91,20 +91,29 @@ pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Re
     let compared =
         BTreeSet::from_iter(with_data.flat_map(|change| [&*change.old.image, &change.new]));
     let configs = look_up_configs(compared, &images.requester).await;
-    let version = |image: &str| major_version(&configs.get(image)?.as_ref().ok()?.env);
+    // `None` if it is unknown. A name without a digest would show the new image.
+    let version = |image: &str| {
+        let config = configs.get(image).filter(|_| image.contains('@'))?;
+        Some(major_version(&config.as_ref().ok()?.env))
+    };
 
     for (name, Change { old, new, services, with_data }) in changes {
         let digest = new.split_once('@').map_or("", |(_, digest)| digest);
         let (all, with_data) = (listed(services, ", "), listed(with_data, ", "));
-        let versions = version(&old.image).zip(version(&new)).filter(|(old, new)| old != new);
-        let stays = match versions {
-            Some((old, new)) if !is_asked_for => {
+        let stays = match (version(&old.image), version(&new)) {
+            _ if with_data.is_empty() || is_asked_for => false,
+            (Some(Some(old)), Some(Some(new))) if old != new => {
                 warn(&format!(
                     "{name} is {new} now, and {with_data} has data of {old}, so it keeps its image; write a tag with that version, or back up and upgrade with --pull always"
                 ));
                 true
             }
-            _ if with_data.is_empty() || is_asked_for => false,
+            (None, None | Some(Some(_))) | (Some(Some(_)), None) => {
+                warn(&format!(
+                    "{with_data} has data and keeps its image, because the new {name} may be another major version of a database; back up and update with --pull always"
+                ));
+                true
+            }
             _ => {
                 warn(&format!(
                     "{with_data} has data, and {name} is a new image, {digest}; to keep the running one, give the service 'pull_policy: never'"

@@ -112,8 +112,8 @@ impl Sequence {
             } else if !seeds.is_empty() || !merges.is_empty() {
                 // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
-                merges.apply(session).await?;
                 let deployed = async {
+                    merges.apply(session).await?;
                     seed(session, &stack, &seeds, file).await?;
                     self.rollout.run(session, request.clone()).await
                 };

@@ -13,7 +13,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
-use skep_deployer::history::Record;
+use skep_deployer::{content::listed, history::Record};
 use skep_folder_copy::merge::Kind;
 use skep_objects::{
     labels::FILES_DIGEST,
@@ -32,8 +32,6 @@ use super::volumes::{failed, slow_request};
 use crate::stack::{deployments, list::services};
 
 const PART_BYTES: usize = 256 << 10;
-/// The paths that one line names.
-const NAMED_MAX: usize = 5;
 
 /// The merges that change something, each with what its dry run has found.
 pub struct Merges(Vec<(FileMerge, MergedFiles)>);
@@ -267,7 +265,7 @@ pub async fn restore(
                 warnings.push(format!(
                     "volume {} keeps {}: {why}",
                     merged.volume,
-                    named(paths, &str::to_owned)
+                    listed(paths.clone(), ", ")
                 ));
             }
         }
@@ -287,18 +285,10 @@ fn print(
         if !paths.is_empty() {
             session.output.line(one_line(&format!(
                 "{verb} {} in volume {}",
-                named(paths, &shown),
+                listed(paths.iter().map(|path| shown(path)).collect(), ", "),
                 merged.volume
             )))?;
         }
     }
     Ok(())
-}
-
-fn named(paths: &[String], shown: &impl Fn(&str) -> String) -> String {
-    let first = Vec::from_iter(paths.iter().take(NAMED_MAX).map(|path| shown(path))).join(", ");
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
 }

@@ -25,28 +25,30 @@ use crate::stack::{
 };
 
 /// Those services of a request that lose no running task by a further change.
-pub async fn anyway(
+pub async fn unavoidable(
     connection: &Connection,
     request: &DeploymentRequest,
 ) -> Result<BTreeSet<String>, Failure> {
     let plan = deployments::plan(connection, request).await?;
     let mut names = BTreeSet::new();
     names.extend(plan.services.into_iter().filter(replaces_tasks).map(|change| change.name));
-    names.extend(never_started(connection, &request.stack).await?);
+    names.extend(failing(connection, &request.stack).await?);
     Ok(names)
 }
 
-/// The services whose tasks keep failing, and that have none that runs.
-async fn never_started(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
+/// The services whose tasks keep failing, and that have none that runs or has completed.
+async fn failing(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
     let labels = of_stack(stack).labels.into_iter().collect();
     let tasks = task::list(connection, Filters { labels, ..Filters::default() }).await?;
     let ids = |meant: TaskState| {
         let meant = tasks.iter().filter(|task| state(task) == meant as i32);
         BTreeSet::from_iter(meant.map(|task| &task.service_id))
     };
-    let (failed, running) = (ids(TaskState::Failed), ids(TaskState::Running));
+    let failed = ids(TaskState::Failed);
+    // One that has completed since would run again.
+    let working = &ids(TaskState::Running) | &ids(TaskState::Complete);
     let mut all = services(connection, stack).await?;
-    all.retain(|service| failed.contains(&service.id) && !running.contains(&service.id));
+    all.retain(|service| failed.contains(&service.id) && !working.contains(&service.id));
     Ok(all.iter().map(|service| service.name().to_owned()).collect())
 }
 

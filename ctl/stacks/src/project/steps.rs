@@ -136,7 +136,7 @@ impl ComposeOptions {
         images.pin(&mut translation.objects, &context).await;
         if !translation.postponed.is_empty() {
             let request = sequence.request(project.name(), project.files(), translation.objects);
-            context.restarting = restarts::anyway(connection, &request).await?;
+            context.restarting = restarts::unavoidable(connection, &request).await?;
             translation = translate(project, &context)?;
             images.pin(&mut translation.objects, &context).await;
         }

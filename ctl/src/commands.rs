@@ -117,7 +117,7 @@ enum Command {
     /// Deploy and manage stacks: services of Compose files, together
     #[command(subcommand)]
     Stack(stack::Command),
-    /// Send images to the managers, so that services need no registry
+    /// Update the images of services, or send images to the managers
     #[command(subcommand)]
     Image(image::Command),
     /// Deploy Traefik, which serves HTTPS for services with the label skep.https

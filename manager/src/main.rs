@@ -71,7 +71,9 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
     let (format, level) = match &options.command {
         Some(Command::Dev(dev)) => (dev.log_format, &dev.log_level),
         Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
-        None => (options.daemon.log_format, &options.daemon.log_level),
+        Some(Command::StopTasks { .. }) | None => {
+            (options.daemon.log_format, &options.daemon.log_level)
+        }
     };
     let logger = match logging::install(format, level) {
         Ok(logger) => logger,
@@ -105,6 +107,9 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
 }
 
 async fn run(options: &Options, activated: &ActivatedSockets) -> anyhow::Result<()> {
+    if let Some(Command::StopTasks { control }) = &options.command {
+        return skep_engine::shutdown::run(control).await;
+    }
     let shutdown = CancellationToken::new();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -44,6 +44,13 @@ pub enum Command {
     /// Replace the socket in a container. The daemon runs this itself.
     #[command(name = helper::SUBCOMMAND, hide = true)]
     ReplaceSocket(helper::Replacement),
+    /// Stop this machine's tasks before Docker stops. skep-shutdown.service runs this.
+    #[command(hide = true)]
+    StopTasks {
+        /// The daemon's socket.
+        #[arg(long, env = "SKEP_CONTROL", default_value = DEFAULT_CONTROL)]
+        control: PathBuf,
+    },
 }
 
 /// Options of a single daemon.

@@ -21,7 +21,8 @@
 //! environment variable `SKEP_SIM`; its arguments or command, if they have a `=` and the image
 //! begins with `sim:`; and the image itself, if it is `sim:run` (no clauses), `sim:job` (`run=1s`),
 //! `sim:crash` (`run=1s exit=137`), `sim:fail` (`fail=prepare`) or `sim:slow`
-//! (`prepare=5s start=5s stop=5s`). With any other image, the task runs until it is stopped.
+//! (`prepare=5s start=5s stop=5s`). An image whose digest begins with `dead` is like `sim:crash`.
+//! With any other image, the task runs until it is stopped.
 
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub const LABEL: &str = "skep.sim";
 pub const VARIABLE: &str = "SKEP_SIM";
 /// Prefix of images whose arguments are a script.
 pub const IMAGE_PREFIX: &str = "sim:";
+/// The beginning of the digest of an image that crashes.
+pub const CRASHING_DIGEST: &str = "sha256:dead";
 /// Maximum time in a script: longer than any test, and safe for clock arithmetic.
 const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 /// Minimum interval between log lines. A task that has run for a day then has fewer than a hundred
@@ -102,7 +105,8 @@ impl Script {
         if let Some(text) = container.env.iter().find_map(variable) {
             return Script::parse(&text);
         }
-        let Some(kind) = container.image.strip_prefix(IMAGE_PREFIX) else {
+        let crashes = container.image.contains(CRASHING_DIGEST).then_some("crash");
+        let Some(kind) = crashes.or(container.image.strip_prefix(IMAGE_PREFIX)) else {
             return Ok(Script::default());
         };
         let words = [&container.command, &container.args].map(|words| words.join(",")).join(",");

@@ -103,6 +103,10 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.LocalVolumes", LEADER_FOR_CLIENTS)
     },
     Service {
+        repeatable: &["CancelReboots", "Get*", "List*"],
+        ..service("skep.v1.Maintenance", LEADER_FOR_CLIENTS)
+    },
+    Service {
         repeatable: &["CancelRebalance", "ListMoves"],
         ..service("skep.v1.Moves", LEADER_FOR_CLIENTS)
     },
@@ -130,6 +134,7 @@ pub(super) const SERVICES: &[Service] = &[
         in_memory: &["Heartbeats"],
         ..service("skep.v1.Sessions", LEADER)
     },
+    Service { repeatable: &["EmptyMachine"], ..service("skep.v1.Shutdowns", LEADER) },
     service("skep.v1.Stats", CLIENTS_ONLY),
     service("skep.v1.Summaries", CLIENTS_ONLY),
     Service {

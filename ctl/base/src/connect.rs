@@ -15,12 +15,12 @@ use skep_proto::{
         certificates_client::CertificatesClient, daemon_client::DaemonClient,
         deployments_client::DeploymentsClient, diagnosis_client::DiagnosisClient,
         images_client::ImagesClient, local_volumes_client::LocalVolumesClient,
-        moves_client::MovesClient, networks_client::NetworksClient,
-        notifications_client::NotificationsClient, raft_admin_client::RaftAdminClient,
-        repository_client::RepositoryClient, restore_client::RestoreClient,
-        scheduling_client::SchedulingClient, stats_client::StatsClient,
-        swarm_images_client::SwarmImagesClient, users_client::UsersClient,
-        workloads_client::WorkloadsClient,
+        maintenance_client::MaintenanceClient, moves_client::MovesClient,
+        networks_client::NetworksClient, notifications_client::NotificationsClient,
+        raft_admin_client::RaftAdminClient, repository_client::RepositoryClient,
+        restore_client::RestoreClient, scheduling_client::SchedulingClient,
+        stats_client::StatsClient, swarm_images_client::SwarmImagesClient,
+        users_client::UsersClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
@@ -196,6 +196,11 @@ impl Connection {
     /// The client for the images that the managers keep.
     pub fn swarm_images(&self) -> SwarmImagesClient<Channel> {
         SwarmImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// The client for updates of images, and reboots.
+    pub fn maintenance(&self) -> MaintenanceClient<Channel> {
+        MaintenanceClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The client for the local volumes of nodes.

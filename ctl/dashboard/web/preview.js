@@ -11,9 +11,9 @@ import { capitalized } from './words.js';
 const DRY_RUNS = {
   service: ['create', 'update', 'scale', 'rollback', 'promote', 'abort', 'release', 'rebalance', 'rm'],
   stack: ['deploy', 'redeploy', 'rollback', 'promote', 'abort', 'rm'],
-  node: ['drain', 'update', 'promote', 'demote', 'prune', 'rm'],
+  node: ['drain', 'update', 'promote', 'demote', 'prune', 'reboot', 'rm'],
   volume: ['move', 'pin', 'unpin', 'restore', 'rm'],
-  image: ['rm'],
+  image: ['update', 'rm'],
   secret: ['replace', 'rm'],
   config: ['replace', 'rm'],
   network: ['rm'],

@@ -104,7 +104,7 @@ function problem(key, group, tables) {
     key,
     kind: first.kind,
     objects: group.flatMap((finding) => finding.objects),
-    level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
+    level: group.some((finding) => finding.is_problem) ? 'bad' : first.is_hint ? 'hint' : 'warn',
     title: name ? `${name}: ${first.title}` : capitalized(first.title),
     cause: first.kind === 'service-update' ? capitalized(causeOf(first.detail).replace(/^service \S+ /, '')) : '',
     advice,

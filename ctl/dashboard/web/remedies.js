@@ -4,6 +4,7 @@
 /** @import {FindingAction, Service} from './types.js' */
 
 import { takesChanges } from './actions/action.js';
+import { imageUpdateActions } from './actions/resources.js';
 import { serviceActions } from './actions/services.js';
 import { stackActions } from './actions/stacks.js';
 import { path } from './route.js';
@@ -100,6 +101,8 @@ const OFFERS = new Map(
     // A manager that was demoted can be removed without force.
     'force-remove-node': () => [],
     'prune-node': button('Remove old images'),
+    'reboot-node': button('Restart in turn', { options: ['--detach'] }),
+    'update-image': ({ object }) => imageUpdateActions(object?.name).map((action) => ({ name: action.name, action })),
     'update-node': button('Update node'),
     'enable-image-cleanup': button('Turn on image cleanup'),
     'replace-lost-tasks': button('Replace their tasks', {

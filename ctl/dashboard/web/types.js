@@ -34,7 +34,7 @@
  * An object without an ID has a name. An action without `skep_args` is a command for a machine's shell.
  * @typedef {{kind: string, id: string, name: string}} FindingObject
  * @typedef {{kind: string, object: FindingObject | null, skep_args: string[] | null, line: string}} FindingAction
- * @typedef {{kind: string, is_problem: boolean, title: string, detail: string, advice: string,
+ * @typedef {{kind: string, is_problem: boolean, is_hint: boolean, title: string, detail: string, advice: string,
  *   objects: FindingObject[], actions: FindingAction[]}} Finding
  *
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],

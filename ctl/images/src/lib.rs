@@ -2,6 +2,7 @@
 //!
 //! `send` puts one image into the swarm. It gets the layers from an `engine`, which pushes to a
 //! `receiver` in this process, or from an `archive`. `upload` passes on those that the swarm lacks.
+//! `update` applies the new images of tags in registries.
 
 #![forbid(unsafe_code)]
 
@@ -14,6 +15,7 @@ mod platforms;
 mod push;
 mod receiver;
 mod send;
+mod update;
 mod upload;
 
 use clap::Subcommand;
@@ -30,6 +32,7 @@ pub enum Command {
     #[command(alias = "remove")]
     Rm(list::Remove),
     Token(list::Token),
+    Update(update::Update),
 }
 
 /// Runs a command of `skep image`.
@@ -39,6 +42,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Push(push) => push.run(session).await,
         Command::Rm(remove) => remove.run(session).await,
         Command::Token(token) => token.run(session).await,
+        Command::Update(update) => update.run(session).await,
     }
 }
 

@@ -16,8 +16,10 @@ use skep_ctl_operations::dry_run::DryRun;
 use skep_ctl_services::certificate::{self, AccountOptions};
 use skep_input::{InvalidValue, duration::duration};
 use skep_objects::{
+    auto_update::schedule_in,
     https::{PROXY_FOLDER, router_names},
-    labels, ports,
+    labels::{self, AUTO_UPDATE},
+    ports,
     proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, STACK},
     service::networks,
 };
@@ -94,6 +96,10 @@ struct ProxyOptions {
     /// On machines with IPv6, add a bridge that keeps the address of such visitors [default: true]
     #[arg(long, help_heading = "Proxy", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv6_bridge: Option<bool>,
+    /// Deploy new images of Traefik's tag within 2 hours after these times; true is '0 4 * * *'
+    /// [default: false]
+    #[arg(long, help_heading = "Proxy", num_args = 0..=1, default_missing_value = "true", value_name = "SCHEDULE")]
+    auto_update: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -227,9 +233,14 @@ impl ProxyOptions {
         let arguments = settings.arguments().into_iter().map(|word| format!("      - {word}\n"));
         let logging = format!("    logging: {{driver: {ACCESS_LOG_DRIVER}}}\n");
         let quoted = |value: serde_json::Value| value.to_string().replace('$', "$$");
+        let kept = current.and_then(|spec| labels::text(spec, AUTO_UPDATE));
+        let window =
+            self.auto_update.as_deref().or(kept).filter(|text| schedule_in(text).is_some());
+        let auto_update = window.map(|text| format!(", {AUTO_UPDATE}: {}", quoted(json!(text))));
         format!(
             include_str!("proxy.yaml.in"),
             name = STACK,
+            auto_update = auto_update.unwrap_or_default(),
             folder = PROXY_FOLDER,
             image = quoted(json!(self.image.as_deref().or(image).unwrap_or(DEFAULT_IMAGE))),
             arguments = String::from_iter(arguments),

@@ -328,6 +328,9 @@ const WITHOUT_ROW: &[&str] = &[
     "backup cancel",
     // It needs an engine, and has the loop of `backup run`.
     "backup drill",
+    // These need a registry, or systemd. `cargo vm-test` restarts `skepd` under `node reboot`.
+    "image update",
+    "node reboot",
     // These need a stock manager, and have the loop of `takeover run`.
     "takeover abort",
     "takeover undo",

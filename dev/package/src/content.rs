@@ -25,7 +25,9 @@ pub struct Content {
 /// Folder of the files with options, where the systemd units read them.
 pub const OPTIONS: &str = "etc/default/";
 /// The systemd units; only the first one starts by itself.
-const UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
+const UNITS: [&str; 3] = ["skepd", "skep-dashboard", "skep-shutdown"];
+/// Those that have their own file of options.
+const CONFIGURED_UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
 /// Where the units in `deploy/` expect the programs.
 const UNIT_PREFIX: &str = "/usr/local/bin/";
 
@@ -69,6 +71,8 @@ impl Content {
                 0o644,
                 unit.into_bytes(),
             ));
+        }
+        for name in CONFIGURED_UNITS {
             // They may name the file of an unlock key, or hold a join token.
             let options = read(&deploy.join(format!("systemd/{name}.default")))?;
             files.push(file(format!("{OPTIONS}{name}"), 0o600, options));

@@ -110,8 +110,24 @@ impl Faults {
         self.active.iter_mut().for_each(|fault| fault.until = world.now());
     }
 
+    /// Begins no more faults.
+    pub fn pause(&mut self) {
+        self.next = None;
+    }
+
     pub fn stall(&mut self, host: HostId, until: Duration) {
         self.active.push(Fault { kind: FaultKind::Stall, host, effect: Effect::Stall, until });
+    }
+
+    /// Turns a machine off until this time.
+    pub fn power_off(&mut self, world: &mut World, host: HostId, until: Duration) {
+        world.power_off(host);
+        self.active.push(Fault {
+            kind: FaultKind::PowerFailure,
+            host,
+            effect: Effect::Stopped,
+            until,
+        });
     }
 
     pub fn step(&mut self, world: &mut World) {

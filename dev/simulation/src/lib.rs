@@ -4,8 +4,8 @@
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
-//! one service gets one command after the other, and `users` those of a deployer. [`backups`] has
-//! a smaller world of its own, in which months pass.
+//! one service gets one command after the other, `users` those of a deployer, and
+//! `maintenance` those with new images and reboots. [`backups`] has a smaller world of its own, in which months pass.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
@@ -15,6 +15,7 @@ pub mod backups;
 mod client;
 mod faults;
 mod invariants;
+mod maintenance;
 mod operator;
 mod plan;
 mod power_cuts;
@@ -80,6 +81,7 @@ impl Simulation {
 
         match plan.scenario {
             Scenario::Rollouts => rollouts::run(self, plan.rng("rollouts"))?,
+            Scenario::Maintenance => maintenance::run(self, plan)?,
             // It ends amid its faults. The other histories check what follows those.
             Scenario::Users => return users::run(self, plan.rng("users")),
             Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {

@@ -82,6 +82,9 @@ struct Options {
     /// Simulate proxies, host names and a CA, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins"])]
     https: bool,
+    /// Simulate updates of images and reboots, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "backups", "reference_size"])]
+    maintenance: bool,
     /// Simulate months of backups, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
     backups: bool,
@@ -96,6 +99,7 @@ impl Options {
             (self.volumes, "--volumes"),
             (self.plugins, "--plugins"),
             (self.https, "--https"),
+            (self.maintenance, "--maintenance"),
             (self.backups, "--backups"),
         ];
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
@@ -135,6 +139,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         Plan::with_plugins
     } else if options.https {
         Plan::with_https
+    } else if options.maintenance {
+        Plan::with_maintenance
     } else {
         Plan::new
     };

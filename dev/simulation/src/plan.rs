@@ -20,6 +20,8 @@ const VOLUMES_EVERY: u64 = 7;
 const PLUGINS_EVERY: u64 = 11;
 /// And the multiples of this among the rest have HTTPS.
 const HTTPS_EVERY: u64 = 13;
+/// And the multiples of this among the rest have updates of images, and reboots.
+const MAINTENANCE_EVERY: u64 = 47;
 
 /// What a history is about.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,6 +40,8 @@ pub(crate) enum Scenario {
     Plugins,
     /// Services get, change and lose host names, which proxies serve.
     Https,
+    /// Tags get new digests, and machines need reboots, in windows that are always open.
+    Maintenance,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -82,6 +86,8 @@ impl Plan {
             Plan::with_plugins(seed)
         } else if seed.is_multiple_of(HTTPS_EVERY) {
             Plan::with_https(seed)
+        } else if seed.is_multiple_of(MAINTENANCE_EVERY) {
+            Plan::with_maintenance(seed)
         } else {
             plan.rollouts()
         }
@@ -157,6 +163,26 @@ impl Plan {
         // A delay that began while the clock was ahead would outlast the history.
         plan.faults.retain(|kind| !matches!(kind, FaultKind::ClockJump));
         Plan { scenario: Scenario::Https, operation_interval: Duration::from_secs(1), ..plan }
+    }
+
+    /// A history with updates of images and reboots, whatever the seed.
+    pub fn with_maintenance(seed: u64) -> Plan {
+        use FaultKind::*;
+        let plan = Plan::with_faults(seed);
+        let rng = &mut plan.rng("maintenance plan");
+        let managers = pick(rng, &[1, 3, 3, 3]);
+        let faults: [&[FaultKind]; 3] = [&[], &[Kill, Terminate], &[Kill, Partition, Stall]];
+        Plan {
+            scenario: Scenario::Maintenance,
+            managers,
+            spare_daemons: 0,
+            workers: managers + pick(rng, &[0, 1]),
+            duration: Duration::from_secs(240),
+            operations: Vec::new(),
+            faults: pick(rng, &faults).into(),
+            fault_interval: Duration::from_secs(pick(rng, &[25, 60])),
+            ..plan
+        }
     }
 
     fn with_faults(seed: u64) -> Plan {

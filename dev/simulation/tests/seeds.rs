@@ -68,6 +68,12 @@ mod slow {
     }
 
     #[test]
+    fn random_histories_of_updates_and_reboots_keep_all_rules() {
+        let text = run(&["--maintenance", "--first", "1", "--seeds", "100", "--cpu-time", "30"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
     fn random_histories_of_backups_keep_all_rules() {
         let text =
             run(&["--backups", "--twice", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);

@@ -5,7 +5,7 @@ use std::{error::Error, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, Method, Request, StatusCode,
+    HeaderMap, Request, StatusCode,
     header::{AUTHORIZATION, LOCATION},
 };
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -98,7 +98,7 @@ impl Client {
         self.trust.allows_http
     }
 
-    /// Sends a request, and follows the redirects of a GET. The `Authorization` header is dropped
+    /// Sends a request, and follows the redirects of a GET or HEAD. The `Authorization` header is dropped
     /// when they leave the origin.
     ///
     /// reqwest's own policy would send the header again at a second redirect within the other
@@ -114,7 +114,7 @@ impl Client {
             let request = self.http.request(head.method.clone(), url.clone());
             let request = request.headers(head.headers.clone()).body(body.clone());
             let response = self.send_once(&url, request).await?;
-            let is_followed = response.status.is_redirection() && head.method == Method::GET;
+            let is_followed = response.status.is_redirection() && head.method.is_safe();
             let Some(location) = response.headers.get(LOCATION).filter(|_| is_followed) else {
                 return Ok(response);
             };

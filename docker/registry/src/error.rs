@@ -49,6 +49,11 @@ impl RegistryError {
         matches!(self, RegistryError::Unreachable { .. } | RegistryError::TimedOut(..))
     }
 
+    /// Whether the registry asks for fewer requests.
+    pub fn is_rate_limit(&self) -> bool {
+        matches!(self, RegistryError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. })
+    }
+
     pub(crate) fn invalid(url: &Url, why: impl Into<String>) -> RegistryError {
         RegistryError::Invalid { host: url.host_str().unwrap_or_default().into(), why: why.into() }
     }

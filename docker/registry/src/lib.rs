@@ -11,6 +11,7 @@
 mod challenge;
 mod client;
 mod credentials;
+mod database;
 mod dns;
 mod error;
 mod local;
@@ -117,6 +118,16 @@ impl Registry {
     ) -> Result<Distribution, RegistryError> {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
         self.look_up(self.timeout, credentials, |repository| repository.inspect(image)).await
+    }
+
+    /// Like [`Registry::inspect`], for only the digest that the image's tag has now.
+    pub async fn digest(
+        &self,
+        image: &ImageReference<'_>,
+        credentials: Option<&Credentials>,
+    ) -> Result<String, RegistryError> {
+        let credentials = credentials.filter(|credentials| credentials.are_for(image));
+        self.look_up(self.timeout * 3, credentials, |repository| repository.digest(image)).await
     }
 
     /// Like [`Registry::inspect`], for the configuration of the image.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::{
-    HeaderValue, Request, StatusCode, Uri,
+    HeaderValue, Method, Request, StatusCode, Uri,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE},
 };
 use reqwest::Url;
@@ -82,6 +82,22 @@ impl<'a> Repository<'a> {
         Ok(Distribution::new(kind, digest, body.len(), platforms))
     }
 
+    /// Returns the digest of the image's tag. Registries do not count a HEAD request as a pull.
+    pub async fn digest(mut self, image: &ImageReference<'_>) -> Result<String, RegistryError> {
+        self.path = path_of(image);
+        let part = format!("/manifests/{}", image.tag.unwrap_or("latest"));
+        let headers = self.request(Method::HEAD, &part).await?.headers;
+        let stated = headers.get("docker-content-digest").and_then(|value| value.to_str().ok());
+        let is_valid = |digest: &&str| {
+            digest.starts_with("sha256:")
+                && ImageReference::parse(&image.with_digest(digest)).is_some()
+        };
+        match stated.filter(is_valid) {
+            Some(digest) => Ok(digest.to_owned()),
+            None => Ok(digest_of("sha256", &self.get(&part).await?.body).unwrap_or_default()),
+        }
+    }
+
     /// Returns the paths that an image declares as volumes. A list of images answers with one of
     /// them, since its platforms are built from the same Dockerfile.
     pub async fn config(
@@ -117,11 +133,15 @@ impl<'a> Repository<'a> {
         Ok(body)
     }
 
-    /// Gets a manifest or blob, and repeats the request once if it is challenged.
     async fn get(&mut self, part: &str) -> Result<Response, RegistryError> {
+        self.request(Method::GET, part).await
+    }
+
+    /// Asks for a manifest or blob, and repeats the request once if it is challenged.
+    async fn request(&mut self, method: Method, part: &str) -> Result<Response, RegistryError> {
         let base = self.registry.as_str().trim_end_matches('/');
         let url = format!("{base}/v2/{}{part}", self.path);
-        let response = self.send(&url, self.authorization.as_ref()).await?;
+        let response = self.send(&method, &url, self.authorization.as_ref()).await?;
         let challenges = response.headers.get_all(WWW_AUTHENTICATE).iter();
         let challenge = Challenge::choose(challenges.filter_map(|value| value.to_str().ok()));
         let Some(challenge) = challenge.filter(|_| response.status == StatusCode::UNAUTHORIZED)
@@ -139,15 +159,16 @@ impl<'a> Repository<'a> {
         if is_registry {
             self.authorization = Some(authorization.clone());
         }
-        self.send(response.url.as_str(), Some(&authorization)).await?.checked()
+        self.send(&method, response.url.as_str(), Some(&authorization)).await?.checked()
     }
 
     async fn send(
         &self,
+        method: &Method,
         url: &str,
         authorization: Option<&HeaderValue>,
     ) -> Result<Response, RegistryError> {
-        let mut request = Request::get(url).header(ACCEPT, MANIFEST_TYPES);
+        let mut request = Request::builder().method(method).uri(url).header(ACCEPT, MANIFEST_TYPES);
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }

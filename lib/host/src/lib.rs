@@ -4,10 +4,12 @@
 //! [`simulated::enter`]. Code that the simulation runs must get them here: anything else would
 //! depend on real time.
 
+mod boot;
 mod file_lock;
 pub mod net;
 pub mod simulated;
 mod threads;
 
+pub use boot::current_boot;
 pub use file_lock::FileLock;
 pub use threads::{disk_operation, sleep_on_thread, spawn_blocking, spawn_thread};

@@ -53,6 +53,7 @@ activities! {
     ImageFiles: "image-files",
         "Check the disk of that manager. 'skep image ls' shows how many managers have each image.";
     ImageRecords: "image-records", CHECK_LOG;
+    ImageUpdates: "image-updates", CHECK_LOG;
     LeaderStart: "leader-start", CHECK_LOG;
     Listener: "listener", "Raise the limit of open files (LimitNOFILE in the systemd unit).";
     Logging: "logging", "Check what reads the log of skepd, such as journald.";
@@ -68,6 +69,7 @@ activities! {
     ProxyKeyRemoval: "removal of the proxy's keys", CHECK_LOG;
     ProxyUpdates: "updates of proxies", CHECK_LOG;
     RaftSnapshot: "raft-snapshot", "Check the disks of the managers, and their limit of open files.";
+    Reboots: "reboots", CHECK_LOG;
     RoleChange: "role-change", CHECK_LOG;
     ScheduledJobs: "scheduled jobs", CHECK_LOG;
     Scheduling: "scheduling", CHECK_LOG;

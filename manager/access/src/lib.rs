@@ -30,7 +30,7 @@ mod targets;
 mod volumes;
 pub mod withdrawal;
 
-pub use principal::{Principal, grants_of};
+pub use principal::{Principal, grants_of, local_registries_of_stack};
 pub use refusal::Refusal;
 pub use requests::{Request, spec_to_store};
 pub use scope::Scope;

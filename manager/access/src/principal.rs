@@ -4,7 +4,7 @@ use skep_client::identity::Identity;
 use skep_proto::{
     prost_types::Timestamp,
     roles::Permission,
-    skep::{Grant, Role, StackPolicy},
+    skep::{Grant, Role, StackPolicy, User},
 };
 use skep_resources::{ReadResult as _, users};
 use skep_store::Tables;
@@ -137,6 +137,19 @@ impl Principal {
         let allowed = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
         allowed.flat_map(|policy| Policy::new(&policy).registries()).collect()
     }
+}
+
+/// The registries on loopback and link-local addresses that the leader asks about the images of a
+/// stack. `None` for all of them, if only administrators can deploy it.
+pub fn local_registries_of_stack(tables: &Tables, stack: &str) -> Option<Vec<String>> {
+    let may_deploy = |user: User| {
+        let gives = |permission, stack| user.grants.iter().any(|g| g.gives(permission, stack));
+        gives(Permission::Deploy, Some(stack)) && !gives(Permission::Administer, None)
+    };
+    let mut users = skep_resources::list::<User>(tables, &[]);
+    users
+        .any(|user| user.map_or(true, may_deploy))
+        .then(|| Policy::of(tables, stack).unreadable_as_absent().registries().collect())
 }
 
 /// The grants of these users and groups. One that cannot be read has none.

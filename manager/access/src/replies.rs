@@ -89,6 +89,7 @@ changed! {
     skep::ListMovesResponse: |reply, scope| moves(reply, scope);
     skep::NetworkUsageResponse: |reply, scope| usage(reply, scope);
     skep::NetworkShortagesResponse: |reply, scope| if !scope.may(Discover, None) { *reply = Default::default() };
+    skep::ListImageUpdatesResponse: |reply, scope| image_updates(reply, scope);
     skep::DiagnoseResponse: |reply, scope| diagnosis(reply, scope);
     skep::ListServiceHealthResponse: |reply, scope| health(reply, scope);
 }
@@ -100,6 +101,14 @@ fn retain(objects: &mut Vec<impl Visible>, scope: &Scope<'_>) {
 fn tasks(tasks: &mut Vec<Task>, scope: &Scope<'_>) {
     let mut redacted = Tasks::default();
     tasks.retain_mut(|task| redacted.show(task, scope));
+}
+
+fn image_updates(reply: &mut skep::ListImageUpdatesResponse, scope: &Scope<'_>) {
+    reply.updates.retain_mut(|update| {
+        scope.scrub(&mut update.message);
+        update.watched_service_ids.clear();
+        scope.may(View, Some(update.stack.as_str()).filter(|stack| !stack.is_empty()))
+    });
 }
 
 fn health(reply: &mut skep::ListServiceHealthResponse, scope: &Scope<'_>) {

@@ -77,6 +77,7 @@ checks! {
     skep::ListStackObstaclesRequest: |request, scope| deployer_of(scope, &request.stack)?.obstacles(request);
     skep::SeedVolumeRequest: |request, scope| deployer_of(scope, &request.stack)?.seed(request);
     skep::RemoveStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::UpdateImagesRequest: |request, scope| updated_images(scope, request);
     skep::GetPolicyRequest: |request, scope| scope.require(View, Some(&request.stack));
 }
 
@@ -323,6 +324,14 @@ fn services(scope: &Scope<'_>, permission: Permission, ids: &[String]) -> Result
     match ids {
         [] => scope.require(permission, None),
         ids => ids.iter().try_for_each(|id| scope.object::<Service>(permission, id).map(drop)),
+    }
+}
+
+fn updated_images(scope: &Scope<'_>, request: &skep::UpdateImagesRequest) -> Result<(), Refusal> {
+    match (&request.service_ids[..], request.stack.as_str()) {
+        ([], "") => Ok(()),
+        ([], stack) => scope.require(Deploy, Some(stack)),
+        (ids, _) => services(scope, Deploy, ids),
     }
 }
 

@@ -114,6 +114,8 @@ targets! {
     skep::RemoveDnsZoneRequest: |request, _| named(&request.name);
     skep::AddReceiverRequest: |request, _| named(&request.name);
     skep::ReceiverRequest: |request, _| named(&request.name);
+    skep::UpdateImagesRequest: |request, tables| if request.service_ids.is_empty() { stack(&request.stack) } else { services(tables, &request.service_ids) }.flag(request.dry_run, "dry run");
+    skep::StartRebootsRequest: |request, tables| if request.node_ids.is_empty() { named("all machines") } else { nodes(tables, &request.node_ids) }.flag(request.daemon_only, "only skepd").flag(request.dry_run, "dry run");
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
     skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).flag(request.dry_run, "dry run");
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);

@@ -18,6 +18,8 @@ mod client;
 mod doubts;
 mod drill;
 mod dump;
+#[cfg(any(test, feature = "testing"))]
+mod fake_repository;
 mod keys;
 pub mod local_data;
 mod maintenance;

@@ -9,11 +9,15 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
-use skep_objects::{containers::service, data_names, quote::bare};
+use skep_objects::{containers::service, data_names, quote::bare, volumes};
 use skep_placement::pins;
-use skep_proto::skep::{
-    BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus, StartBackupRunsRequest,
-    backup_run::{Kind, Mode},
+use skep_proto::{
+    skep::{
+        BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus,
+        StartBackupRunsRequest,
+        backup_run::{Kind, Mode},
+    },
+    swarmkit::Service,
 };
 use skep_resources::{
     ReadError, ReadResult as _, Typed as _,
@@ -136,6 +140,23 @@ impl Backups {
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
         self.start_now(plans, rights).await
+    }
+
+    /// Starts the backups that have the data of these services.
+    pub async fn start_for(&self, service_ids: &[String]) -> Result<BackupRuns> {
+        let view = self.volumes.store.view();
+        let services = service_ids.iter().filter_map(|id| view.get_text::<Service>(id));
+        // Files that several services share are saved by only one of them.
+        let mounted = services.flat_map(|service| volumes::mounts(service.task_spec()));
+        let mounted = Vec::from_iter(mounted.map(|mount| mount.source.as_str()));
+        let mut sources = sources::all(&view);
+        sources.retain(|source| {
+            source.users.iter().any(|user| service_ids.contains(&user.service.id))
+                || mounted.iter().any(|name| source.run.concerns(name))
+        });
+        let plans =
+            sources.into_iter().map(|source| Plan { run: source.run, schedule: source.schedule });
+        self.start_now(plans.collect(), None).await
     }
 
     pub(crate) async fn start_now(

@@ -14,10 +14,12 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod window;
 
 pub use self::{
     policy::Policy,
     runs::{StartError, start_now},
     schedule::Schedule,
     timer::run,
+    window::Window,
 };

@@ -28,7 +28,7 @@ use skep_store::{By, Tables};
 use super::{
     assignment_queue::{Dirty, TaskChange},
     dependencies::{self, Dependencies},
-    docker_socket,
+    docker_socket, engine_defaults,
     volumes::{self, Order},
 };
 
@@ -224,6 +224,8 @@ fn as_assigned(tables: &Tables, task: &Task) -> Task {
     let mut task = task.clone();
     docker_socket::redirect(tables, &mut task);
     add_pull_token(tables, &mut task);
+    engine_defaults::rotate_log(tables, &mut task);
+    engine_defaults::add_stop_time(&mut task);
     if is_leaving(&task) {
         task.desired_state = TaskState::Running.into();
     }

@@ -25,6 +25,7 @@ mod brake;
 mod deferred;
 mod dependencies;
 mod docker_socket;
+mod engine_defaults;
 mod engine_probe;
 mod fan_out;
 mod forwarders;

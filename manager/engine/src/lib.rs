@@ -3,7 +3,8 @@
 //! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
 //! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
 //! `overlays` probes other nodes through its overlay networks, and `published_ports` finds what
-//! blocks visitors. `pace` slows all polling down while nothing happens.
+//! blocks visitors. `machine` reboots, and stops tasks before a shutdown.
+//! `pace` slows all polling down while nothing happens.
 
 #![forbid(unsafe_code)]
 
@@ -11,6 +12,7 @@ mod containers;
 mod disks;
 mod images;
 pub mod local_engine;
+mod machine;
 mod net_namespace;
 mod overlays;
 mod pace;
@@ -20,3 +22,5 @@ mod published_ports;
 mod registry;
 pub mod socket_mounts;
 mod volumes;
+
+pub use self::machine::shutdown;

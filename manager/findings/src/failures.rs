@@ -19,8 +19,8 @@ fn risk(activity: Activity) -> Risk {
         DuplicateSwarm => Risk::LosesData,
         Allocation | AuditLog | Autoscaler | Backup | BackupRuns | CertificateRenewal
         | CertificateSigning | ClusterVolumes | Deployment | HttpsCertificates | ImageCleanup
-        | ImageFiles | ImageRecords | LeaderStart | Listener | Logging | ManagerAddress
-        | ManagerStart | NetworkKeys | Notifications | Orchestration | Pairing
+        | ImageFiles | ImageRecords | ImageUpdates | Reboots | LeaderStart | Listener | Logging
+        | ManagerAddress | ManagerStart | NetworkKeys | Notifications | Orchestration | Pairing
         | ProxyKeyRemoval | ProxyUpdates | RaftSnapshot | RoleChange | ScheduledJobs
         | Scheduling | StaleVxlan | UserCertificate | VolumeOperations => Risk::None,
     }

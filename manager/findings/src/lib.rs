@@ -17,6 +17,7 @@ mod engine_versions;
 mod failures;
 mod health;
 mod https;
+mod image_updates;
 mod images;
 mod machines;
 mod managers;
@@ -32,6 +33,7 @@ mod planned_stops;
 mod plugins;
 mod proxies;
 mod published_ports;
+mod reboots;
 mod recipients;
 mod restarts;
 mod rollouts;
@@ -93,8 +95,14 @@ const CHECKS: &[Check] = &[
     machines::open_files,
     machines::memory,
     nodes::nodes,
+    reboots::rounds,
+    reboots::needed,
+    image_updates::stopped,
+    image_updates::outdated,
     images::lost,
     node_disks::disks,
+    node_disks::large_logs,
+    node_disks::cleanup,
     pairs::engines,
     pairs::demoted_engines,
     pairs::daemons,
@@ -137,6 +145,16 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found: Vec<Finding> = CHECKS.iter().flat_map(|check| check(facts)).collect();
     found.sort_by_key(|finding| finding.severity);
     found
+}
+
+/// The first problem, in words that stay the same while it lasts.
+pub fn first_problem(facts: &Facts<'_>) -> Option<String> {
+    let problem = findings(facts).into_iter().find(Finding::is_problem)?;
+    let title = problem.title.as_str();
+    Some(match problem.objects.first() {
+        Some(object) => format!("{}: {title}", object.name),
+        None => title.to_owned(),
+    })
 }
 
 impl<'a> Facts<'a> {

@@ -3,10 +3,18 @@
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Risk, Severity, disk::FREE_BYTES_FULL, title,
 };
-use skep_objects::{image_cleanup::ImageCleanup, names};
-use skep_proto::{skep::DiskSpace, swarmkit::Node};
+use skep_objects::{
+    cluster,
+    image_cleanup::{self, ImageCleanup},
+    names,
+    node::machines,
+};
+use skep_proto::{
+    skep::{DiskSpace, LargeLog},
+    swarmkit::{Node, Service, Task},
+};
 
-use super::{Facts, actions, objects};
+use super::{Facts, LISTED_MAX, actions, objects};
 
 /// A disk is nearly full if less than this share of it is free, and also less than this many bytes.
 const LIMITS: [(Severity, u64, u64); 2] =
@@ -44,11 +52,7 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
     let mut commands =
         vec![actions::on_node(Risk::None, ActionKind::PruneNode, &["prune"], objects::node(node))];
     if cleanup == ImageCleanup::Off {
-        commands.push(Action::skep(
-            Risk::None,
-            ActionKind::EnableImageCleanup,
-            ["swarm", "update", "--image-cleanup", "on"],
-        ));
+        commands.push(enable_cleanup());
     }
     commands.push(Action::run(Risk::None, ["docker", "system", "df"]));
     Some(
@@ -58,6 +62,80 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
             .actions(commands)
             .objects([objects::node(node)]),
     )
+}
+
+fn enable_cleanup() -> Action {
+    let words = ["swarm", "update", "--image-cleanup", "on"];
+    Action::skep(Risk::None, ActionKind::EnableImageCleanup, words)
+}
+
+/// A swarm from before the default, whose operator has not chosen.
+pub fn cleanup(facts: &Facts<'_>) -> Vec<Finding> {
+    let has_engine = facts.tables.zip(facts.samples).is_some_and(|(tables, samples)| {
+        machines(tables)
+            .any(|node| samples.of_node(node).is_some_and(|report| report.disk.is_some()))
+    });
+    let is_unset =
+        facts.cluster().is_some_and(|swarm| cluster::label(swarm, image_cleanup::LABEL).is_none());
+    let finding = || {
+        let what = "the images of old tasks stay on the nodes, also when a disk fills up";
+        Finding::new(
+            Id::ImageCleanupOff,
+            Severity::Note,
+            title!("old images are not removed"),
+            what,
+        )
+        .advice(Risk::None, "New swarms remove those that can be pulled again. Choose on or off:")
+        .actions([enable_cleanup()])
+    };
+    (has_engine && is_unset).then(finding).into_iter().collect()
+}
+
+/// The containers whose logs are not rotated, and have become large.
+pub fn large_logs(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
+    let finding = |node: &Node, log: &LargeLog| {
+        let task = tables.get_text::<Task>(&log.task_id).filter(|task| task.node_id == node.id);
+        let service = task.and_then(|task| tables.get_text::<Service>(&task.service_id));
+        let what = format!(
+            "{}: the log of container {} has {:.1} GiB",
+            names::hostname(node),
+            log.container_name,
+            log.size_bytes as f64 / f64::from(1 << 30)
+        );
+        let found = Finding::warning(Id::LargeLog, title!("a log is large"), what);
+        match service {
+            Some(service) => {
+                let limit = [
+                    "update",
+                    "--log-driver",
+                    "json-file",
+                    "--log-opt",
+                    "max-size=20m",
+                    "--log-opt",
+                    "max-file=5",
+                ];
+                found
+                    .advice(Risk::None, "A limit applies only to new containers.")
+                    .advice(Risk::StopsTasks, "This replaces its tasks:")
+                    .actions([actions::on_service(
+                        Risk::StopsTasks,
+                        ActionKind::Run,
+                        &limit,
+                        service,
+                    )])
+                    .objects([objects::service(service), objects::node(node)])
+            }
+            None => found
+                .advice(Risk::None, "Create the container again, with the log option max-size.")
+                .objects([objects::node(node)]),
+        }
+    };
+    let logs = machines(tables).flat_map(|node| {
+        let logs = samples.of_machine(node).into_iter().flat_map(|machine| &machine.large_logs);
+        logs.map(move |log| finding(node, log))
+    });
+    logs.take(LISTED_MAX).collect()
 }
 
 #[cfg(test)]

@@ -13,8 +13,9 @@ use skep_objects::{
 };
 use skep_proto::{
     lost_nodes::held_reason,
-    swarmkit::{Node, node_status::State},
+    swarmkit::{Node, node_spec::Availability, node_status::State},
 };
+use skep_resources::reboots;
 
 use super::{
     Facts, actions, addresses, objects,
@@ -35,7 +36,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         lost.partition(|node| addresses::of_node(facts, node).is_some());
     let (held, down): (Vec<&Node>, Vec<&Node>) =
         lost.into_iter().partition(|node| held_reason(node).is_some());
-    let mut found = Vec::from_iter(frozen_engines(&frozen));
+    let mut found = Vec::from_iter(frozen_engines(facts, &frozen));
     if let Some(reason) = held.first().and_then(|node| held_reason(node)) {
         let what = format!(
             "{} silent but not marked as down, so their tasks are not replaced ({reason}): {}",
@@ -65,7 +66,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let advice = "Start it there. If it runs and does not answer, see 'journalctl -u docker':";
         let title = title!("the Docker Engine is stopped");
         found.push(
-            Finding::new(Id::EngineStopped, severity(&stopped), title, what)
+            Finding::new(Id::EngineStopped, severity(facts, &stopped), title, what)
                 .advice(Risk::None, advice)
                 .actions([Action::run(Risk::None, ["systemctl", "start", "docker"])])
                 .objects(objects::nodes(&stopped)),
@@ -74,7 +75,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let (disconnected, down): (Vec<&Node>, Vec<&Node>) = down.into_iter().partition(|node| {
         addresses::manager_on(facts, node).is_some_and(|manager| manager.report.is_some())
     });
-    found.extend(disconnected_engines(&disconnected));
+    found.extend(disconnected_engines(facts, &disconnected));
     if let Some(finding) = addresses::left_behind(facts, &down) {
         found.push(finding);
     } else if !down.is_empty() {
@@ -91,7 +92,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         };
         let remove = down.iter().copied().map(actions::remove_node);
         found.push(
-            Finding::new(Id::NodeDown, severity(&down), title, what)
+            Finding::new(Id::NodeDown, severity(facts, &down), title, what)
                 .advice(Risk::None, start)
                 .advice(Risk::StopsTasks, removal)
                 .actions(remove)
@@ -106,7 +107,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 /// The managers on these machines answer, so none of them is gone.
-fn disconnected_engines(nodes: &[&Node]) -> Option<Finding> {
+fn disconnected_engines(facts: &Facts<'_>, nodes: &[&Node]) -> Option<Finding> {
     if nodes.is_empty() {
         return None;
     }
@@ -114,11 +115,11 @@ fn disconnected_engines(nodes: &[&Node]) -> Option<Finding> {
     let advice = "See 'skep status' and 'journalctl -u docker' there.";
     let title = title!("the node is not ready");
     let finding =
-        Finding::new(Id::NodeDown, severity(nodes), title, what).advice(Risk::None, advice);
+        Finding::new(Id::NodeDown, severity(facts, nodes), title, what).advice(Risk::None, advice);
     Some(finding.objects(objects::nodes(nodes)))
 }
 
-fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
+fn frozen_engines(facts: &Facts<'_>, frozen: &[&Node]) -> Option<Finding> {
     if frozen.is_empty() {
         return None;
     }
@@ -128,7 +129,7 @@ fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
     let last_resort = "If that lasts, restart it. Its containers restart too:";
     let title = title!("the Docker Engine is frozen");
     Some(
-        Finding::new(Id::EngineFrozen, severity(frozen), title, what)
+        Finding::new(Id::EngineFrozen, severity(facts, frozen), title, what)
             .advice(Risk::None, advice)
             .advice(Risk::StopsTasks, last_resort)
             .actions([Action::run(Risk::StopsTasks, ["systemctl", "restart", "docker"])])
@@ -137,9 +138,17 @@ fn frozen_engines(frozen: &[&Node]) -> Option<Finding> {
 }
 
 /// A drained node is down for maintenance, and one that is unknown is probably about to register.
-fn severity(down: &[&Node]) -> Severity {
+/// The drain of a shutdown counts only for the time that a reboot takes.
+fn severity(facts: &Facts<'_>, down: &[&Node]) -> Severity {
+    let is_overdue = |node: &Node| {
+        let stop = facts.tables.and_then(|tables| reboots::open_stop(tables, &node.id).ok()?);
+        stop.is_some_and(|stop| {
+            stop.availability != Availability::Drain as i32
+                && !reboots::is_on_time(&stop, skep_https::seconds(facts.now))
+        })
+    };
     let is_expected = |node: &&Node| {
-        is_drained(node)
+        is_drained(node) && !is_overdue(node)
             || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)
     };
     if down.iter().all(is_expected) { Severity::Warning } else { Severity::Problem }

@@ -13,7 +13,7 @@ use crate::{
     causes::{Causes, HOLD_TIMEOUT, are_unfolding},
     ends::{self, Ends},
     history::{History, PROBLEM_DELAY},
-    key::{Key, Topic, aspects_of, keys, select, topic},
+    key::{IMAGE_UPDATED, Key, Topic, aspects_of, keys, select, topic},
     news::{News, REPEATED_OUTAGE_DELAY, cannot_wait, news, replaces},
     text::cut,
 };
@@ -128,6 +128,7 @@ fn due_news(receiver: &Receiver, history: &History, now: i64) -> Vec<Item> {
     let causes = Causes::new(&receiver.reported, history);
     let is_held = are_unfolding(all.iter().map(|news| &news.item), history);
     let delay = |item: &Item, key: &Key| match key.topic {
+        _ if item.kind == IMAGE_UPDATED => Duration::ZERO,
         _ if !item.is_problem => WARNING_DELAY,
         _ if cannot_wait(item) => Duration::ZERO,
         _ if is_held => HOLD_TIMEOUT,

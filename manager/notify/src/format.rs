@@ -95,7 +95,11 @@ fn item_json(item: &Item) -> Value {
     let text = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     json!({
         "id": item.kind,
-        "severity": if item.is_problem { "problem" } else { "warning" },
+        "severity": match item.kind.as_str() {
+            crate::IMAGE_UPDATED => "info",
+            _ if item.is_problem => "problem",
+            _ => "warning",
+        },
         "what": item.what,
         "advice": item.advice,
         "object_ids": item.object_ids,

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use skep_diagnosis::{Extent, Id};
 use skep_proto::skep::NotificationItem as Item;
 
+/// The kind of an item about an update that has succeeded. It is neither a problem nor a warning.
+pub const IMAGE_UPDATED: &str = "image-updated";
+
 /// The kinds of findings that are stages of one incident.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {

@@ -37,7 +37,7 @@ pub struct LastSeenFile {
 impl LastSeenFile {
     /// The file in this state folder.
     pub fn new(state_dir: &Path) -> LastSeenFile {
-        LastSeenFile::of_boot(state_dir, current_boot())
+        LastSeenFile::of_boot(state_dir, skep_host::current_boot())
     }
 
     pub(crate) fn of_boot(state_dir: &Path, boot: String) -> LastSeenFile {
@@ -63,16 +63,6 @@ impl LastSeenFile {
         file.set_modified(UNIX_EPOCH + Duration::from_secs(now.unsigned_abs()))?;
         if is_current { Ok(()) } else { file.sync_all() }
     }
-}
-
-/// The kernel's boot ID, and the start time of the init process. A machine that is a system
-/// container keeps the former when it reboots.
-fn current_boot() -> String {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let stat = read("/proc/1/stat");
-    // The start time is the 20th field after the name, which may contain spaces.
-    let started = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
-    format!("{} {}\n", read("/proc/sys/kernel/random/boot_id").trim(), started.unwrap_or_default())
 }
 
 impl Notifier {

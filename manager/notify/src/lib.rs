@@ -40,6 +40,7 @@ use skep_store::Store;
 use self::steady_clock::SteadyClock;
 pub use self::{
     history::{Check, END_DELAY},
+    key::IMAGE_UPDATED,
     leader_gap::LastSeenFile,
     mail::refusal_text,
     past_outages::{PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN},

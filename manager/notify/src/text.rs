@@ -13,7 +13,7 @@ use skep_proto::{
 
 use crate::{
     endings::ending,
-    key::{Topic, kind, topic},
+    key::{IMAGE_UPDATED, Topic, kind, topic},
     past_outages::{SERVICE_WAS_DOWN, is_past_outage},
 };
 
@@ -107,6 +107,7 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
     });
     for group in &groups {
         let label = match group[0] {
+            item if item.kind == IMAGE_UPDATED => "Done",
             item if item.ended_at != 0 => "Past problem",
             item if item.is_problem => "Problem",
             _ => "Warning",

@@ -24,7 +24,7 @@ use skep_proto::{
     skep::ProvenSpec,
     swarmkit::{Config, Network, Node, Secret, Service, ServiceSpec, Task, TaskState},
 };
-use skep_resources::{ReadResult as _, proven_spec};
+use skep_resources::{ReadResult as _, image_updates, proven_spec};
 use skep_store::{By, Tables};
 
 use super::{
@@ -349,9 +349,14 @@ impl<'a> SlotState<'a> {
             && healthy.is_empty()
             && !self.tasks.last().is_some_and(|last| is_recorded(last));
         UpdatePhase::of(self.service).has_failed()
-            && ServiceSettings::of_service(self.service).restores_last_good()
+            && self.may_restore()
             && healthy.iter().all(finds_no_node)
             && !is_at_rest
+    }
+
+    fn may_restore(&self) -> bool {
+        ServiceSettings::of_service(self.service).restores_last_good()
+            && !image_updates::may_have_migrated(self.tables, self.service)
     }
 
     /// The same for a global service on a node that has come back.
@@ -374,7 +379,7 @@ impl<'a> SlotState<'a> {
                 && (has_exited(task) || !failure_times(task).is_empty())
         };
         if self.tasks.iter().any(has_failed_here) {
-            return ServiceSettings::of_service(self.service).restores_last_good();
+            return self.may_restore();
         }
         phase.has_failed() || !self.has_worked_elsewhere()
     }

@@ -423,7 +423,7 @@ impl<'a> SlotState<'a> {
     }
 
     /// A new task that starts while the old one still serves.
-    fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
+    pub(super) fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
         let mut task = self.new_task(rng);
         self.source.spec().into_iter().for_each(|spec| readiness::mark(&mut task, spec));
         task

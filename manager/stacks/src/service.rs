@@ -9,16 +9,17 @@ use skep_control::{
     origin::{Author, Origin},
 };
 use skep_deployer::{
-    Plan, Refused, Write, files,
+    Plan, Refused, Swarm, Write, files,
     history::{CONTENT_BYTES_MAX, is_unfinished},
 };
 use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
     ClearDeploymentsResponse, CreateOneOffRequest, CreateOneOffResponse, Deployment,
     DeploymentPlan, DeploymentRequest, DeploymentRequestPart, GetDeploymentFilesRequest,
-    GetDeploymentFilesResponse, GetProjectRequest, GetProjectResponse, SetVariablesRequest,
-    SetVariablesResponse, StartOneOffRequest, StartOneOffResponse, WaitDeploymentRequest,
-    WaitDeploymentResponse, WaitOneOffRequest, WaitOneOffResponse, deployments_server::Deployments,
+    GetDeploymentFilesResponse, GetProjectRequest, GetProjectResponse, ImageUpdate,
+    SetVariablesRequest, SetVariablesResponse, StartOneOffRequest, StartOneOffResponse,
+    WaitDeploymentRequest, WaitDeploymentResponse, WaitOneOffRequest, WaitOneOffResponse,
+    deployments_server::Deployments,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
@@ -113,6 +114,17 @@ impl Deployer {
         let check = |tx: &Tx| revocation::check_author(tx, &author, &planned);
         self.write_as(&writes, &Writer { precondition: Some(&check), ..Writer::default() }).await?;
         Ok(changes)
+    }
+
+    /// Queues the deployment of an image update, and returns its number. `ABORTED` means that the
+    /// call can be repeated.
+    pub async fn submit_images(&self, update: &ImageUpdate) -> Result<u64, Status> {
+        let _lock = self.stacks.lock(&update.stack).await;
+        let stale = skep_deployer::remove_stale(&self.store.view(), &update.stack);
+        self.write(&stale.map_err(refused)?).await?;
+        let plan = |swarm: Swarm<'_>| skep_deployer::plan_images(swarm, update, self.now());
+        let planned = with_swarm(&self.store.view(), plan).map_err(refused)?;
+        self.write(&planned.writes).await.map(|()| planned.number)
     }
 
     /// Cancels the unfinished deployments of a stack, and returns their numbers.

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use skep_objects::{containers::reporter, node::is_ours};
 use skep_proto::{
     pairing::partner_id,
-    skep::{ContainerAccess, KeptData, NodeReport, ResourceUsage},
+    skep::{ContainerAccess, KeptData, MachineReport, NodeReport, ResourceUsage},
     swarmkit::{Node, Task},
 };
 use skep_store::Tables;
@@ -28,6 +28,8 @@ const VOLUMES_MAX: usize = 2_000;
 const SITES_MAX: usize = 500;
 /// More than a node probes.
 const OVERLAY_FAILURES_MAX: usize = 64;
+/// More large logs than a node reports.
+const LOGS_MAX: usize = 10;
 /// Longer than any ID.
 const ID_BYTES_MAX: usize = 64;
 /// The longest text that is kept of a report.
@@ -83,6 +85,12 @@ impl Reports {
             for text in [&mut shared.address, &mut shared.detail] {
                 *text = text.chars().take(TEXT_CHARS_MAX).collect();
             }
+        }
+        if let Some(machine) = &mut report.machine {
+            let logs = &mut machine.large_logs;
+            logs.retain(|log| log.container_name.len().max(log.task_id.len()) <= TEXT_CHARS_MAX);
+            logs.truncate(LOGS_MAX);
+            logs.shrink_to_fit();
         }
         let obstacles = report.port_obstacle.iter_mut();
         let names = obstacles.flat_map(|found| [&mut found.sysctl, &mut found.sysctl_file]);
@@ -181,6 +189,11 @@ impl Samples {
     /// The report on a node that runs tasks.
     pub fn of_node(&self, node: &Node) -> Option<&NodeReport> {
         self.0.get(reporter(node)).map(|report| &**report)
+    }
+
+    /// What the daemon of a node says about its machine.
+    pub fn of_machine(&self, node: &Node) -> Option<&MachineReport> {
+        self.of_node(node)?.machine.as_ref()
     }
 
     /// What a task uses.

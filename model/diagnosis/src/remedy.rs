@@ -73,6 +73,7 @@ string_enum! {
         PinVolume = "pin-volume",
         PromoteCanary = "promote-canary",
         PruneNode = "prune-node",
+        RebootNode = "reboot-node",
         RemoveNode = "remove-node",
         RenewCertificate = "renew-certificate",
         ReplaceLostTasks = "replace-lost-tasks",
@@ -84,6 +85,7 @@ string_enum! {
         ShowLogs = "show-logs",
         ShowManagers = "show-managers",
         ShowService = "show-service",
+        UpdateImage = "update-image",
         UpdateNode = "update-node",
     }
 }

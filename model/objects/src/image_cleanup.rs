@@ -10,7 +10,6 @@ use crate::{cluster, labels::boolean};
 
 /// The label of the cluster that has the setting.
 pub const LABEL: &str = "skep.image-cleanup";
-const DEFAULT_PERCENT: u64 = 80;
 
 /// The value of `skep swarm update --image-cleanup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +21,9 @@ pub enum ImageCleanup {
 }
 
 impl ImageCleanup {
+    /// What `on` means, and what a new swarm has.
+    pub const ON: ImageCleanup = ImageCleanup::From(80);
+
     /// The setting of the swarm. A label that cannot be read removes nothing.
     pub fn of(tables: &Tables) -> ImageCleanup {
         let text = cluster::get(tables).and_then(|cluster| cluster::label(cluster, LABEL));
@@ -49,7 +51,7 @@ impl FromStr for ImageCleanup {
         let percent = text.trim().strip_suffix('%').and_then(|number| number.trim().parse().ok());
         match (percent, boolean(text)) {
             (Some(percent @ 1..100), _) => Ok(ImageCleanup::From(percent)),
-            (_, Ok(true)) => Ok(ImageCleanup::From(DEFAULT_PERCENT)),
+            (_, Ok(true)) => Ok(ImageCleanup::ON),
             (_, Ok(false)) => Ok(ImageCleanup::Off),
             _ => {
                 Err(InvalidValue::new("write on, off, or how full a disk may get, from 1% to 99%"))

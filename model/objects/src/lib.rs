@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 pub mod api_role;
+pub mod auto_update;
 pub mod autoscale;
 pub mod backup_verdict;
 pub mod backups;
@@ -41,6 +42,7 @@ pub mod settings;
 pub mod slot_failures;
 pub mod spec_change;
 pub mod sticky;
+pub mod stop_time;
 pub mod successor;
 pub mod swarm_images;
 pub mod task;

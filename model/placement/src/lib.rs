@@ -38,5 +38,7 @@ pub use self::{
     question::Question,
     release::{ReleaseError, release},
     wait::{DataWait, WaitKind, mentions_lost_data, waits_for_data},
-    waiting_tasks::{follow_group, must_follow_group, update_waiting_tasks, waits_for_node},
+    waiting_tasks::{
+        follow_group, must_follow_group, update_task, update_waiting_tasks, waits_for_node,
+    },
 };

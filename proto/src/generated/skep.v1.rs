@@ -449,6 +449,27 @@ pub struct TransferLeadershipResponse {
     #[prost(string, tag = "1")]
     pub leader_node_id: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareShutdownRequest {
+    /// Whether the whole machine stops. A leader then hands the leadership over.
+    #[prost(bool, tag = "1")]
+    pub is_machine: bool,
+    /// As in MachineStop.
+    #[prost(bool, tag = "2")]
+    pub will_return: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PrepareShutdownResponse {
+    /// Whether the caller may stop every task that is left. Otherwise a leader may take that for the task's own end.
+    #[prost(bool, tag = "1")]
+    pub may_stop_all: bool,
+    /// From a manager's own store, by the ID of the task: the value of the container label org.skep.stop.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub stop_labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DaemonState {
@@ -540,6 +561,8 @@ crate::grpc::impl_wire!(UnlockRequest);
 crate::grpc::impl_wire!(UnlockResponse);
 crate::grpc::impl_wire!(SetAddressRequest);
 crate::grpc::impl_wire!(SetAddressResponse);
+crate::grpc::impl_wire!(PrepareShutdownRequest);
+crate::grpc::impl_wire!(PrepareShutdownResponse);
 crate::grpc::impl_wire!(GetKeysRequest);
 crate::grpc::impl_wire!(GetKeysResponse);
 /// The client of `Daemon`.
@@ -601,6 +624,16 @@ pub mod daemon_client {
         ) -> Result<tonic::Response<super::SetAddressResponse>, tonic::Status> {
             self.caller.unary("/skep.v1.Daemon/SetAddress", request.into_request()).await
         }
+        /// Call it before the machine or its engine stops. Returns when the leader has moved or stopped the machine's tasks, or
+        /// cannot. The machine takes tasks again when its engine has restarted.
+        pub async fn prepare_shutdown(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PrepareShutdownRequest>,
+        ) -> Result<tonic::Response<super::PrepareShutdownResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Daemon/PrepareShutdown", request.into_request())
+                .await
+        }
         /// The cluster's join tokens and unlock key, in the form that a person types.
         pub async fn get_keys(
             &mut self,
@@ -649,6 +682,12 @@ pub mod daemon_server {
             &self,
             request: tonic::Request<super::SetAddressRequest>,
         ) -> Result<tonic::Response<super::SetAddressResponse>, tonic::Status>;
+        /// Call it before the machine or its engine stops. Returns when the leader has moved or stopped the machine's tasks, or
+        /// cannot. The machine takes tasks again when its engine has restarted.
+        async fn prepare_shutdown(
+            &self,
+            request: tonic::Request<super::PrepareShutdownRequest>,
+        ) -> Result<tonic::Response<super::PrepareShutdownResponse>, tonic::Status>;
         /// The cluster's join tokens and unlock key, in the form that a person types.
         async fn get_keys(
             &self,
@@ -691,6 +730,13 @@ pub mod daemon_server {
                 }
                 "/skep.v1.Daemon/SetAddress" => {
                     self.0.unary(request, |service, call| T::set_address(service, call))
+                }
+                "/skep.v1.Daemon/PrepareShutdown" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::prepare_shutdown(service, call),
+                        )
                 }
                 "/skep.v1.Daemon/GetKeys" => {
                     self.0.unary(request, |service, call| T::get_keys(service, call))
@@ -4587,6 +4633,40 @@ pub struct NodeReport {
     /// The proxy's published port as IP:PORT, if it has stopped answering there and still answers within its container.
     #[prost(string, tag = "41")]
     pub silent_proxy_address: ::prost::alloc::string::String,
+    /// Older versions do not set it.
+    #[prost(message, optional, tag = "43")]
+    pub machine: ::core::option::Option<MachineReport>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineReport {
+    /// Changes when the machine boots.
+    #[prost(fixed64, tag = "1")]
+    pub boot_id: u64,
+    /// Changes when skepd starts, and when the engine is back after an orderly stop.
+    #[prost(fixed64, tag = "2")]
+    pub run_id: u64,
+    /// Whether systemd runs this skepd, so that it can reboot the machine and restart itself.
+    #[prost(bool, tag = "3")]
+    pub has_systemd: bool,
+    /// Whether the package manager asks for a reboot.
+    #[prost(bool, tag = "4")]
+    pub needs_reboot: bool,
+    /// Whether the file of skepd was replaced since it started.
+    #[prost(bool, tag = "5")]
+    pub is_daemon_outdated: bool,
+    /// The largest first.
+    #[prost(message, repeated, tag = "6")]
+    pub large_logs: ::prost::alloc::vec::Vec<LargeLog>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LargeLog {
+    #[prost(string, tag = "1")]
+    pub container_name: ::prost::alloc::string::String,
+    /// Empty for a container that is no task.
+    #[prost(string, tag = "2")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub size_bytes: u64,
 }
 /// What is wrong with the path from other machines to the published ports of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5130,6 +5210,607 @@ pub mod images_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateImagesRequest {
+    /// Empty for all that the caller may deploy. A service that is named is updated also if a window would hold it back.
+    #[prost(string, repeated, tag = "1")]
+    pub service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Without services: only those of this stack.
+    #[prost(string, tag = "2")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateImagesResponse {
+    /// The services that have a new image, or whose check has failed.
+    #[prost(message, repeated, tag = "1")]
+    pub images: ::prost::alloc::vec::Vec<ImageStatus>,
+    #[prost(message, repeated, tag = "2")]
+    pub updates: ::prost::alloc::vec::Vec<ImageUpdate>,
+    /// How many services were checked.
+    #[prost(uint32, tag = "3")]
+    pub checked: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageStatus {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub stack: ::prost::alloc::string::String,
+    /// That of its spec.
+    #[prost(string, tag = "4")]
+    pub image: ::prost::alloc::string::String,
+    /// Empty if the check has failed.
+    #[prost(string, tag = "5")]
+    pub new_digest: ::prost::alloc::string::String,
+    /// Why the check has failed, or why the update is held back.
+    #[prost(string, tag = "6")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListImageUpdatesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListImageUpdatesResponse {
+    /// The oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub updates: ::prost::alloc::vec::Vec<ImageUpdate>,
+}
+/// Stored: what the registry has said about the tag of a service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewImage {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// The image of its spec at that time.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
+    /// Empty if the tag had the digest of the spec.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    /// Since when the tag has had other digests than `image`, in Unix seconds.
+    #[prost(int64, tag = "4")]
+    pub found_at: i64,
+    /// For a database whose data the new image may not be able to read: a sentence about the versions.
+    #[prost(string, tag = "5")]
+    pub major_change: ::prost::alloc::string::String,
+    /// The last digests that updates have applied. No window applies one again.
+    #[prost(string, repeated, tag = "6")]
+    pub tried_digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the last update was postponed.
+    #[prost(string, tag = "7")]
+    pub postponed_because: ::prost::alloc::string::String,
+}
+/// Stored: the update of the services of one stack that have the same tag. The leader continues it from any phase.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImageUpdate {
+    /// From 1.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(enumeration = "image_update::Phase", tag = "2")]
+    pub phase: i32,
+    /// Empty for a service outside of a stack.
+    #[prost(string, tag = "3")]
+    pub stack: ::prost::alloc::string::String,
+    /// With the new digest.
+    #[prost(string, tag = "4")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "5")]
+    pub services: ::prost::alloc::vec::Vec<UpdatedService>,
+    /// The user who has asked for it; empty for root and for a window.
+    #[prost(string, tag = "6")]
+    pub author: ::prost::alloc::string::String,
+    #[prost(bool, tag = "7")]
+    pub is_automatic: bool,
+    /// Unix seconds.
+    #[prost(int64, tag = "8")]
+    pub created_at: i64,
+    #[prost(int64, tag = "9")]
+    pub phase_began_at: i64,
+    #[prost(int64, tag = "10")]
+    pub start_before: i64,
+    /// What it waits for, or why it has failed.
+    #[prost(string, tag = "11")]
+    pub message: ::prost::alloc::string::String,
+    /// The runs that back the services up, and then their results.
+    #[prost(uint64, repeated, tag = "12")]
+    pub backup_runs: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "13")]
+    pub backups: ::prost::alloc::vec::Vec<SavedVolume>,
+    /// The number of its deployment; 0 outside of a stack.
+    #[prost(uint64, tag = "14")]
+    pub deployment: u64,
+    /// The other services whose sites worked before, and may depend on these.
+    #[prost(string, repeated, tag = "15")]
+    pub watched_service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// During a rollback: whether no container of the new image has started.
+    #[prost(bool, tag = "16")]
+    pub has_not_run: bool,
+}
+/// Nested message and enum types in `ImageUpdate`.
+pub mod image_update {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Waiting = 0,
+        BackingUp = 1,
+        Deploying = 2,
+        Watching = 3,
+        RollingBack = 4,
+        Done = 5,
+        /// It has failed, and the services have their old images again.
+        RolledBack = 6,
+        /// It has failed, and was not rolled back: the new image has run on data, or the rollback has failed too.
+        Stopped = 7,
+        /// The new image has not run. A later window tries it again.
+        Postponed = 8,
+        /// Somebody else has changed the services or cancelled the deployment.
+        Interrupted = 9,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Waiting => "PHASE_WAITING",
+                Self::BackingUp => "PHASE_BACKING_UP",
+                Self::Deploying => "PHASE_DEPLOYING",
+                Self::Watching => "PHASE_WATCHING",
+                Self::RollingBack => "PHASE_ROLLING_BACK",
+                Self::Done => "PHASE_DONE",
+                Self::RolledBack => "PHASE_ROLLED_BACK",
+                Self::Stopped => "PHASE_STOPPED",
+                Self::Postponed => "PHASE_POSTPONED",
+                Self::Interrupted => "PHASE_INTERRUPTED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_WAITING" => Some(Self::Waiting),
+                "PHASE_BACKING_UP" => Some(Self::BackingUp),
+                "PHASE_DEPLOYING" => Some(Self::Deploying),
+                "PHASE_WATCHING" => Some(Self::Watching),
+                "PHASE_ROLLING_BACK" => Some(Self::RollingBack),
+                "PHASE_DONE" => Some(Self::Done),
+                "PHASE_ROLLED_BACK" => Some(Self::RolledBack),
+                "PHASE_STOPPED" => Some(Self::Stopped),
+                "PHASE_POSTPONED" => Some(Self::Postponed),
+                "PHASE_INTERRUPTED" => Some(Self::Interrupted),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdatedService {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub old_image: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub has_data: bool,
+    /// Its label with the steps of pre_start that have run for the old image.
+    #[prost(string, optional, tag = "5")]
+    pub old_steps: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub backup_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_dump: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartRebootsRequest {
+    /// Empty for all machines that can be rebooted.
+    #[prost(string, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Restart skepd instead.
+    #[prost(bool, tag = "2")]
+    pub daemon_only: bool,
+    /// Leave out the machines that need neither, and only restart skepd where that is enough.
+    #[prost(bool, tag = "3")]
+    pub if_needed: bool,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRebootsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRebootsRequest {}
+/// Stored: the last round of reboots. The leader continues it from any phase.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebootRound {
+    /// From 1; 0 in a dry run.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(enumeration = "reboot_round::Phase", tag = "2")]
+    pub phase: i32,
+    /// In their order. The first one that is not done has its turn.
+    #[prost(message, repeated, tag = "3")]
+    pub machines: ::prost::alloc::vec::Vec<RebootedMachine>,
+    /// Whether a window has started it.
+    #[prost(bool, tag = "4")]
+    pub is_automatic: bool,
+    /// Unix seconds.
+    #[prost(int64, tag = "5")]
+    pub created_at: i64,
+    #[prost(int64, tag = "6")]
+    pub phase_began_at: i64,
+    /// What it waits for, or why it has ended early.
+    #[prost(string, tag = "7")]
+    pub message: ::prost::alloc::string::String,
+    /// The machines that were left out. Not stored.
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `RebootRound`.
+pub mod reboot_round {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        /// For a healthy swarm: before each machine, and after the last one.
+        Waiting = 0,
+        Emptying = 1,
+        /// The machine gets its command, until it has gone.
+        Restarting = 2,
+        Done = 3,
+        Failed = 4,
+        Cancelled = 5,
+        /// The windows have closed while it waited.
+        Postponed = 6,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Waiting => "PHASE_WAITING",
+                Self::Emptying => "PHASE_EMPTYING",
+                Self::Restarting => "PHASE_RESTARTING",
+                Self::Done => "PHASE_DONE",
+                Self::Failed => "PHASE_FAILED",
+                Self::Cancelled => "PHASE_CANCELLED",
+                Self::Postponed => "PHASE_POSTPONED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_WAITING" => Some(Self::Waiting),
+                "PHASE_EMPTYING" => Some(Self::Emptying),
+                "PHASE_RESTARTING" => Some(Self::Restarting),
+                "PHASE_DONE" => Some(Self::Done),
+                "PHASE_FAILED" => Some(Self::Failed),
+                "PHASE_CANCELLED" => Some(Self::Cancelled),
+                "PHASE_POSTPONED" => Some(Self::Postponed),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebootedMachine {
+    /// The node of its engine.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub daemon_only: bool,
+    #[prost(bool, tag = "4")]
+    pub is_done: bool,
+    /// From its report, when its turn began.
+    #[prost(fixed64, tag = "5")]
+    pub boot_id: u64,
+    #[prost(fixed64, tag = "6")]
+    pub run_id: u64,
+}
+/// Stored: a machine that is drained because it shuts down, or its Docker Engine stops.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineStop {
+    /// The node of its engine.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// From its report. Another one shows that it is back.
+    #[prost(fixed64, tag = "2")]
+    pub run_id: u64,
+    /// Whether it reboots, or its engine restarts. Otherwise its absence is a problem at once.
+    #[prost(bool, tag = "3")]
+    pub will_return: bool,
+    /// What it gets again: a docker.swarmkit.v1.NodeSpec.Availability, and the label of the operator's drain.
+    #[prost(int32, tag = "4")]
+    pub availability: i32,
+    #[prost(string, optional, tag = "5")]
+    pub drain_label: ::core::option::Option<::prost::alloc::string::String>,
+    /// Those that had tasks on it.
+    #[prost(string, repeated, tag = "6")]
+    pub service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Unix seconds.
+    #[prost(int64, tag = "7")]
+    pub began_at: i64,
+    /// When the leader no longer waits for its tasks to stop; 0 while they move.
+    #[prost(int64, tag = "8")]
+    pub stop_by: i64,
+    #[prost(bool, tag = "9")]
+    pub is_empty: bool,
+    #[prost(int64, tag = "10")]
+    pub return_by: i64,
+    /// 0 while it is away.
+    #[prost(int64, tag = "11")]
+    pub returned_at: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EmptyMachineRequest {
+    #[prost(fixed64, tag = "1")]
+    pub run_id: u64,
+    #[prost(bool, tag = "2")]
+    pub will_return: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EmptyMachineResponse {
+    /// Whether the tasks have stopped, or have had their time.
+    #[prost(bool, tag = "1")]
+    pub is_done: bool,
+}
+/// From a manager to a node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineCommand {
+    /// The node refuses it if it reports another one, so a repeated command restarts nothing twice.
+    #[prost(fixed64, tag = "1")]
+    pub run_id: u64,
+    /// Restart skepd, instead of rebooting.
+    #[prost(bool, tag = "2")]
+    pub daemon_only: bool,
+}
+crate::grpc::impl_wire!(UpdateImagesRequest);
+crate::grpc::impl_wire!(UpdateImagesResponse);
+crate::grpc::impl_wire!(ListImageUpdatesRequest);
+crate::grpc::impl_wire!(ListImageUpdatesResponse);
+crate::grpc::impl_wire!(StartRebootsRequest);
+crate::grpc::impl_wire!(RebootRound);
+crate::grpc::impl_wire!(GetRebootsRequest);
+crate::grpc::impl_wire!(CancelRebootsRequest);
+/// The client of `Maintenance`.
+pub mod maintenance_client {
+    use tonic::codegen::*;
+    /// The leader answers.
+    #[derive(Clone, Debug)]
+    pub struct MaintenanceClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(MaintenanceClient);
+    impl<T> MaintenanceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// Asks the registries for the digests of the services' tags, and queues the updates.
+        pub async fn update_images(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateImagesRequest>,
+        ) -> Result<tonic::Response<super::UpdateImagesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Maintenance/UpdateImages", request.into_request())
+                .await
+        }
+        /// Asks no registry.
+        pub async fn list_image_updates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListImageUpdatesRequest>,
+        ) -> Result<tonic::Response<super::ListImageUpdatesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Maintenance/ListImageUpdates", request.into_request())
+                .await
+        }
+        pub async fn start_reboots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Maintenance/StartReboots", request.into_request())
+                .await
+        }
+        /// Returns the last round, which has the number 0 if there was none.
+        pub async fn get_reboots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Maintenance/GetReboots", request.into_request())
+                .await
+        }
+        /// A machine that is rebooting already still returns by itself.
+        pub async fn cancel_reboots(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Maintenance/CancelReboots", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Maintenance`.
+pub mod maintenance_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Maintenance";
+    /// The methods that a [`MaintenanceServer`] calls.
+    #[async_trait]
+    pub trait Maintenance: Send + Sync + 'static {
+        /// Asks the registries for the digests of the services' tags, and queues the updates.
+        async fn update_images(
+            &self,
+            request: tonic::Request<super::UpdateImagesRequest>,
+        ) -> Result<tonic::Response<super::UpdateImagesResponse>, tonic::Status>;
+        /// Asks no registry.
+        async fn list_image_updates(
+            &self,
+            request: tonic::Request<super::ListImageUpdatesRequest>,
+        ) -> Result<tonic::Response<super::ListImageUpdatesResponse>, tonic::Status>;
+        async fn start_reboots(
+            &self,
+            request: tonic::Request<super::StartRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status>;
+        /// Returns the last round, which has the number 0 if there was none.
+        async fn get_reboots(
+            &self,
+            request: tonic::Request<super::GetRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status>;
+        /// A machine that is rebooting already still returns by itself.
+        async fn cancel_reboots(
+            &self,
+            request: tonic::Request<super::CancelRebootsRequest>,
+        ) -> Result<tonic::Response<super::RebootRound>, tonic::Status>;
+    }
+    /// The leader answers.
+    #[derive(Debug)]
+    pub struct MaintenanceServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(MaintenanceServer);
+    impl<T, B> Service<http::Request<B>> for MaintenanceServer<T>
+    where
+        T: Maintenance,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Maintenance/UpdateImages" => {
+                    self.0
+                        .unary(request, |service, call| T::update_images(service, call))
+                }
+                "/skep.v1.Maintenance/ListImageUpdates" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_image_updates(service, call),
+                        )
+                }
+                "/skep.v1.Maintenance/StartReboots" => {
+                    self.0
+                        .unary(request, |service, call| T::start_reboots(service, call))
+                }
+                "/skep.v1.Maintenance/GetReboots" => {
+                    self.0.unary(request, |service, call| T::get_reboots(service, call))
+                }
+                "/skep.v1.Maintenance/CancelReboots" => {
+                    self.0
+                        .unary(request, |service, call| T::cancel_reboots(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+crate::grpc::impl_wire!(EmptyMachineRequest);
+crate::grpc::impl_wire!(EmptyMachineResponse);
+/// The client of `Shutdowns`.
+pub mod shutdowns_client {
+    use tonic::codegen::*;
+    #[derive(Clone, Debug)]
+    pub struct ShutdownsClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(ShutdownsClient);
+    impl<T> ShutdownsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// Has the leader move or stop the tasks of the caller's machine. The caller repeats it until it is done.
+        pub async fn empty_machine(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EmptyMachineRequest>,
+        ) -> Result<tonic::Response<super::EmptyMachineResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Shutdowns/EmptyMachine", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Shutdowns`.
+pub mod shutdowns_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Shutdowns";
+    /// The methods that a [`ShutdownsServer`] calls.
+    #[async_trait]
+    pub trait Shutdowns: Send + Sync + 'static {
+        /// Has the leader move or stop the tasks of the caller's machine. The caller repeats it until it is done.
+        async fn empty_machine(
+            &self,
+            request: tonic::Request<super::EmptyMachineRequest>,
+        ) -> Result<tonic::Response<super::EmptyMachineResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct ShutdownsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ShutdownsServer);
+    impl<T, B> Service<http::Request<B>> for ShutdownsServer<T>
+    where
+        T: Shutdowns,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Shutdowns/EmptyMachine" => {
+                    self.0
+                        .unary(request, |service, call| T::empty_machine(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListContainersRequest {
     #[prost(oneof = "list_containers_request::Subject", tags = "1, 2")]
     pub subject: ::core::option::Option<list_containers_request::Subject>,
@@ -5282,6 +5963,8 @@ pub struct NodeCommand {
     pub volume: ::core::option::Option<VolumeCommand>,
     #[prost(message, optional, tag = "6")]
     pub proxy: ::core::option::Option<ProxyCommand>,
+    #[prost(message, optional, tag = "9")]
+    pub machine: ::core::option::Option<MachineCommand>,
     /// It gets no answer: the results are in the next reports.
     #[prost(message, optional, tag = "7")]
     pub overlays: ::core::option::Option<OverlayPlan>,
@@ -5919,7 +6602,7 @@ pub struct Deployment {
     pub number: u64,
     #[prost(enumeration = "DeploymentState", tag = "3")]
     pub state: i32,
-    /// "file", "rollback to NUMBER", or "found" for what others had deployed.
+    /// "file", "image update", "rollback to NUMBER", or "found" for what others had deployed.
     #[prost(string, tag = "4")]
     pub origin: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
@@ -8202,6 +8885,9 @@ pub struct PairRequest {
     /// Whether the caller has just made the engine join, so that no service can depend on its role yet.
     #[prost(bool, tag = "4")]
     pub is_new: bool,
+    /// Whether the engine keeps the logs of containers without any limit.
+    #[prost(bool, tag = "5")]
+    pub has_unlimited_logs: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PairResponse {}

@@ -41,6 +41,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/https.proto",
     "skep/v1/images.proto",
     "skep/v1/lists.proto",
+    "skep/v1/maintenance.proto",
     "skep/v1/moves.proto",
     "skep/v1/networks.proto",
     "skep/v1/notifications.proto",

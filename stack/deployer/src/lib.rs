@@ -37,7 +37,10 @@ pub use maintain::{
     Cancellation, cancel, cancel_one, clear, migrate, remove_stale, remove_unused_parts,
 };
 pub use plan::{
-    Author, Plan, data_groups::check_data_groups, plan, plan_for, plan_submitted, spec_change,
+    Author, Plan,
+    data_groups::check_data_groups,
+    images::{NewImages, plan_images},
+    plan, plan_for, plan_submitted, spec_change,
 };
 pub use rollout::describe;
 pub use swarm::{Swarm, stack_of};

@@ -30,11 +30,14 @@ const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(2);
 const ACTIONS_MAX: usize = 3;
 /// Enough objects to tell whether a finding is about a single one.
 const OBJECTS_MAX: usize = 2;
+/// The page of each service shows the hint about its new image.
+const HINT_OBJECTS_MAX: usize = 500;
 
 #[derive(Serialize)]
 struct Row<'f> {
     kind: &'f str,
     is_problem: bool,
+    is_hint: bool,
     title: &'f str,
     detail: &'f str,
     advice: &'f str,
@@ -139,21 +142,38 @@ fn set_protection(live: &Live, has_repository: bool, findings: &[DiagnosisFindin
 
 fn set(live: &Live, findings: Vec<DiagnosisFinding>) {
     let findings = findings.into_iter().map(Finding::from);
-    let wrong = Vec::from_iter(findings.filter(|finding| finding.severity <= Severity::Warning));
+    let is_hint = |finding: &Finding| finding.severity > Severity::Warning;
+    let wrong = Vec::from_iter(
+        findings.filter(|finding| !is_hint(finding) || finding.id == Id::ImageOutdated),
+    );
     live.change(|tables| {
         // A daemon and its engine share a row. An action still applies to only one of them.
         let object_row = |object| {
             let row = ObjectRow::from(object);
             ObjectRow { id: tables.paired.row_id(&row.id), ..row }
         };
-        let rows = Vec::from_iter(wrong.iter().map(|finding| Row {
-            kind: finding.id.as_str(),
-            is_problem: finding.is_problem(),
-            title: finding.title.as_str(),
-            detail: &finding.detail,
-            advice: &finding.remedy.text,
-            objects: finding.objects.iter().take(OBJECTS_MAX).map(object_row).collect(),
-            actions: finding.remedy.actions.iter().take(ACTIONS_MAX).map(ActionRow::from).collect(),
+        let rows = Vec::from_iter(wrong.iter().map(|finding| {
+            Row {
+                kind: finding.id.as_str(),
+                is_problem: finding.is_problem(),
+                is_hint: is_hint(finding),
+                title: finding.title.as_str(),
+                detail: &finding.detail,
+                advice: &finding.remedy.text,
+                objects: finding
+                    .objects
+                    .iter()
+                    .take(if is_hint(finding) { HINT_OBJECTS_MAX } else { OBJECTS_MAX })
+                    .map(object_row)
+                    .collect(),
+                actions: finding
+                    .remedy
+                    .actions
+                    .iter()
+                    .take(ACTIONS_MAX)
+                    .map(ActionRow::from)
+                    .collect(),
+            }
         }));
         tables.set(Kind::Finding, "all", 0, Phase::default(), &rows);
     });

@@ -49,6 +49,14 @@ export function nodeActions(node) {
       words: ({ volumes }) => ['node', 'drain', '--detach', ...flag('move-volumes', volumes), name],
     });
   }
+  if (node.state === 'ready' && node.daemon) {
+    actions.push({
+      name: 'Reboot',
+      title: `Reboot ${node.name}`,
+      destroys: 'Its tasks move first. Those that cannot, such as a database, are down until it is back.',
+      words: () => ['node', 'reboot', '--detach', name],
+    });
+  }
   if (node.role === 'worker' && node.state === 'ready') {
     actions.push({
       name: 'Promote',

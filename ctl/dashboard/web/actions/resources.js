@@ -142,3 +142,17 @@ export function imageActions({ Name: name, ID: id, Digest: digest, Stack: stack,
     },
   ];
 }
+
+/** The update of one service's image, or of all that this session may deploy. @param {string} [service] @returns {Action[]} */
+export function imageUpdateActions(service) {
+  if (!deploysSomewhere()) return [];
+  return [
+    {
+      name: service ? 'Update image' : 'Update images',
+      title: service ? `Update the image of ${service}` : 'Give services the current images of their tags',
+      note: 'Volumes are backed up first. An update that fails is rolled back, unless the service has data.',
+      isWide: true,
+      words: () => ['image', 'update', '--detach', ...(service ? [service] : [])],
+    },
+  ];
+}

@@ -1,8 +1,8 @@
 // The images that the managers keep, so that services need no registry.
 
-import { imageActions } from '../actions/resources.js';
+import { imageActions, imageUpdateActions } from '../actions/resources.js';
 import { ask, jsonLines } from '../command.js';
-import { rowActions } from '../dialog.js';
+import { actionButton, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { now } from '../live.js';
 import { filterField, heading, imageName, matcher, nothing } from '../parts.js';
@@ -37,7 +37,11 @@ export function imagesPage() {
     ? 'No image matches the filter.'
     : "The managers keep no images. 'skep up' and 'skep image push' send them images that you have built.";
   return [
-    heading('Images', value && count(rows.length, all.length, 'images')),
+    heading(
+      'Images',
+      value && count(rows.length, all.length, 'images'),
+      imageUpdateActions().map((action) => actionButton(action)),
+    ),
     h('div.filters', null, filterField('Name, tag or service')),
     error ? nothing(error) : value && table('Images', COLUMNS, rows, none),
   ];

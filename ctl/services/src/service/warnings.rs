@@ -177,6 +177,10 @@ pub async fn leader_predates(connection: &Connection, since: Since) -> bool {
             // A follower would answer `ListStackObstacles` itself.
             connection.deployments().wait_one_off(probe).await.err()
         }
+        Since::Maintenance => {
+            let probe = connection.request(Default::default());
+            connection.maintenance().list_image_updates(probe).await.err()
+        }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());
             connection.workloads().list_runs(probe).await.err()

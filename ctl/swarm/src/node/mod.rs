@@ -6,6 +6,7 @@ mod list;
 mod pretty;
 mod preview;
 mod prune;
+mod reboot;
 mod repository_keys;
 mod stranded;
 mod tasks;
@@ -31,6 +32,7 @@ pub enum Command {
     Ps(tasks::Tasks),
     Drain(drain::Drain),
     Activate(drain::Activate),
+    Reboot(reboot::Reboot),
     Update(update::Update),
     Promote(update::Promote),
     Demote(update::Demote),
@@ -75,6 +77,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Drain(drain) => drain.run(session).await,
         Command::Activate(activate) => activate.run(session).await,
+        Command::Reboot(reboot) => reboot.run(session).await,
         Command::Update(update) => update.run(session).await,
         Command::Promote(promote) => promote.run(session).await,
         Command::Demote(demote) => demote.run(session).await,

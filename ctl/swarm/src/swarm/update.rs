@@ -6,6 +6,7 @@ use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
 use skep_ctl_operations::cluster::{cluster, set_fast_timing, update_cluster};
 use skep_input::duration::duration_text;
 use skep_objects::{
+    auto_update::CHECKS_LABEL,
     cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL},
     image_cleanup::{self, ImageCleanup},
     swarm_images::{QUOTA_LABEL, parse_quota},
@@ -33,9 +34,13 @@ pub struct Update {
     /// Number of tasks to keep in the history of each slot
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<i64>,
-    /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: off]
+    /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: on, but
+    /// off in swarms from before 0.6]
     #[arg(long, value_name = "on|off|PERCENT")]
     image_cleanup: Option<ImageCleanup>,
+    /// Ask the registries once a day whether the tags of services have new images [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
+    update_checks: Option<bool>,
     /// Space for the images that the managers keep, on each of them [default: 20G]
     #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
     image_quota: Option<u64>,
@@ -132,6 +137,7 @@ impl Update {
             (SWARM_CRONJOB_LABEL, self.swarm_cronjob.map(|is_on| is_on.to_string())),
             (PROMETHEUS_URL_LABEL, self.prometheus_url.clone()),
             (image_cleanup::LABEL, self.image_cleanup.map(|setting| setting.to_string())),
+            (CHECKS_LABEL, self.update_checks.map(|is_on| is_on.to_string())),
             (QUOTA_LABEL, self.image_quota.map(|bytes| bytes.to_string())),
         ];
         for (label, value) in settings {

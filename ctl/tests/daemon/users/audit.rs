@@ -19,7 +19,7 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
-    ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
+    ListImageUpdates GetReboots ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
     ListLocalVolumes ListVolumeOperations ListCertificates ListDnsZones ListReceivers \
     ListServiceHealth ListStackVolumes ListStackObstacles WaitOneOff ListMissingBlobs \
     ListSwarmImages GetDeploymentFiles GetProject CheckDashboardRoute";

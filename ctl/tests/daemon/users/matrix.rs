@@ -40,7 +40,8 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
-         ListVolumeOperations ListNodeData ListCertificates ListSwarmImages GetRepository ListBackupRuns",
+         ListVolumeOperations ListNodeData ListCertificates ListSwarmImages GetRepository ListBackupRuns \
+         ListImageUpdates",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),
@@ -56,11 +57,11 @@ const WEAKEST: [(Role, &str); 6] = [
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
         GetProject SetVariables MergeFiles \
         PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups \
-        CancelBackupRuns RestoreVolume",
+        CancelBackupRuns RestoreVolume UpdateImages",
     ),
 ];
 
-pub(super) const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions ImageFiles";
+pub(super) const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions ImageFiles Shutdowns";
 const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl GetDeviceCode SignIn";
 const FOR_EVERY_USER: &str = "RecordSignIn SignOut GetIdentity";
 

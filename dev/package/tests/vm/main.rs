@@ -3,6 +3,7 @@
 
 mod application;
 mod guest;
+mod reboots;
 #[path = "../support/mod.rs"]
 mod support;
 mod takeover;

@@ -9,7 +9,7 @@ pub mod ledger;
 mod members;
 pub mod specs;
 mod volumes;
-mod workload;
+pub mod workload;
 
 use std::{sync::Arc, time::Duration};
 

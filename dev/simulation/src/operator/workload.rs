@@ -109,7 +109,7 @@ pub fn create(name: &str, tables: &Tables, rng: &mut StdRng) -> Call {
     Call::new(format!("create: {name}"), Request::CreateService(Box::new(spec)))
 }
 
-fn deploy(what: String, source: Source) -> Call {
+pub fn deploy(what: String, source: Source) -> Call {
     let request = DeploymentRequest {
         stack: specs::STACK.to_owned(),
         source: Some(source),

@@ -12,6 +12,7 @@ pub mod load;
 pub mod network;
 pub mod plugins;
 pub mod proxies;
+pub mod registry;
 mod sockets;
 pub mod volumes;
 pub mod worker;
@@ -110,6 +111,7 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub network: SharedNetwork,
     pub plugin: plugins::UnreliablePlugin,
+    pub registry: registry::Registry,
     /// Only histories about HTTPS have one.
     pub ca: Option<Arc<acme::SimulatedCa>>,
     now: Duration,
@@ -152,6 +154,7 @@ impl World {
                 fails_until: plan.duration,
             },
             ca,
+            registry: Default::default(),
             machines,
             network,
             now: Duration::ZERO,
@@ -239,6 +242,7 @@ impl World {
             Program::Daemon(process) => {
                 let process = process.get_or_insert_with(|| DaemonProcess::start(&machine.host));
                 process.daemon.config().engine.plugins.set(self.plugin.clone());
+                process.daemon.config().engine.registries.set(self.registry.clone());
             }
             Program::Worker(process) => {
                 machine.host.enter(|| process.get().into_iter().for_each(Worker::start))

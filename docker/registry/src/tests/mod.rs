@@ -312,3 +312,27 @@ mod timed {
         assert!(start.elapsed() < LOOKUP_TIMEOUT);
     }
 }
+
+#[tokio::test]
+async fn the_digest_of_a_tag_takes_one_request_if_the_registry_states_it() {
+    fn image(path: &str, _: &str, _: &str) -> Answer {
+        let stated = digest_of("sha256", b"stated").unwrap();
+        match path.rsplit('/').next().unwrap() {
+            "stated" => [("docker-content-digest", stated)].into_response(),
+            "limited" => StatusCode::TOO_MANY_REQUESTS.into_response(),
+            _ => ([("docker-content-digest", "sha256:a b")], manifest()).into_response(),
+        }
+    }
+    let (server, folder) =
+        (Server::start("127.0.0.1", None, image).await, tempfile::tempdir().unwrap());
+    let digest = async |tag: &str| {
+        let name = format!("{}/app:{tag}", server.addr);
+        let image = ImageReference::parse(&name).unwrap();
+        let registry = Registry { config_folder: folder.path().to_owned(), ..Registry::of(&image) };
+        registry.digest(&image, None).await
+    };
+    assert_eq!(digest("stated").await.ok(), digest_of("sha256", b"stated"));
+    assert_eq!(server.requests.lock().await.len(), 1);
+    assert_eq!(digest("other").await.ok(), digest_of("sha256", manifest().as_bytes()));
+    assert!(digest("limited").await.unwrap_err().is_rate_limit());
+}

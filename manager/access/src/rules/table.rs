@@ -126,6 +126,7 @@ rules! {
         Leave => admin();
         Unlock => admin();
         SetAddress => admin();
+        PrepareShutdown => admin();
         GetKeys => admin();
     }
     "skep.v1.Deployments" {
@@ -188,6 +189,14 @@ rules! {
         RestoreFiles => needs(Operate).checks::<skep::RestoreFilesRequest>();
         RemoveStackVolumes => needs(Deploy).checks::<skep::RemoveStackVolumesRequest>();
         UploadVolume => admin().names::<skep::UploadVolumeRequest>().only_first();
+    }
+    "skep.v1.Maintenance" {
+        // Without services, the leader chooses those that the user may deploy.
+        UpdateImages => needs(Deploy).checks::<skep::UpdateImagesRequest>();
+        ListImageUpdates => needs(View).filters::<skep::ListImageUpdatesResponse>();
+        StartReboots => admin().names::<skep::StartRebootsRequest>();
+        GetReboots => admin();
+        CancelReboots => admin();
     }
     "skep.v1.Moves" {
         Drain => admin().names::<skep::DrainRequest>();

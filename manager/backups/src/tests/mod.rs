@@ -4,7 +4,6 @@ mod backups;
 mod copies;
 mod drills;
 mod maintenance;
-mod repository;
 mod restores;
 mod rights;
 mod runs_as_units;

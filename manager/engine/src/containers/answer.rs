@@ -1,5 +1,6 @@
 //! Answers one call of a manager. It reaches only the container of the task that it names, and that
-//! container's execs, the images that may be removed, the volume that it names, or a proxy.
+//! container's execs, the images that may be removed, the volume that it names, a proxy, or the
+//! machine's reboot.
 
 use std::{
     future::pending,
@@ -28,7 +29,8 @@ use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
 use crate::{
-    images::Images, local_engine::unit, proxy::Proxy, socket_mounts::TASK_LABEL, volumes::Volumes,
+    images::Images, local_engine::unit, machine::Machine, proxy::Proxy, socket_mounts::TASK_LABEL,
+    volumes::Volumes,
 };
 
 /// The engine answers from memory.
@@ -40,6 +42,7 @@ pub struct Answerer {
     pub images: Arc<Images>,
     pub volumes: Arc<Volumes>,
     pub proxy: Arc<Proxy>,
+    pub machine: Arc<Machine>,
     /// The setting of the node's owner.
     pub access: ContainerAccess,
 }
@@ -82,6 +85,12 @@ impl Answerer {
             .filter(|_| command.images.is_none() && command.volume.is_none())
             .unwrap_or_default();
         self.check_access(call.operation())?;
+        if let Some(restart) = command.machine {
+            self.check_access(Operation::Unspecified)?;
+            self.machine.restart(restart).await?;
+            sender.send(Kind::End(true)).await;
+            return Ok(());
+        }
         if unit::is_stopped(self.engine.socket()).await {
             return Err(Status::unavailable(ENGINE_STOPPED));
         }

@@ -38,6 +38,7 @@ pub use self::request::checked_id;
 use crate::{
     images::Images,
     local_engine::EngineConfig,
+    machine::Machine,
     overlays,
     pace::Pace,
     proxy::Proxy,
@@ -48,22 +49,29 @@ use crate::{
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
-pub async fn run(daemon: &Daemon, config: &EngineConfig, pace: &Pace) {
+pub async fn run(daemon: &Daemon, config: &EngineConfig, machine: &Arc<Machine>, pace: &Pace) {
     let proxy = Arc::new(Proxy::new(Engine::new(&config.socket), &daemon.config().state_dir));
     tokio::select! {
         () = proxy.run() => {}
-        () = follow(daemon, config, &proxy, pace) => {}
+        () = follow(daemon, config, machine, &proxy, pace) => {}
     }
 }
 
-async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>, pace: &Pace) {
+async fn follow(
+    daemon: &Daemon,
+    config: &EngineConfig,
+    machine: &Arc<Machine>,
+    proxy: &Arc<Proxy>,
+    pace: &Pace,
+) {
     let mut states = daemon.watch_state();
 
     loop {
         let serving = match &*states.borrow_and_update() {
             State::Active(node) => {
                 pace.activate();
-                serve(node, config, daemon.config(), proxy.clone(), pace.clone()).boxed()
+                serve(node, config, daemon.config(), machine.clone(), proxy.clone(), pace.clone())
+                    .boxed()
             }
             _ => pending().boxed(),
         };
@@ -80,6 +88,7 @@ fn serve(
     node: &Arc<Node>,
     config: &EngineConfig,
     daemon: &Config,
+    machine: Arc<Machine>,
     proxy: Arc<Proxy>,
     pace: Pace,
 ) -> impl Future<Output = ()> + use<> {
@@ -101,6 +110,7 @@ fn serve(
         async move { proxy.check_sites(report).await }
     };
     let answerer = Answerer {
+        machine: machine.clone(),
         proxy,
         volumes: volumes.clone(),
         engine: engine.clone(),
@@ -150,7 +160,7 @@ fn serve(
             site_checks,
             published_ports::run(report.clone()),
             registry,
-            sampler::run(engine, report, &pace),
+            sampler::run(engine, &machine, report, &pace),
             images.observe(&pace),
             volumes.observe(&pace)
         );

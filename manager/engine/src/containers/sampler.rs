@@ -10,7 +10,7 @@ use skep_docker::server::{
     engine::{Engine, get},
     error::ApiError,
 };
-use skep_proto::skep::{ContainerAccess, NodeReport, TaskUsage};
+use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
 use tokio::{
     net::UnixStream,
     sync::watch,
@@ -25,6 +25,7 @@ use super::{
 use crate::{
     disks::{Folders, space},
     local_engine::unit,
+    machine::{Machine, large_logs},
     pace::Pace,
     socket_mounts::TASK_LABEL,
     volumes::anonymous,
@@ -43,7 +44,12 @@ const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Replaces the report at each interval, and keeps what other loops put into it. Never returns;
 /// safe to drop.
-pub async fn run(engine: Engine, report: watch::Sender<NodeReport>, pace: &Pace) {
+pub async fn run(
+    engine: Engine,
+    machine: &Machine,
+    report: watch::Sender<NodeReport>,
+    pace: &Pace,
+) {
     let access = report.borrow().access();
     let mut sampler = Sampler {
         engine,
@@ -55,14 +61,23 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>, pace: &Pace)
     loop {
         let started = Instant::now();
         let problem = |problem: String| NodeReport { problem, ..Default::default() };
-        let next = if access == ContainerAccess::None {
-            NodeReport::default()
+        let mut next = if access == ContainerAccess::None {
+            // It makes no request, so a process that has ended counts as restarted.
+            machine
+                .observe_engine(async { Ok(NodeReport::default()) })
+                .await
+                .unwrap_or_else(problem)
         } else if unit::is_stopped(sampler.engine.socket()).await {
             sampler.silent_since = None;
             problem(ENGINE_STOPPED.to_owned())
         } else {
-            sampler.report(&report).await.unwrap_or_else(|error| problem(error.to_string()))
+            machine
+                .observe_engine(sampler.report(&report))
+                .await
+                .unwrap_or_else(|error| problem(error.to_string()))
         };
+        let large_logs = next.machine.unwrap_or_default().large_logs;
+        next.machine = Some(MachineReport { large_logs, ..machine.report().await });
         if !next.problem.is_empty() {
             pace.activate();
         }
@@ -169,12 +184,14 @@ impl Sampler {
         };
         let (disk, image_disk) = (space(&folders.data).await, space(&folders.images).await);
         let anonymous_volumes = anonymous::in_list(&listed, &folders.data).await;
+        let large_logs = large_logs::in_list(&listed, &folders.data).await;
         self.folders = Some(folders);
         Ok(NodeReport {
             tasks,
             disk,
             image_disk,
             anonymous_volumes,
+            machine: Some(MachineReport { large_logs, ..Default::default() }),
             exposed_ports: exposed_ports::in_list(&listed).collect(),
             ..Default::default()
         })

@@ -22,6 +22,7 @@ use super::{
     step::{self, EngineInfo, Step},
     unit,
 };
+use crate::published_ports::Dockerd;
 
 /// Timeout for an engine to leave: it first removes its tasks' containers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,8 @@ struct Membership {
     /// Whether the engine joined as paused only until it is paired.
     needs_activation: bool,
     is_paired: bool,
+    /// As in the last request for the pair.
+    has_unlimited_logs: bool,
 }
 
 /// Makes the engine follow the daemon.
@@ -46,6 +49,7 @@ pub struct Follower {
     engine: Engine,
     membership: Membership,
     repair: Repair,
+    dockerd: Option<Dockerd>,
     opt_in_hint: Once,
 }
 
@@ -58,6 +62,7 @@ impl Follower {
             engine,
             membership: Membership::default(),
             repair: Repair::default(),
+            dockerd: None,
             opt_in_hint: Once::new(),
         }
     }
@@ -187,15 +192,19 @@ impl Follower {
         let (membership, id) = (&mut self.membership, &info.swarm.node_id);
         let is_same_engine = membership.engine_id.replace(id.clone()).as_ref() == Some(id);
         let api_socket = pair::socket_for_tasks(&self.config).await.unwrap_or_default();
+        let has_unlimited_logs = pair::has_unlimited_logs(info, &mut self.dockerd).await;
+        let is_same_request = is_same_engine && membership.has_unlimited_logs == has_unlimited_logs;
+        membership.has_unlimited_logs = has_unlimited_logs;
         let mut request = PairRequest {
             engine_node_id: id.clone(),
             api_socket,
             is_new: membership.is_new,
+            has_unlimited_logs,
             ..Default::default()
         };
         // A worker cannot read the store, so it relies on the leader's answer.
         membership.is_paired =
-            pair::is_current(&node, &request).unwrap_or(membership.is_paired && is_same_engine);
+            pair::is_current(&node, &request).unwrap_or(membership.is_paired && is_same_request);
         let mut result = Ok(());
         // Only a manager needs a pair with an engine that is a manager itself: for a takeover.
         if !membership.is_paired && (node.manager().is_some() || !info.swarm.control_available) {

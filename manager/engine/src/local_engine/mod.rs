@@ -40,7 +40,7 @@ use tracing::warn;
 
 pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
-use crate::{containers, pace::Pace, plugins::EnginePlugins};
+use crate::{containers, machine::Machine, pace::Pace, plugins::EnginePlugins};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -88,7 +88,7 @@ pub fn start(
         match engine {
             Some(engine) => {
                 let (pace, socket) = (Pace::new(), Engine::new(&engine.config.socket));
-                let calls = containers::run(&daemon, &engine.config, &pace);
+                let calls = containers::run(&daemon, &engine.config, &engine.machine, &pace);
                 let both = async { tokio::join!(engine.run(&daemon, &pace), calls) };
                 let cleanup = stale_vxlan::run(&pace, || engine.outcome.borrow().node_id.is_some());
                 tokio::select! {
@@ -115,6 +115,7 @@ struct Outcome {
 /// Keeps one engine paired.
 struct PairedEngine {
     config: EngineConfig,
+    machine: Arc<Machine>,
     options: Mutex<EngineJoinOptions>,
     /// Counts the requests for a pass.
     requests: watch::Sender<u64>,
@@ -126,7 +127,14 @@ struct PairedEngine {
 impl PairedEngine {
     fn new(config: EngineConfig) -> PairedEngine {
         let (options, requests, may_restart, outcome) = Default::default();
-        PairedEngine { config, options, requests, may_restart, outcome }
+        PairedEngine {
+            config,
+            machine: Arc::new(Machine::new()),
+            options,
+            requests,
+            may_restart,
+            outcome,
+        }
     }
 
     /// Requests a pass, and waits for its end.
@@ -222,6 +230,10 @@ impl LocalEngine for PairedEngine {
     async fn follow_addresses(&self) {
         self.may_restart.store(true, Ordering::SeqCst);
         self.request_pass(RESTART_TIMEOUT).await;
+    }
+
+    async fn begin_stop(&self) -> u64 {
+        self.machine.begin_stop().await
     }
 
     fn problem(&self) -> Option<String> {

@@ -8,19 +8,21 @@ use skep_node::{
     node::{Node, chain},
 };
 use skep_proto::{
-    pairing::{SOCKET_LABEL, is_pair, label},
+    pairing::{SOCKET_LABEL, UNLIMITED_LOGS_LABEL, is_pair, label},
     skep::{PairRequest, pairing_client::PairingClient},
     swarmkit,
 };
 use tokio::{
     fs,
     net::UnixStream,
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
 use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
+use crate::published_ports::Dockerd;
 
 /// Timeout for the call, which is one write.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,8 +67,22 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
     let own = view.get::<swarmkit::Node>(&node.identity().node_id);
     let engine = view.get_text::<swarmkit::Node>(&request.engine_node_id);
     Some(own.zip(engine).is_some_and(|(daemon, engine)| {
-        is_pair(daemon, engine) && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
+        is_pair(daemon, engine)
+            && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
+            && label(engine, UNLIMITED_LOGS_LABEL).is_some() == request.has_unlimited_logs
     }))
+}
+
+/// Whether the engine keeps logs without a limit. `known` spares the search for its process.
+pub async fn has_unlimited_logs(engine: &EngineInfo, known: &mut Option<Dockerd>) -> bool {
+    let last = *known;
+    let read = move || {
+        let dockerd = last.filter(Dockerd::is_here).or_else(Dockerd::find);
+        (dockerd, dockerd.is_some_and(Dockerd::has_no_log_limit))
+    };
+    let has_no_limit;
+    (*known, has_no_limit) = spawn_blocking(read).await.unwrap_or_default();
+    has_no_limit && engine.logging_driver == "json-file"
 }
 
 /// Signs the claim with the engine's key.

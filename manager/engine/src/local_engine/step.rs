@@ -11,6 +11,7 @@ use skep_proto::skep::{DaemonState, GetStatusResponse};
 pub struct EngineInfo {
     pub swarm: EngineSwarm,
     pub docker_root_dir: PathBuf,
+    pub logging_driver: String,
     pub containers_running: u64,
     pub containers_paused: u64,
 }

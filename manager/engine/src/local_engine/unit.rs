@@ -24,7 +24,22 @@ pub async fn is_stopped(socket: &Path) -> bool {
 pub fn has_unit(socket: &Path) -> bool {
     let is_system_socket =
         ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()));
-    is_system_socket && Path::new("/run/systemd/system").exists()
+    is_system_socket && has_systemd()
+}
+
+/// Whether systemd runs this machine.
+pub fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+/// Whether the engine that systemd runs has started, and is not stopping yet.
+pub async fn is_running() -> bool {
+    systemctl(&["is-active", "docker.service"]).await.is_ok_and(|output| output.status.success())
+}
+
+/// Whether systemd is taking the machine down.
+pub async fn is_shutting_down() -> bool {
+    systemctl(&["is-system-running"]).await.is_ok_and(|output| output.stdout == b"stopping\n")
 }
 
 /// Restarts that engine, unless the operator has stopped it. Returns when it has started.
@@ -36,7 +51,7 @@ pub async fn restart() -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn systemctl(arguments: &[&str]) -> io::Result<Output> {
+pub async fn systemctl(arguments: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("systemctl");
     // With this variable, systemctl would report its exit status as that of the daemon.
     command.env_remove("NOTIFY_SOCKET").args(arguments);

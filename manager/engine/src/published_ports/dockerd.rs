@@ -1,4 +1,4 @@
-//! The engine's process, and its options for published ports. Its API does not show them.
+//! The engine's process, and its options for published ports and logs. Its API does not show them.
 
 use std::{fs, io::ErrorKind};
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 const DEFAULT_CONFIG_FILE: &str = "/etc/docker/daemon.json";
 
 /// A `dockerd` in the network namespace of this daemon.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub struct Dockerd {
     pid: u32,
 }
@@ -46,6 +46,16 @@ impl Dockerd {
 
     /// `None` if they cannot be read.
     pub fn options(self) -> Option<Options> {
+        self.read(Options::parse)
+    }
+
+    /// Whether it has no limit of its own for logs. False if that cannot be read.
+    pub fn has_no_log_limit(self) -> bool {
+        self.read(has_no_log_limit) == Some(true)
+    }
+
+    /// Parses its arguments and its configuration file.
+    fn read<T>(self, parse: fn(&[&str], &Value) -> T) -> Option<T> {
         let command_line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid)).ok()?;
         let arguments = Vec::from_iter(command_line.split('\0'));
         let path = text_flag(&arguments, "--config-file").unwrap_or(DEFAULT_CONFIG_FILE);
@@ -56,7 +66,7 @@ impl Dockerd {
             Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
             Err(_) => return None,
         };
-        Some(Options::parse(&arguments, &config))
+        Some(parse(&arguments, &config))
     }
 }
 
@@ -79,6 +89,13 @@ impl Options {
     }
 }
 
+/// Options for labels and tags do not count: the engine adds them to those of a task.
+fn has_no_log_limit(arguments: &[&str], config: &Value) -> bool {
+    let is_limit = |option: &str| option.contains("max-size") || option.contains("max-file");
+    let mut stored = config["log-opts"].as_object().into_iter().flat_map(|options| options.keys());
+    !arguments.iter().any(|word| is_limit(word)) && !stored.any(|name| is_limit(name))
+}
+
 /// The value of `--name=value` or `--name value`.
 fn text_flag<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
     let joined = arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
@@ -90,6 +107,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_limit_for_logs_comes_from_flags_and_from_the_file() {
+        assert!(has_no_log_limit(&["dockerd"], &json!({ "log-opts": { "tag": "a" } })));
+        assert!(!has_no_log_limit(&["--log-opt", "max-size=1g"], &Value::Null));
+        assert!(!has_no_log_limit(&[], &json!({ "log-opts": { "max-size": "1g" } })));
+    }
 
     #[test]
     fn options_come_from_flags_and_from_the_file() {

@@ -20,6 +20,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
+use super::maintenance::Maintenance;
 use crate::{Facts, LISTED_MAX, health_with_sites, safe_advice};
 
 /// A failed change is news for this long.
@@ -70,11 +71,17 @@ impl<'f> FailedChanges<'f> {
         FailedChanges { facts, tables, health: OnceCell::new() }
     }
 
-    /// The recent failures that have no finding, the newest first.
-    pub fn recent(&self) -> Vec<FailedChange> {
+    /// The recent failures that have no finding, the newest first. An image update reports its own.
+    pub fn recent(&self, maintenance: &Maintenance) -> Vec<FailedChange> {
         let all = Vec::from_iter(skep_resources::list_readable::<Deployment>(self.tables, &[]));
-        let deployments = all.iter().filter_map(|deployment| self.deployment(deployment, &all));
-        let rollbacks = self.tables.all::<Service>().filter_map(|service| self.rollback(service));
+        let deployments = all
+            .iter()
+            .filter(|deployment| !maintenance.has_deployment(&deployment.stack, deployment.number))
+            .filter_map(|deployment| self.deployment(deployment, &all));
+        let rollbacks = self.tables.all::<Service>().filter_map(|service| {
+            self.rollback(service)
+                .filter(|change| !maintenance.has_changed(&service.id, change.item.happened_at))
+        });
         let mut changes = Vec::from_iter(deployments.chain(rollbacks));
         changes.sort_by_key(|change| Reverse(change.item.happened_at));
         changes.truncate(LISTED_MAX);

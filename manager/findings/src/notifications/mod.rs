@@ -1,6 +1,7 @@
 //! What receivers of notifications hear of: the findings, and changes that have failed.
 
 mod failed_changes;
+mod maintenance;
 mod past_outages;
 #[cfg(test)]
 mod tests;
@@ -19,16 +20,17 @@ use skep_proto::{
     skep::{NotificationItem as Item, NotificationPart as Part, service_health::Level},
     swarmkit::{Node, Service},
 };
+use skep_resources::reboots;
 use skep_store::Tables;
 
-use self::failed_changes::FailedChanges;
+use self::{failed_changes::FailedChanges, maintenance::Maintenance};
 use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health};
 
 /// The parts of one finding that are told apart.
 const PARTS_MAX: usize = 50;
 
 /// These are reported as problems.
-const URGENT_WARNINGS: [Id; 2] = [Id::JobFailed, Id::VolumeSplit];
+const URGENT_WARNINGS: [Id; 3] = [Id::JobFailed, Id::RebootFailed, Id::VolumeSplit];
 
 /// Runs all checks. `None` without the stored objects.
 pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
@@ -39,6 +41,7 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
             service_health(tables, service, facts.now).level() != Level::Problem
         })
     };
+    let maintenance = Maintenance::new(tables, skep_https::seconds(facts.now));
     let changes = FailedChanges::new(facts, tables);
     let mut counts = BTreeMap::<Id, usize>::new();
     // Advice on a spec is printed when it is deployed, and a single manager is a choice.
@@ -50,7 +53,12 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         *counts.entry(finding.id.clone()).or_default() += 1;
         let id = finding.id.clone();
         let service = finding.object_ids().first().and_then(|id| tables.get_text::<Service>(id));
+        let is_of_reboot = maintenance.is_of_reboot(&finding);
         let item = item(tables, finding);
+        if is_of_reboot || maintenance.is_of_update(&id, &item) {
+            check.expected.push(item);
+            continue;
+        }
         if let Some(service) = service.filter(|_| item.is_down)
             && (id == Id::SiteDown || past_outages::has_failed(tables, service, facts.now))
         {
@@ -74,10 +82,12 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         .all::<Service>()
         .filter(|service| past_outages::is_restarted(tables, service, facts.now));
     check.restarted_services = restarted.map(|service| service.id.clone()).collect();
-    for change in changes.recent() {
+    for change in changes.recent(&maintenance) {
         change.add_to(&mut check);
     }
-    check.items.extend(past_outages::without_leader(facts, tables));
+    let outage = past_outages::without_leader(facts, tables);
+    check.items.extend(outage.filter(|outage| !maintenance.is_planned_outage(outage)));
+    check.items.extend(maintenance.results());
     check.items.sort_by_key(|item| !item.is_problem);
     Some(check)
 }
@@ -93,8 +103,12 @@ fn item(tables: &Tables, finding: Finding) -> Item {
     let names = Vec::from_iter(subjects.map(|object| {
         if object.name.is_empty() { object.id.as_str() } else { object.name.as_str() }
     }));
-    let object_ids = Vec::from_iter(finding.object_ids().iter().map(machine));
+    let mut object_ids = Vec::from_iter(finding.object_ids().iter().map(machine));
+    // A round that has failed is an event, which has no end.
+    let round = (finding.id == Id::RebootFailed).then(|| reboots::round(tables).ok()).flatten();
+    object_ids.extend(round.as_ref().map(|round| format!("round/{}", round.number)));
     Item {
+        happened_at: round.map_or(0, |round| round.phase_began_at),
         kind: finding.id.to_string(),
         level: finding.extent.level,
         parts: parts(tables, &finding, &object_ids),

@@ -12,6 +12,7 @@ mod recovery;
 mod request;
 mod reserve;
 mod service;
+mod shutdown;
 mod state;
 mod status;
 

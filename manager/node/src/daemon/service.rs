@@ -7,8 +7,9 @@ use skep_proto::{
     prost_types,
     skep::{
         GetKeysRequest, GetKeysResponse, GetStatusRequest, GetStatusResponse, InitRequest,
-        InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, SetAddressRequest,
-        SetAddressResponse, UnlockRequest, UnlockResponse, daemon_server,
+        InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
+        PrepareShutdownRequest, PrepareShutdownResponse, SetAddressRequest, SetAddressResponse,
+        UnlockRequest, UnlockResponse, daemon_server,
     },
     swarmkit::node_spec,
 };
@@ -199,6 +200,13 @@ impl daemon_server::Daemon for DaemonService {
         };
         self.daemon.set_address(options).await?;
         Ok(Response::new(SetAddressResponse {}))
+    }
+
+    async fn prepare_shutdown(
+        &self,
+        request: Request<PrepareShutdownRequest>,
+    ) -> Result<Response<PrepareShutdownResponse>, Status> {
+        Ok(Response::new(self.daemon.prepare_shutdown(request.into_inner()).await))
     }
 
     async fn leave(

@@ -1,9 +1,10 @@
 //! The service. Every daemon has it, with or without a manager.
 
-use skep_findings::{Facts, findings, health_with_sites};
+use skep_findings::{Facts, findings, first_problem, health_with_sites};
 use skep_proto::skep::{
     DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport, DiagnosisReportRequest,
-    ListServiceHealthRequest, ListServiceHealthResponse, diagnosis_server::Diagnosis,
+    ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth,
+    diagnosis_server::Diagnosis,
 };
 use tonic::{Request, Response, Status};
 
@@ -32,6 +33,18 @@ impl DiagnosisService {
             managers: facts.managers.to_vec(),
         };
         self.decide(managers, answer).await
+    }
+
+    /// The first problem that a diagnosis finds, by its object and its title.
+    pub(crate) async fn first_problem(&self) -> Result<Option<String>, Status> {
+        self.refresh().await;
+        self.decide(collect(&self.reporter, &Default::default()).await, first_problem).await
+    }
+
+    /// How each service is doing, with its sites.
+    pub(crate) async fn service_health(&self) -> Result<Vec<ServiceHealth>, Status> {
+        let services = self.decide(Vec::new(), health_with_sites).await?;
+        services.ok_or_else(|| Status::unavailable("this node is not a manager"))
     }
 
     /// Has the managers and nodes of an idle swarm look at their disks and engines now.
@@ -71,9 +84,7 @@ impl Diagnosis for DiagnosisService {
         &self,
         _: Request<ListServiceHealthRequest>,
     ) -> Result<Response<ListServiceHealthResponse>, Status> {
-        let services = self.decide(Vec::new(), health_with_sites).await?;
-        let services = services.ok_or_else(|| Status::unavailable("this node is not a manager"))?;
-        Ok(Response::new(ListServiceHealthResponse { services }))
+        Ok(Response::new(ListServiceHealthResponse { services: self.service_health().await? }))
     }
 
     async fn get_report(

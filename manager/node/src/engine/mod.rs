@@ -39,6 +39,10 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// to use the daemon's addresses.
     async fn follow_addresses(&self);
 
+    /// Notes that the engine is about to stop. Returns the run ID of the machine's reports, which
+    /// changes when the engine is back.
+    async fn begin_stop(&self) -> u64;
+
     /// Why the engine is not paired, and what to do.
     fn problem(&self) -> Option<String>;
 
@@ -54,6 +58,8 @@ pub struct EngineHandle {
     pub socket_mounts: SocketMounts,
     /// The engine's plugins.
     pub plugins: skep_plugins::Plugins,
+    /// The registries of images.
+    pub registries: skep_maintenance::RegistriesHandle,
 }
 
 impl EngineHandle {

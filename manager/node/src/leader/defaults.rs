@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rand::RngCore;
 use skep_allocator::ipam::DefaultPools;
-use skep_objects::{cluster, network::PREDEFINED_LABEL};
+use skep_objects::{
+    cluster,
+    image_cleanup::{self, ImageCleanup},
+    network::PREDEFINED_LABEL,
+};
 use skep_proto::{
     ids::{ClusterId, NetworkId, NodeId},
     prost_types,
@@ -63,7 +67,9 @@ fn named(name: &str, labels: &[(&str, &str)]) -> Option<Annotations> {
 
 /// The cluster object.
 pub fn cluster(seed: &ClusterSeed) -> Cluster {
-    let labels: &[_] = if seed.swarmkit_compatible { &[] } else { &[(TIMING_LABEL, TIMING_FAST)] };
+    let cleanup = ImageCleanup::ON.to_string();
+    let mut labels = vec![(image_cleanup::LABEL, cleanup.as_str())];
+    labels.extend((!seed.swarmkit_compatible).then_some((TIMING_LABEL, TIMING_FAST)));
     let unlock_keys = seed.unlock_key.iter().map(|key| EncryptionKey {
         subsystem: cluster::UNLOCK_KEY_SUBSYSTEM.into(),
         key: key.clone(),
@@ -72,7 +78,7 @@ pub fn cluster(seed: &ClusterSeed) -> Cluster {
     Cluster {
         id: seed.cluster_id.to_string(),
         spec: Some(ClusterSpec {
-            annotations: named(cluster::NAME, labels),
+            annotations: named(cluster::NAME, &labels),
             orchestration: Some(OrchestrationConfig {
                 task_history_retention_limit: cluster::DEFAULT_TASK_HISTORY,
             }),

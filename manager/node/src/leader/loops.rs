@@ -3,13 +3,14 @@
 use skep_control::{prometheus, raft_timing};
 use skep_services::{dead_managers, images, keys, logs, overlay_probes, roles};
 
-use super::{LeaderServices, ManagerContext, lifecycle::Loop};
-use crate::{backup::former_members, diagnosis::DiagnosisService};
+use super::{LeaderContext, LeaderServices, lifecycle::Loop};
+use crate::backup::former_members;
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
 /// arguments.
 #[rustfmt::skip]
-pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec<Loop> {
+pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
+    let LeaderContext { manager: context, diagnosis, maintenance, .. } = leader;
     let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, links, .. } = &context.services;
     let store = || context.store.clone();
     let group = || context.group.clone();
@@ -41,6 +42,7 @@ pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec
         Loop::spawned("backups", context.backups.clone().run(rng())),
         Loop::spawned("cluster-volumes", skep_csi::run(store(), group(), context.services.plugins.clone())),
         Loop::spawned("https", context.services.https.clone().run()),
+        Loop::spawned("maintenance", maintenance.clone().run()),
         Loop::spawned("notifications", context.services.notifier.clone().run(diagnosis.checker())),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),

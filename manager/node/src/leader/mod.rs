@@ -9,6 +9,7 @@ mod bootstrap;
 pub mod defaults;
 mod lifecycle;
 mod loops;
+mod maintenance;
 
 use std::sync::Arc;
 
@@ -58,6 +59,8 @@ pub struct LeaderContext {
     pub manager: ManagerContext,
     /// The source of notifications.
     pub diagnosis: DiagnosisService,
+    /// Updates of images, and reboots.
+    pub maintenance: skep_maintenance::Maintenance,
     /// The cluster.
     pub cluster_id: ClusterId,
     /// This node.
@@ -97,7 +100,7 @@ pub struct LeaderServices {
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
 pub async fn lead(context: LeaderContext) -> &'static str {
     bootstrap::run(&context).await;
-    lifecycle::run(loops::all(&context.manager, &context.diagnosis)).await
+    lifecycle::run(loops::all(&context)).await
 }
 
 impl LeaderServices {

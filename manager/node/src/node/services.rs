@@ -18,11 +18,12 @@ use skep_proto::{
         diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
         image_files_server::ImageFilesServer, images_server::ImagesServer,
         lists_server::ListsServer, local_volumes_server::LocalVolumesServer,
-        moves_server::MovesServer, networks_server::NetworksServer,
-        node_links_server::NodeLinksServer, notifications_server::NotificationsServer,
-        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
-        repository_server::RepositoryServer, scheduling_server::SchedulingServer,
-        sessions_server::SessionsServer, stats_server::StatsServer,
+        maintenance_server::MaintenanceServer, moves_server::MovesServer,
+        networks_server::NetworksServer, node_links_server::NodeLinksServer,
+        notifications_server::NotificationsServer, pairing_server::PairingServer,
+        raft_admin_server::RaftAdminServer, repository_server::RepositoryServer,
+        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
+        shutdowns_server::ShutdownsServer, stats_server::StatsServer,
         summaries_server::SummariesServer, swarm_images_server::SwarmImagesServer,
         users_server::UsersServer, workloads_server::WorkloadsServer,
     },
@@ -61,6 +62,7 @@ pub struct ManagerServices<'a> {
     pub raft: &'a RaftServices,
     pub admin: &'a RaftAdminService,
     pub diagnosis: &'a DiagnosisService,
+    pub maintenance: &'a skep_maintenance::Maintenance,
     pub former_members: Arc<FormerMembersService>,
     pub backups: Arc<BackupService>,
     pub history: skep_usage::History,
@@ -114,6 +116,7 @@ impl ManagerServices<'_> {
             .with(LocalVolumesServer::new(volumes))
             .with(LogBrokerServer::new(leader.logs.clone()))
             .with(LogsServer::new(leader.logs.clone()))
+            .with(MaintenanceServer::new(self.maintenance.clone()))
             .with(MovesServer::new(MovesService::new(store(), group(), clock())))
             .with(NetworksServer::new(networks))
             .with(NodeCaServer::new(leader.authority.node_ca_service()))
@@ -128,6 +131,7 @@ impl ManagerServices<'_> {
             .with(ResourceAllocatorServer::new(AttachmentService::new(store(), random.rng())))
             .with(SchedulingServer::new(scheduling))
             .with(SessionsServer::new(leader.dispatcher.clone()))
+            .with(ShutdownsServer::new(self.maintenance.clone()))
             .with(StatsServer::new(stats))
             .with(SummariesServer::new(WatchService::new(store())))
             .with(SwarmImagesServer::new(swarm_images))

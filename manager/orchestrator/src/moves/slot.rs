@@ -143,10 +143,12 @@ impl SlotState<'_> {
             let value = Some(planned.to_string());
             decision.changes.push(Change::Label(old_id, MOVE_LABEL, value));
         }
-        let mut new = self.new_task(rng);
+        let starts_first =
+            MovePolicy::of(self.service).start_first && !must_stop_first(self.tables, old);
+        let mut new = if starts_first { self.new_task_beside_old(rng) } else { self.new_task(rng) };
         let labels = &mut new.annotations.get_or_insert_default().labels;
         labels.insert(MOVED_LABEL.to_owned(), planned.to_string());
-        if !MovePolicy::of(self.service).start_first || must_stop_first(self.tables, old) {
+        if !starts_first {
             // Workers prepare it and wait. Managers that do not know moves never start it.
             new.desired_state = TaskState::Preparing.into();
         }

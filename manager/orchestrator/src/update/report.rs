@@ -99,6 +99,11 @@ pub(super) fn fail(
 ) -> Result<(), RecordError> {
     let why = match action {
         FailureAction::Rollback if service.update_status.is_none() => return Ok(()),
+        FailureAction::Rollback
+            if skep_resources::image_updates::may_have_migrated(tx, &service) =>
+        {
+            format!("{failure}: the new image has run on the data, so it is not rolled back")
+        }
         FailureAction::Rollback if skep_resources::canary::is_in_progress(tx, &service) => {
             return canary::abort_with_stack(tx, &service, failure);
         }

@@ -1,16 +1,19 @@
-//! Sends commands about volumes and proxies over a node's link.
+//! Sends commands about volumes, proxies and restarts over a node's link.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skep_proto::{
-    skep::{ContainerCall, NodeCommand, ProxyCommand, VolumeCommand, container_frame::Kind},
+    skep::{
+        ContainerCall, MachineCommand, NodeCommand, ProxyCommand, VolumeCommand,
+        container_frame::Kind,
+    },
     swarmkit::Task,
 };
 use skep_store::Tables;
 use skep_volumes::{Data, Nodes};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::links::Links;
@@ -20,6 +23,8 @@ const FRAME_BYTES: usize = 32 << 10;
 /// Nodes report their containers every 5 s.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(6);
 const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A machine that reboots may close no connection.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait::async_trait]
 impl Nodes for Links {
@@ -69,6 +74,15 @@ impl skep_https::Nodes for Links {
 }
 
 impl Links {
+    /// Tells a daemon to reboot its machine, or to restart.
+    pub async fn restart(&self, daemon_id: &str, command: MachineCommand) -> Result<(), Status> {
+        let command = NodeCommand { machine: Some(command), ..Default::default() };
+        let call = async {
+            self.call_with_data(daemon_id, command, stream::empty().boxed()).await?.try_next().await
+        };
+        timeout(RESTART_TIMEOUT, call).await.map_err(|_| no_answer())?.map(drop)
+    }
+
     async fn call_with_data(
         &self,
         daemon_id: &str,

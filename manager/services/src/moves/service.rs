@@ -173,7 +173,12 @@ fn later(now: Timestamp, after: Duration) -> Timestamp {
 /// Pauses the node and labels it. One that is drained already stays so.
 fn begin(tx: &mut Tx, id: &str, drain: &Drain) -> Result<(), ControlError> {
     let node = stored::<Node>(tx, id)?;
-
+    // A machine that is rebooting stays drained when it returns.
+    if let Some(mut stop) = skep_resources::reboots::open_stop(tx, id)? {
+        stop.availability = Availability::Drain.into();
+        stop.drain_label = None;
+        return Ok(skep_resources::save(tx, &stop)?);
+    }
     if !tx.get::<Node>(&node).is_some_and(|node| is_drained(node)) {
         tx.modify::<Node>(&node, |node| {
             let spec = node.spec.get_or_insert_default();

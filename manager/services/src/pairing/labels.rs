@@ -4,8 +4,9 @@ use skep_objects::node::{desired_role, ignores_pairs, is_paired_daemon};
 use skep_proto::{
     pairing::{
         DAEMON_LABEL, ENGINE_LABEL, IMAGES_LABEL, IS_LABEL, IS_NOT_LABEL, MANAGER, OWN_PORT_LABEL,
-        PLACEMENT_ROLE_LABEL, ROLE_LABEL, SOCKET_LABEL, WORKER, is_managers_engine, is_pair,
-        is_placed_as_worker, label, labels_mut, partner_id, placement_role,
+        PLACEMENT_ROLE_LABEL, ROLE_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER,
+        is_managers_engine, is_pair, is_placed_as_worker, label, labels_mut, partner_id,
+        placement_role,
     },
     role_constraint::Form,
     swarmkit::{Node, NodeRole},
@@ -48,7 +49,14 @@ pub fn update_pair(tx: &mut Tx, id: &str) -> Result<(), StoreError> {
     }
     let mut node = Node::clone(stored);
     if partner(tx, stored).is_none() {
-        for key in [ENGINE_LABEL, DAEMON_LABEL, SOCKET_LABEL, OWN_PORT_LABEL, IMAGES_LABEL] {
+        for key in [
+            ENGINE_LABEL,
+            DAEMON_LABEL,
+            SOCKET_LABEL,
+            OWN_PORT_LABEL,
+            IMAGES_LABEL,
+            UNLIMITED_LOGS_LABEL,
+        ] {
             set(&mut node, key, None);
         }
     }

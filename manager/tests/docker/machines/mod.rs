@@ -15,6 +15,7 @@ mod draining;
 mod holds;
 mod https;
 mod images;
+mod logs;
 mod machine;
 mod new_address;
 pub mod new_swarm;

@@ -38,6 +38,7 @@ pub struct Disk {
     /// The volumes with other names, which have no data, and their labels.
     pub others: BTreeMap<String, BTreeMap<String, String>>,
     other_marks: BTreeMap<String, Option<DataMark>>,
+    pub machine: Option<MachineReport>,
 }
 
 impl Disk {
@@ -60,7 +61,12 @@ impl Disk {
         };
         let volumes = volume.into_iter().chain(self.others.keys().map(named)).collect();
         let volumes = VolumeReport { volumes, ..Default::default() };
-        NodeReport { volumes: Some(volumes), ..Default::default() }
+        NodeReport {
+            volumes: Some(volumes),
+            machine: self.machine.clone(),
+            access: ContainerAccess::All.into(),
+            ..Default::default()
+        }
     }
 
     /// Answers about host paths and other volumes.

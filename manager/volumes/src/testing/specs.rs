@@ -10,6 +10,9 @@ pub const CRASHES: &str = "crashes";
 pub const MISSING: &str = "missing";
 /// Exits without having written.
 pub const IDLES: &str = "idles";
+/// An image whose digest begins like this crashes, or is missing.
+pub const CRASHING_DIGEST: &str = "sha256:dead";
+pub const MISSING_DIGEST: &str = "sha256:0000";
 
 pub const STICKY: &str = "skep.sticky=true";
 pub const STOPS: &str = "skep.stop-volume-users=60s";

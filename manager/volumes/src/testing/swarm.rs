@@ -341,6 +341,8 @@ fn next_state(task: &Task) -> Option<TaskState> {
 
 fn image(task: &Task) -> &str {
     match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
+        Some(Runtime::Container(container)) if container.image.contains(CRASHING_DIGEST) => CRASHES,
+        Some(Runtime::Container(container)) if container.image.contains(MISSING_DIGEST) => MISSING,
         Some(Runtime::Container(container)) => &container.image,
         _ => "",
     }

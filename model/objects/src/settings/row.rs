@@ -70,6 +70,8 @@ pub enum Since {
     Repository,
     /// The method `WaitOneOff` of `skep.v1.Deployments`.
     Projects,
+    /// `skep.v1.Maintenance`.
+    Maintenance,
 }
 
 impl Setting {

@@ -21,6 +21,7 @@ use super::{
     row::settings,
 };
 use crate::{
+    auto_update,
     backups::{self, Retention},
     cron::is_scheduled,
     https,
@@ -481,6 +482,23 @@ settings! {
         option: option("volume-backup-drill-timeout", "Backups"),
         since: Since::Repository,
         validate: Some(volume_backups),
+    }
+
+    AUTO_UPDATE = "skep.auto-update", auto_update: String = parse::text {
+        help: "Deploy a new image of the same tag within 2 hours after these times; true is '0 4 * * *'",
+        form: Named("SCHEDULE"),
+        option: option("auto-update", "Updates"),
+        since: Since::Maintenance,
+        validate: Some(auto_update::check),
+        used_if: Some(|_, service| service.spec.as_ref().and_then(auto_update::schedule).is_some()),
+        without_skep: "get no new images by themselves",
+    }
+
+    AUTO_UPDATE_ANY_VERSION = "skep.auto-update.any-version", auto_update_any_version: bool = parse::boolean {
+        help: "Allow that although the service has data, and its tag names no version",
+        form: Switch,
+        needs: Some(names::AUTO_UPDATE),
+        since: Since::Maintenance,
     }
 }
 

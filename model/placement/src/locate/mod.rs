@@ -4,6 +4,7 @@
 //! 2. A one-off job goes where the slot of its service would, else to that service's files.
 //! 3. A member of a data group goes to the node of the group.
 //! 4. Any other task follows its sticky slot and the pins of its volumes.
+//! 5. Without those, a task with data waits for a machine that has shut down in an orderly way.
 
 use skep_objects::{
     containers::tasks_of, data_group::DataGroup, host_paths, one_off::as_task_of_slot,
@@ -20,6 +21,7 @@ use crate::{DataWait, Members, pins};
 
 mod one_off;
 mod slot;
+mod stopped_machine;
 
 /// What needs a node.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +57,8 @@ fn locate_task(
     } else if let Some(members) = Members::of_service(tables, service) {
         Ok(members.node(tables)?.or(labelled))
     } else {
-        slot::node(tables, service, task, labelled)
+        let node = slot::node(tables, service, task, labelled)?;
+        Ok(node.or_else(|| stopped_machine::node(tables, service, task)))
     }
 }
 
@@ -69,6 +72,7 @@ pub fn stays_on_node(tables: &Tables, task: &Task) -> bool {
         is_sticky(tables, service)
             || DataGroup::of_service(service).is_some()
             || !is_global(service) && has_pin()
+            || stopped_machine::keeps(tables, service, &task.node_id)
     })
 }
 

@@ -30,6 +30,13 @@ pub const DEPLOYMENTS_MAX: usize = 10;
 
 /// The origin of a deployment of a Compose file.
 pub(crate) const FILE_ORIGIN: &str = "file";
+/// The origin of a deployment that only gives services new digests.
+pub const IMAGE_ORIGIN: &str = "image update";
+
+/// Whether the deployment gives services specs that they have had before.
+pub(crate) fn is_rollback(deployment: &Deployment) -> bool {
+    ![FILE_ORIGIN, IMAGE_ORIGIN].contains(&deployment.origin.as_str())
+}
 
 /// A deployment in the history.
 pub struct Record {

@@ -3,6 +3,7 @@
 
 pub(crate) mod check;
 pub(crate) mod data_groups;
+pub(crate) mod images;
 mod kind;
 mod networks;
 mod protection;

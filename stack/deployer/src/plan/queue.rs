@@ -18,6 +18,9 @@ use crate::{
     swarm::{lasting_services, name_of, of_stack},
 };
 
+/// The origin of a record of what others have deployed.
+pub const FOUND_ORIGIN: &str = "found";
+
 /// How the new deployment relates to the stack.
 pub struct Options {
     /// Whether it ends the deployments before it.
@@ -176,7 +179,7 @@ fn changed_by_others(
     let mut deployment = Deployment {
         stack: stack.to_owned(),
         number: next_number(history),
-        origin: "found".to_owned(),
+        origin: FOUND_ORIGIN.to_owned(),
         created_at: Some(now),
         finished_at: Some(now),
         has_copy: true,

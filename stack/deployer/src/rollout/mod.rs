@@ -31,7 +31,7 @@ use self::{
 use crate::{
     Refused, Swarm, Write, compare,
     convergence::PROGRESS_DEADLINE,
-    history::FILE_ORIGIN,
+    history::is_rollback,
     plan::{check::check, writers::check_left},
     ports,
     references::by_id,
@@ -102,7 +102,7 @@ impl Rollout {
                 deployment.pending_removals.iter().map(String::as_str).collect();
             pruned.retain(|service| pending.contains(name_of(&**service)));
         }
-        let is_rollback = deployment.origin != FILE_ORIGIN;
+        let is_rollback = is_rollback(deployment);
         let steps =
             Steps::new(swarm.tables, &deployment.stack, is_rollback, deployment.submitted_at);
         Ok(Rollout { items, pruned, steps, progress_at: now, refusal: None })
@@ -273,10 +273,10 @@ impl Rollout {
                 _ if item.waits_for_earlier_run || item.busy_volume.is_some() => continue,
                 (ChangeAction::Keep, _) => {}
                 (ChangeAction::Update, Some(live)) => {
-                    let write = if deployment.origin == FILE_ORIGIN {
-                        Write::UpdateService
-                    } else {
+                    let write = if is_rollback(deployment) {
                         Write::RevertService
+                    } else {
+                        Write::UpdateService
                     };
                     writes.push(write(live.clone(), by_id(&spec, swarm.tables)?))
                 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skep_objects::{
+    auto_update::CHECKS_LABEL,
     cluster::{
         NAME, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
     },
@@ -54,7 +55,7 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     if let Some(Err(why)) = quota.map(|text| parse_quota(text)) {
         return refuse(format!("label {QUOTA_LABEL}: {why}"));
     }
-    for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL] {
+    for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, CHECKS_LABEL] {
         if let Some(Err(why)) =
             labels.and_then(|labels| labels.get(label)).map(|text| boolean(text))
         {

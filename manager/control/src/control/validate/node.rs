@@ -1,11 +1,13 @@
 //! Nodes: what an operator may ask of one.
 
+use skep_cron::Window;
+use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{
     NodeRole, NodeSpec,
     node_spec::{Availability, Membership},
 };
 
-use super::{Checked, annotations::unnamed, known, required};
+use super::{Checked, annotations::unnamed, known, refuse, required};
 
 /// The spec of a node.
 pub fn node_spec(spec: &Option<NodeSpec>) -> Checked<&NodeSpec> {
@@ -14,6 +16,11 @@ pub fn node_spec(spec: &Option<NodeSpec>) -> Checked<&NodeSpec> {
     known::<NodeRole>(spec.desired_role, "node role")?;
     known::<Membership>(spec.membership, "node membership")?;
     known::<Availability>(spec.availability, "node availability")?;
+    let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
+    let window = labels.and_then(|labels| labels.get(REBOOT_WINDOW_LABEL));
+    if let Some(Err(why)) = window.map(|text| Window::from_label(text)) {
+        return refuse(format!("label {REBOOT_WINDOW_LABEL}: {why}"));
+    }
     Ok(spec)
 }
 

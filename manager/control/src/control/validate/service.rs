@@ -1,6 +1,6 @@
 //! Services.
 
-use skep_cron::Schedule;
+use skep_cron::{Schedule, Window};
 use skep_objects::{labels, service::SPEC_BYTES_MAX, settings::ServiceSettings};
 use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
@@ -34,7 +34,8 @@ fn labels(spec: &ServiceSpec) -> Checked {
     let checked = ServiceSettings::of(spec).validate().and_then(|()| {
         [labels::VOLUME_BACKUP_SCHEDULE, labels::VOLUME_BACKUP_DRILL]
             .into_iter()
-            .try_for_each(|label| labels::read(spec, label, Schedule::from_text).map(drop))
+            .try_for_each(|label| labels::read(spec, label, Schedule::from_text).map(drop))?;
+        labels::read(spec, labels::AUTO_UPDATE, Window::from_label).map(drop)
     });
     match checked.and_then(|()| skep_cron::Policy::of_job(spec)) {
         Ok(_) => Ok(()),

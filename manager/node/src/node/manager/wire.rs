@@ -238,6 +238,7 @@ impl Frontend {
             random,
             services,
         };
+        let registries = self.reporter.engine.registries.clone();
         let diagnosis = DiagnosisService::new(Reporter {
             manager: Some(ManagerParts {
                 raft: admin.clone(),
@@ -248,12 +249,14 @@ impl Frontend {
             }),
             ..self.reporter
         });
+        let maintenance = context.maintenance(diagnosis.clone(), access.clone(), registries);
         let offered = services::ManagerServices {
             context: &context,
             access: &access,
             raft: &raft_services,
             admin: &admin,
             diagnosis: &diagnosis,
+            maintenance: &maintenance,
             former_members: Arc::new(FormerMembersService::for_manager(raft.clone())),
             backups: Arc::new(BackupService::new(backups.clone())),
             history,
@@ -294,6 +297,7 @@ impl Frontend {
         let context = LeaderContext {
             manager: context,
             diagnosis,
+            maintenance,
             cluster_id: own.cluster_id,
             node_id: own.node_id,
             seed: seed.map(Arc::new),

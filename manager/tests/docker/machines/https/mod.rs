@@ -3,6 +3,7 @@
 mod dashboard;
 mod dns;
 mod failover;
+mod image_updates;
 pub mod lab;
 mod load;
 mod one_machine;

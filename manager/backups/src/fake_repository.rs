@@ -7,7 +7,12 @@ use futures::{
 };
 use skep_restic::{Prepared, ResticError, Snapshot};
 
-use super::*;
+use skep_proto::skep::ResticAccess;
+use skep_volumes::{
+    Result,
+    testing::{FakeRepository, pass},
+};
+
 use crate::{Repositories, SwarmState};
 
 type Done<T> = std::result::Result<T, ResticError>;

@@ -1,0 +1,43 @@
+//! Finds the containers whose log files are large.
+
+use std::{
+    cmp::Reverse,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::Value;
+use skep_proto::skep::LargeLog;
+use tokio::task::spawn_blocking;
+
+use crate::{containers::checked_id, socket_mounts::TASK_LABEL};
+
+/// Ten times what a rotated log keeps.
+const LARGE_BYTES_MIN: u64 = 1 << 30;
+const REPORTED_MAX: usize = 3;
+
+/// The largest logs of the containers in the engine's list. `data` is the engine's folder.
+pub async fn in_list(listed: &Value, data: &Path) -> Vec<LargeLog> {
+    let file = |container: &Value| {
+        let id = checked_id(container["Id"].as_str()?).ok()?;
+        let log = LargeLog {
+            container_name: container["Names"][0].as_str()?.trim_start_matches('/').to_owned(),
+            task_id: container["Labels"][TASK_LABEL].as_str().unwrap_or_default().to_owned(),
+            size_bytes: 0,
+        };
+        Some((data.join(format!("containers/{id}/{id}-json.log")), log))
+    };
+    let files = Vec::from_iter(listed.as_array().into_iter().flatten().filter_map(file));
+    spawn_blocking(move || largest(files)).await.unwrap_or_default()
+}
+
+fn largest(files: Vec<(PathBuf, LargeLog)>) -> Vec<LargeLog> {
+    let sized = files.into_iter().filter_map(|(path, log)| {
+        let size_bytes = fs::metadata(path).ok()?.len();
+        (size_bytes >= LARGE_BYTES_MIN).then_some(LargeLog { size_bytes, ..log })
+    });
+    let mut large = Vec::from_iter(sized);
+    large.sort_by_key(|log| Reverse(log.size_bytes));
+    large.truncate(REPORTED_MAX);
+    large
+}

@@ -1,0 +1,156 @@
+//! The machine of this daemon: whether it needs a reboot, and the reboot itself. `shutdown` is the
+//! program that systemd runs before it stops Docker.
+
+pub mod large_logs;
+pub mod shutdown;
+
+use std::{fs, path::Path, process};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use parking_lot::Mutex;
+use skep_proto::skep::{MachineCommand, MachineReport};
+use tokio::{sync::OnceCell, task::spawn_blocking};
+use tonic::Status;
+use tracing::info;
+
+use crate::{local_engine::unit, published_ports::Dockerd};
+
+/// Debian's and Ubuntu's packages create it.
+const REBOOT_REQUIRED: &str = "/run/reboot-required";
+const DAEMON_UNIT: &str = "skepd.service";
+
+/// One for each daemon.
+pub struct Machine {
+    boot_id: u64,
+    run: Mutex<Run>,
+    has_systemd: OnceCell<bool>,
+}
+
+struct Run {
+    id: u64,
+    /// The engine's process, after the announcement of its stop.
+    stopping_engine: Option<Dockerd>,
+}
+
+impl Run {
+    fn new() -> Run {
+        Run { id: rand::random(), stopping_engine: None }
+    }
+}
+
+impl Machine {
+    pub fn new() -> Machine {
+        let boot = digest(&SHA256, skep_host::current_boot().as_bytes());
+        Machine {
+            boot_id: boot.as_ref().first_chunk().copied().map_or(0, u64::from_le_bytes),
+            run: Mutex::new(Run::new()),
+            has_systemd: OnceCell::new(),
+        }
+    }
+
+    /// Notes that the engine is about to stop, and returns the run ID.
+    pub async fn begin_stop(&self) -> u64 {
+        let dockerd = spawn_blocking(Dockerd::find).await.ok().flatten();
+        let mut run = self.run.lock();
+        // The engine may stop again before a report has shown that it was back.
+        if run.stopping_engine.is_some_and(|earlier| !earlier.is_here()) {
+            *run = Run::new();
+        }
+        run.stopping_engine = dockerd;
+        run.id
+    }
+
+    /// Runs a request to the engine. If a new process answers it after a stop, a new run begins.
+    pub async fn observe_engine<T, E>(
+        &self,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let ended = self.run.lock().stopping_engine.filter(|dockerd| !dockerd.is_here());
+        let answer = request.await?;
+        let mut run = self.run.lock();
+        if ended.is_some() && run.stopping_engine == ended {
+            *run = Run::new();
+        }
+        Ok(answer)
+    }
+
+    /// The report, without the logs.
+    pub async fn report(&self) -> MachineReport {
+        let has_systemd = self.has_systemd().await;
+        MachineReport {
+            boot_id: self.boot_id,
+            run_id: self.run.lock().id,
+            has_systemd,
+            needs_reboot: Path::new(REBOOT_REQUIRED).exists(),
+            is_daemon_outdated: is_program_replaced(),
+            large_logs: Vec::new(),
+        }
+    }
+
+    /// Asks systemd to reboot the machine or to restart this daemon.
+    pub async fn restart(&self, command: MachineCommand) -> Result<(), Status> {
+        if command.run_id != self.run.lock().id {
+            return Err(Status::aborted("it has restarted already"));
+        }
+        if !self.has_systemd().await {
+            return Err(Status::failed_precondition(format!(
+                "skepd does not run as {DAEMON_UNIT}"
+            )));
+        }
+        if unit::is_shutting_down().await {
+            return Ok(());
+        }
+        let arguments: &[&str] =
+            if command.daemon_only { &["--no-block", "restart", DAEMON_UNIT] } else { &["reboot"] };
+        info!(?arguments, "running systemctl for the leader");
+        let output = unit::systemctl(arguments).await;
+        let output = output.map_err(|error| Status::unavailable(format!("systemctl: {error}")))?;
+        // systemd kills the program when it stops this daemon.
+        match output.status.code() {
+            Some(1..) => {
+                Err(Status::failed_precondition(String::from_utf8_lossy(&output.stderr).trim()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether this process is that of the unit. One in a test or a container must reboot nothing.
+    async fn has_systemd(&self) -> bool {
+        let ask = || async {
+            if !unit::has_systemd() {
+                return Ok(false);
+            }
+            let arguments = ["show", "--value", "--property=MainPID", DAEMON_UNIT];
+            let output = unit::systemctl(&arguments).await.ok();
+            let pid = output.filter(|output| output.status.success()).ok_or(())?.stdout;
+            Ok::<_, ()>(pid.trim_ascii() == process::id().to_string().as_bytes())
+        };
+        self.has_systemd.get_or_try_init(ask).await == Ok(&true)
+    }
+}
+
+/// Whether another file has the path from which this process was started.
+fn is_program_replaced() -> bool {
+    let link = fs::read_link("/proc/self/exe").unwrap_or_default();
+    let path = link.to_str().and_then(|path| path.strip_suffix(" (deleted)"));
+    path.is_some_and(|path| Path::new(path).exists())
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_daemon_of_the_unit_restarts_anything_and_only_once() {
+        let machine = Machine::new();
+        let report = machine.report().await;
+        assert!(!report.has_systemd);
+        let refusal = async |run_id| {
+            machine.restart(MachineCommand { run_id, daemon_only: true }).await.unwrap_err().code()
+        };
+        assert_eq!(refusal(report.run_id).await, Code::FailedPrecondition);
+        assert_eq!(refusal(!report.run_id).await, Code::Aborted);
+    }
+}

@@ -1,0 +1,157 @@
+//! What `skep-shutdown.service` runs before systemd stops Docker. It lets the daemon empty the
+//! machine, and then stops the remaining tasks with their full time. The second step needs neither
+//! a daemon nor a leader.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use futures::future::join_all;
+use serde_json::Value;
+use skep_docker::server::engine::{self, Engine};
+use skep_objects::stop_time::{self, ENGINE_DEFAULT, StopTime};
+use skep_proto::skep::{
+    GetStatusRequest, PrepareShutdownRequest, PrepareShutdownResponse, daemon_client::DaemonClient,
+};
+use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::{containers::checked_id, local_engine::unit, socket_mounts::TASK_LABEL};
+
+/// The first is the engine's if Skep has taken the second.
+const SOCKETS: [&str; 2] = ["/run/docker-engine.sock", "/var/run/docker.sock"];
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for the engine to kill a container after its grace period.
+const KILL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The targets after which the machine starts again.
+const REBOOT_TARGETS: [&str; 3] = ["reboot.target", "kexec.target", "soft-reboot.target"];
+
+/// Does nothing unless Docker runs, and is about to be stopped. `control` is the daemon's socket.
+pub async fn run(control: &Path) -> anyhow::Result<()> {
+    let jobs =
+        unit::systemctl(&["list-jobs", "--no-legend"]).await.context("cannot run systemctl")?;
+    let Some(request) = planned_stop(&String::from_utf8_lossy(&jobs.stdout)) else { return Ok(()) };
+    if !unit::is_running().await {
+        return Ok(());
+    }
+    let daemon = timeout(STATUS_TIMEOUT, connect(control)).await.ok().flatten();
+    let fallback = || SOCKETS.iter().map(PathBuf::from).find(|path| path.exists());
+    let Some(socket) = daemon.as_ref().map(|(_, socket)| socket.clone()).or_else(fallback) else {
+        return Ok(());
+    };
+    let engine = Engine::new(&socket);
+    // An engine that is frozen stops nothing, so nobody waits for it.
+    task_containers(&engine).await?;
+    let mut prepared = PrepareShutdownResponse::default();
+    if let Some((mut daemon, _)) = daemon {
+        match daemon.prepare_shutdown(request).await {
+            Ok(answer) => prepared = answer.into_inner(),
+            Err(status) => eprintln!("skepd has not emptied the machine: {}", status.message()),
+        }
+    }
+    stop_tasks(&engine, &prepared).await
+}
+
+/// Why Docker stops, from systemd's jobs; `None` if it does not.
+fn planned_stop(jobs: &str) -> Option<PrepareShutdownRequest> {
+    let job = |unit: &str| {
+        let mut words = jobs.split_whitespace().skip_while(|word| *word != unit);
+        words.nth(1)
+    };
+    let docker =
+        job("docker.service").filter(|kind| kind.ends_with("restart") || *kind == "stop")?;
+    Some(PrepareShutdownRequest {
+        is_machine: job("shutdown.target").is_some(),
+        will_return: docker != "stop" || REBOOT_TARGETS.iter().any(|target| job(target).is_some()),
+    })
+}
+
+/// The daemon and the socket of its engine, if it answers and has one.
+async fn connect(control: &Path) -> Option<(DaemonClient<Channel>, PathBuf)> {
+    let endpoint = Endpoint::from_shared(format!("unix://{}", control.display())).ok()?;
+    let mut daemon = DaemonClient::new(endpoint.connect().await.ok()?);
+    let status = daemon.get_status(GetStatusRequest::default()).await.ok()?.into_inner();
+    (!status.engine_socket.is_empty()).then(|| (daemon, status.engine_socket.into()))
+}
+
+async fn task_containers(engine: &Engine) -> anyhow::Result<Vec<Value>> {
+    let listed = engine.ask(engine::get("/containers/json")).await?;
+    let containers = listed.as_array().into_iter().flatten();
+    Ok(containers
+        .filter(|container| container["Labels"][TASK_LABEL].is_string())
+        .cloned()
+        .collect())
+}
+
+/// Stops the containers of tasks at the same time.
+pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> anyhow::Result<()> {
+    let stop = async |container: &Value| {
+        let Some(time) = grace_period(&container["Labels"], prepared) else { return Ok(()) };
+        let id = checked_id(container["Id"].as_str().unwrap_or_default())?;
+        let name = container["Names"][0].as_str().unwrap_or(id).trim_start_matches('/');
+        eprintln!("stopping {name}, which may take {time:?}");
+        let path = format!("/containers/{id}/stop?t={}", time.as_secs());
+        let stopped = engine.call(engine::post(&path, &Value::Null), time + KILL_TIMEOUT).await;
+        match stopped {
+            // It has stopped by itself, or the leader has stopped it.
+            Err(error) if !error.status().is_server_error() => Ok(()),
+            stopped => stopped.map(drop).with_context(|| format!("cannot stop {name}")),
+        }
+    };
+    join_all(task_containers(engine).await?.iter().map(stop)).await.into_iter().collect()
+}
+
+/// The time for the container with these labels; `None` if it is left to the engine.
+fn grace_period(labels: &Value, prepared: &PrepareShutdownResponse) -> Option<Duration> {
+    let stored = || prepared.stop_labels.get(labels[TASK_LABEL].as_str()?).map(String::as_str);
+    match labels[stop_time::LABEL].as_str().or_else(stored).and_then(StopTime::parse) {
+        Some(time) if time.is_restarted || prepared.may_stop_all => Some(time.grace_period),
+        _ => prepared.may_stop_all.then_some(ENGINE_DEFAULT),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_jobs_of_systemd_say_why_docker_stops() {
+        let stop = "7 docker.service stop waiting\n";
+        let shutdown =
+            |target| format!("{stop}8 shutdown.target start waiting\n9 {target} start waiting");
+        for (jobs, expected) in [
+            ("5 skep-shutdown.service stop running".to_owned(), None),
+            ("7 docker.service start waiting".to_owned(), None),
+            (stop.to_owned(), Some((false, false))),
+            ("7 docker.service restart waiting".to_owned(), Some((false, true))),
+            (shutdown("poweroff.target"), Some((true, false))),
+            (shutdown("reboot.target"), Some((true, true))),
+        ] {
+            let found = planned_stop(&jobs).map(|stop| (stop.is_machine, stop.will_return));
+            assert_eq!(found, expected, "{jobs}");
+        }
+    }
+
+    #[test]
+    fn a_task_that_would_not_be_restarted_is_stopped_only_with_permission() {
+        let seconds = |label: Option<&str>, may_stop_all| {
+            let stop_labels = [("old".to_owned(), "45".to_owned())].into();
+            let task = if label == Some("stored") { "old" } else { "new" };
+            let labels =
+                json!({ TASK_LABEL: task, stop_time::LABEL: label.filter(|_| task == "new") });
+            let prepared = PrepareShutdownResponse { may_stop_all, stop_labels };
+            grace_period(&labels, &prepared).map(|time| time.as_secs())
+        };
+        assert_eq!([seconds(None, false), seconds(None, true)], [None, Some(10)]);
+        assert_eq!(
+            [seconds(Some("90"), false), seconds(Some("stored"), false)],
+            [Some(90), Some(45)]
+        );
+        let once = Some("90,not-restarted");
+        assert_eq!([seconds(once, false), seconds(once, true)], [None, Some(90)]);
+    }
+}

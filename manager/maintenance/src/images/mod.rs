@@ -1,0 +1,28 @@
+//! New images of the tags that run.
+//!
+//! `check` asks the `registries`, and stores the digests: daily and in the windows of services
+//! (`schedule`), or on `request`. `queue` makes updates of them, and `update` takes each to its end:
+//!
+//! 1. `Waiting`: until no machine reboots, and the stack is at rest (`turn`).
+//! 2. `BackingUp`: the services' own backups run.
+//! 3. `Deploying`: as a deployment of the stack, or an update of the one service.
+//! 4. `Watching`: tasks must keep running, and sites must answer (`verdict`).
+//! 5. `RollingBack`: after a failure, unless the new image has run on data (`outcome`).
+
+mod check;
+mod outcome;
+mod queue;
+mod registries;
+mod request;
+mod schedule;
+mod turn;
+mod update;
+mod verdict;
+
+pub use self::registries::{Query, Registries, RegistriesHandle};
+use crate::Maintenance;
+
+/// Never returns; safe to drop.
+pub async fn run(maintenance: &Maintenance) {
+    tokio::join!(schedule::run(maintenance), update::run(maintenance));
+}

@@ -1,0 +1,103 @@
+//! The transactions that change the services of an update, and that record how it ends.
+
+use skep_control::control::{errors::ControlError, service as services};
+use skep_objects::labels::{self, PRE_START_DONE};
+use skep_orchestrator::revisions::with_author;
+use skep_proto::{
+    skep::{Deployment, DeploymentState, ImageUpdate, NewImage, image_update::Phase},
+    swarmkit::{Service, ServiceSpec},
+};
+use skep_resources::{
+    deployment::key,
+    get,
+    image_updates::{has_run, image_of},
+    save,
+};
+use skep_store::{Tables, Tx};
+
+/// A tag that moves back and forth between more digests than this is not worth following.
+const TRIED_MAX: usize = 20;
+
+/// Gives a service outside of a stack its new image.
+pub fn replace_image(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
+    for updated in &update.services {
+        let Some((service, spec)) = with_image(tx, &updated.id, &updated.old_image, &update.image)
+        else {
+            continue;
+        };
+        with_author(tx, &updated.id, &update.author, |tx| services::replace(tx, service, &spec))?;
+    }
+    Ok(())
+}
+
+/// Begins the rollback of a failed update, or stops it if the new image has run on data.
+pub fn fail(tx: &mut Tx, update: &mut ImageUpdate) -> Result<(), ControlError> {
+    fail_deployment(tx, update)?;
+    let ran = |service: &Service| has_run(tx, service, &update.image);
+    let with_data = update.services.iter().filter(|service| service.has_data);
+    if with_data
+        .filter_map(|service| tx.get_text::<Service>(&service.id))
+        .any(|service| ran(service))
+    {
+        update.set_phase(Phase::Stopped);
+        return Ok(());
+    }
+    // The steps of the stack count too.
+    let is_involved = |service: &Service| {
+        labels::stack(service) == Some(&update.stack)
+            || update.services.iter().any(|updated| updated.id == service.id)
+    };
+    let has_not_run = !tx.all::<Service>().any(|service| is_involved(service) && ran(service));
+    update.has_not_run = has_not_run;
+    update.set_phase(Phase::RollingBack);
+    for updated in &update.services {
+        let Some((service, mut spec)) =
+            with_image(tx, &updated.id, &update.image, &updated.old_image)
+        else {
+            continue;
+        };
+        let labels = &mut spec.annotations.get_or_insert_default().labels;
+        labels.remove(PRE_START_DONE);
+        labels.extend(updated.old_steps.clone().map(|steps| (PRE_START_DONE.to_owned(), steps)));
+        services::revert(tx, service, &spec)?;
+    }
+    Ok(())
+}
+
+/// A deployment that has completed before the failure must not be the target of a later rollback.
+fn fail_deployment(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
+    let stored = get::<Deployment>(tx, &key(&update.stack, update.deployment))?;
+    let Some(mut deployment) =
+        stored.filter(|deployment| deployment.state() == DeploymentState::Complete)
+    else {
+        return Ok(());
+    };
+    deployment.set_state(DeploymentState::Failed);
+    deployment.has_worked = false;
+    deployment.error.clone_from(&update.message);
+    Ok(save(tx, &deployment)?)
+}
+
+/// Records an update that has ended with its services: as tried, or as postponed.
+pub fn record(tx: &mut Tx, update: &ImageUpdate, has_deployed: bool) -> Result<(), ControlError> {
+    let digest = update.image.split_once('@').map_or("", |(_, digest)| digest).to_owned();
+    for service in &update.services {
+        let Some(mut new) = get::<NewImage>(tx, &[&service.id])? else { continue };
+        if update.phase() == Phase::Postponed {
+            new.postponed_because.clone_from(&update.message);
+        } else if has_deployed && !new.tried_digests.contains(&digest) {
+            new.tried_digests.insert(0, digest.clone());
+            new.tried_digests.truncate(TRIED_MAX);
+        }
+        save(tx, &new)?;
+    }
+    Ok(())
+}
+
+/// The service and its spec with the image `to`, if it has `from` now.
+fn with_image(tables: &Tables, id: &str, from: &str, to: &str) -> Option<(Service, ServiceSpec)> {
+    let service = tables.get_text::<Service>(id)?;
+    let mut spec = service.spec.clone().filter(|_| image_of(service.task_spec()) == from)?;
+    to.clone_into(&mut spec.container_mut()?.image);
+    Some((Service::clone(service), spec))
+}

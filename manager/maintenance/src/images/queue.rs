@@ -1,0 +1,117 @@
+//! The transactions that create updates, and remove old records.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use skep_control::control::errors::ControlError;
+use skep_objects::{
+    auto_update::has_data,
+    labels::{self, PRE_START_DONE},
+    names,
+};
+use skep_proto::{
+    skep::{ImageUpdate, NewImage, UpdatedService, image_update::Phase},
+    swarmkit::Service,
+};
+use skep_resources::{
+    Typed as _, delete,
+    image_updates::{available, has_ended, image_of, updates},
+    numbers, save,
+};
+use skep_store::{Tables, Tx};
+use tonic::Status;
+
+use super::check::tagged_image;
+use crate::Maintenance;
+
+/// The ended updates that are kept, beside those that a command may still be following.
+const KEPT_MAX: usize = 50;
+const FOLLOWED_SECONDS: i64 = 3 * 3600;
+/// The records that one transaction removes.
+const REMOVALS_MAX: usize = 100;
+
+impl Maintenance {
+    /// Queues the new images of these services. Those of one stack that have the same image change
+    /// together. `template` has the author and the times. Returns the updates, also those that were
+    /// queued before.
+    pub(super) async fn queue(
+        &self,
+        services: &[Arc<Service>],
+        template: &ImageUpdate,
+    ) -> Result<Vec<ImageUpdate>, Status> {
+        let mut groups = BTreeMap::<_, Vec<&str>>::new();
+        for service in services {
+            let owner = labels::stack(service).ok_or(&service.id);
+            let tag = tagged_image(service).map(|image| image.with_digest(""));
+            groups.entry((owner, tag)).or_default().push(&service.id);
+        }
+        let mut queued = Vec::new();
+        for ids in groups.values() {
+            queued.extend(self.write(|tx| create(tx, ids, template)).await?);
+        }
+        Ok(queued)
+    }
+}
+
+fn create(
+    tx: &mut Tx,
+    service_ids: &[&str],
+    template: &ImageUpdate,
+) -> Result<Option<ImageUpdate>, ControlError> {
+    let has_one = |update: &ImageUpdate| {
+        !has_ended(update)
+            && update.services.iter().any(|updated| service_ids.contains(&&*updated.id))
+    };
+    if let Some(open) = updates(tx).into_iter().find(has_one) {
+        return Ok(Some(open));
+    }
+    let mut update = template.clone();
+    for service in service_ids.iter().filter_map(|id| tx.get_text::<Service>(id)) {
+        let Some(((new, image), spec)) =
+            available(tx, service)?.zip(tagged_image(service)).zip(service.spec.as_ref())
+        else {
+            continue;
+        };
+        update.image = image.with_digest(&new.digest);
+        update.stack = labels::stack(service).unwrap_or_default().to_owned();
+        update.services.push(UpdatedService {
+            id: service.id.clone(),
+            name: names::service(service).to_owned(),
+            old_image: new.image,
+            has_data: has_data(spec),
+            old_steps: labels::text(spec, PRE_START_DONE).map(str::to_owned),
+        });
+    }
+    if update.services.is_empty() {
+        return Ok(None);
+    }
+    update.number = numbers::<ImageUpdate>(tx, &[]).last().map_or(1, |last| last + 1);
+    (update.created_at, update.phase_began_at) = (tx.now().seconds, tx.now().seconds);
+    save(tx, &update)?;
+    Ok(Some(update))
+}
+
+/// Removes old updates, and the records of removed services.
+pub fn remove_obsolete(tx: &mut Tx) -> Result<(), ControlError> {
+    let now = tx.now().seconds;
+    let old = updates(tx).into_iter().rev().filter(has_ended).skip(KEPT_MAX);
+    let old = old.filter(|update| now - update.phase_began_at > FOLLOWED_SECONDS);
+    for update in Vec::from_iter(old.filter(|update| !is_needed(tx, update)).take(REMOVALS_MAX)) {
+        delete::<ImageUpdate>(tx, &update.key())?;
+    }
+    let keys = skep_resources::keys::<NewImage>(tx, &[]);
+    let orphans =
+        keys.filter(|key| key.first().is_some_and(|id| tx.get_text::<Service>(id).is_none()));
+    for key in Vec::from_iter(orphans.take(REMOVALS_MAX)) {
+        skep_resources::check_versions::<NewImage>(tx, &[&key[0]])?;
+        skep_resources::remove::<NewImage>(tx, &key).map_or(Ok(()), |write| write.apply(tx))?;
+    }
+    Ok(())
+}
+
+/// Whether the update has stopped, and a service still has its image.
+fn is_needed(tables: &Tables, update: &ImageUpdate) -> bool {
+    let mut services =
+        update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
+    update.phase() == Phase::Stopped
+        && services.any(|service| image_of(service.task_spec()) == update.image)
+}

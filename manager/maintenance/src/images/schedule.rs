@@ -1,0 +1,131 @@
+//! The leader's loop that checks all tags once a day, and those of a service when its window opens.
+//! It keeps its times in memory: a new leader checks again, which repeats no update.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use skep_cron::Window;
+use skep_objects::{
+    auto_update::has_checks,
+    labels::{self, AUTO_UPDATE},
+};
+use skep_proto::{
+    skep::{ImageUpdate, NewImage},
+    swarmkit::Service,
+};
+use skep_resources::image_updates::{Hold, available, service_names, shown, updates};
+use skep_work::Activity;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{check::tagged_image, queue::remove_obsolete};
+use crate::{
+    Maintenance,
+    pace::{self, IDLE_INTERVAL, Pace},
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// Leaders that change often send no requests.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10 * 60);
+/// A registry that has failed is asked again after this time, while the window is open.
+const RETRY_SECONDS: i64 = 15 * 60;
+
+/// The last check in a service's window.
+struct Attempt {
+    opened_at: i64,
+    /// `None` if the registry has answered.
+    failed_at: Option<i64>,
+}
+
+struct Schedule<'m> {
+    maintenance: &'m Maintenance,
+    check_at: Instant,
+    /// By the ID of the service.
+    attempts: BTreeMap<String, Attempt>,
+}
+
+/// Never returns; safe to drop.
+pub async fn run(maintenance: &Maintenance) {
+    let mut pace = Pace::new(Activity::ImageUpdates, "the schedule");
+    let check_at = Instant::now() + FIRST_CHECK_DELAY;
+    let mut schedule = Schedule { maintenance, check_at, attempts: BTreeMap::new() };
+    loop {
+        let changes = pace::watch::<NewImage>(&maintenance.store);
+        let result = if pace.is_settled() { schedule.pass().await } else { Ok(()) };
+        pace.wait(result.map(|()| IDLE_INTERVAL), changes).await;
+    }
+}
+
+impl Schedule<'_> {
+    async fn pass(&mut self) -> Result<(), Status> {
+        self.serve_windows().await?;
+        if Instant::now() < self.check_at {
+            return Ok(());
+        }
+        self.check_at = Instant::now() + CHECK_INTERVAL;
+        self.maintenance.remove_damaged::<ImageUpdate>().await?;
+        self.maintenance.write(remove_obsolete).await?;
+        let view = self.maintenance.store.view();
+        let services = view.all::<Service>().filter(|_| has_checks(&view));
+        let services = Vec::from_iter(services.cloned());
+        drop(view);
+        self.maintenance.check(&services).await.map(drop)
+    }
+
+    async fn serve_windows(&mut self) -> Result<(), Status> {
+        let maintenance = self.maintenance;
+        let now = maintenance.now();
+        for (opened_at, services) in self.due_services(now) {
+            let errors = maintenance.check(&services).await?;
+            let view = maintenance.store.view();
+            let may_update = |service: &&Arc<Service>| {
+                let new = available(&view, service);
+                !errors.contains_key(&service.id)
+                    && matches!(new, Ok(Some(new)) if Hold::of(&view, service, &new).is_none())
+            };
+            let outdated = Vec::from_iter(services.iter().filter(may_update).cloned());
+            let start_before = opened_at + Window::SECONDS;
+            let template = ImageUpdate { is_automatic: true, start_before, ..Default::default() };
+            for update in maintenance.queue(&outdated, &template).await? {
+                let object = format!("{} to {}", service_names(&update), shown(&update.image));
+                maintenance.manager.audit("UpdateImages", object, &update.stack);
+            }
+            for service in services {
+                let failed_at = errors.contains_key(&service.id).then_some(now);
+                self.attempts.insert(service.id.clone(), Attempt { opened_at, failed_at });
+            }
+        }
+        Ok(())
+    }
+
+    /// The services that have had no check and no update in their open window, by its beginning.
+    fn due_services(&mut self, now: i64) -> BTreeMap<i64, Vec<Arc<Service>>> {
+        let view = self.maintenance.store.view();
+        self.attempts.retain(|id, _| view.get_text::<Service>(id).is_some());
+        let mut due = BTreeMap::<i64, Vec<Arc<Service>>>::new();
+        for service in view.all::<Service>() {
+            let Some(opened_at) = window_opened_at(service, now) else { continue };
+            let is_due = self.attempts.get(&service.id).is_none_or(|last| {
+                last.opened_at != opened_at
+                    || last.failed_at.is_some_and(|at| now - at >= RETRY_SECONDS)
+            });
+            if is_due && tagged_image(service).is_some() {
+                due.entry(opened_at).or_default().push(service.clone());
+            }
+        }
+        if !due.is_empty() {
+            for update in updates(&view).iter().filter(|update| update.is_automatic) {
+                let Some(services) = due.get_mut(&(update.start_before - Window::SECONDS)) else {
+                    continue;
+                };
+                services.retain(|service| {
+                    update.services.iter().all(|updated| updated.id != service.id)
+                });
+            }
+        }
+        due
+    }
+}
+
+fn window_opened_at(service: &Service, now: i64) -> Option<i64> {
+    Window::from_label(labels::text(service.spec.as_ref()?, AUTO_UPDATE)?).ok()??.opened_at(now)
+}

@@ -1,0 +1,284 @@
+//! The leader's loop that takes updates from one phase to the next.
+
+use std::time::Duration;
+
+use skep_control::control::errors::ControlError;
+use skep_objects::labels;
+use skep_proto::{
+    skep::{
+        BackupRun, ImageUpdate, SavedVolume, ServiceHealth, backup, backup_run, image_update::Phase,
+    },
+    swarmkit::Service,
+};
+use skep_resources::{
+    Typed as _,
+    image_updates::{has_backups, has_ended, image_of, service_names, updates},
+    save,
+};
+use skep_store::{Tables, Tx};
+use skep_work::Activity;
+use tonic::{Code, Status};
+use tracing::info;
+
+use super::{
+    outcome, turn,
+    verdict::{Evidence, Verdict},
+};
+use crate::{
+    Maintenance,
+    pace::{self, Pace},
+};
+
+/// Each look reads the tasks of all services.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// A new update wakes the loop.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Never returns; safe to drop.
+pub async fn run(maintenance: &Maintenance) {
+    let mut pace = Pace::new(Activity::ImageUpdates, "the updates");
+    loop {
+        let changes = pace::watch::<ImageUpdate>(&maintenance.store);
+        let result = pass(maintenance, pace.is_settled()).await;
+        pace.wait(result, changes).await;
+    }
+}
+
+/// An error of one update holds no other back.
+async fn pass(maintenance: &Maintenance, is_settled: bool) -> Result<Duration, Status> {
+    let mut open = updates(&maintenance.store.view());
+    open.retain(|update| !has_ended(update));
+    if open.is_empty() {
+        return Ok(IDLE_INTERVAL);
+    }
+    // The health must not be older than the objects, or a change would look finished.
+    let view = maintenance.store.view();
+    let health = maintenance.manager.service_health().await?;
+    let mut result = Ok(INTERVAL);
+    for update in &open {
+        let seconds =
+            if is_settled { maintenance.now().abs_diff(update.phase_began_at) } else { 0 };
+        let evidence = Evidence { tables: &view, update, health: &health, seconds };
+        if let Err(status) = (Step { maintenance, update }).take(&evidence).await {
+            result = Err(status);
+        }
+    }
+    result
+}
+
+struct Step<'s> {
+    maintenance: &'s Maintenance,
+    update: &'s ImageUpdate,
+}
+
+impl Step<'_> {
+    async fn take(&self, evidence: &Evidence<'_>) -> Result<(), Status> {
+        let update = self.update;
+        let (verdict, next) = match update.phase() {
+            Phase::Waiting => return self.begin(evidence.health).await,
+            Phase::BackingUp => return self.back_up(evidence.tables).await,
+            Phase::Deploying if !update.stack.is_empty() && update.deployment == 0 => {
+                return self.deploy().await;
+            }
+            Phase::Deploying => {
+                (evidence.of_deployment().map_err(ControlError::from)?, Phase::Watching)
+            }
+            Phase::Watching => (evidence.of_watch(), Phase::Done),
+            _ if update.has_not_run => (evidence.of_rollback(), Phase::Postponed),
+            _ => (evidence.of_rollback(), Phase::RolledBack),
+        };
+        match verdict {
+            Verdict::Pending => Ok(()),
+            Verdict::Passed => self.enter(next, update.message.clone()).await,
+            Verdict::Interrupted(why) => self.enter(Phase::Interrupted, why).await,
+            Verdict::Failed(why) if update.phase() == Phase::RollingBack => {
+                let why = format!("{}; the rollback has failed too: {why}", update.message);
+                self.enter(Phase::Stopped, why).await
+            }
+            Verdict::Failed(why) => {
+                self.change(|tx, update| {
+                    update.message = why;
+                    outcome::fail(tx, update)
+                })
+                .await
+            }
+        }
+    }
+
+    async fn begin(&self, health: &[ServiceHealth]) -> Result<(), Status> {
+        self.change(|tx, update| {
+            let now = tx.now().seconds;
+            let obstacle =
+                turn::other_work(tx, update, now).or_else(|| turn::trouble(update, health));
+            if let Some(why) = changed_service(tx, update) {
+                update.message = why;
+                update.set_phase(Phase::Interrupted);
+            } else if now >= update.start_before {
+                update.message = format!("it could not begin in time: {}", update.message);
+                update.set_phase(Phase::Postponed);
+            } else if let Some(why) = obstacle {
+                update.message = why;
+            } else {
+                update.message.clear();
+                update.watched_service_ids = turn::watched(tx, update, health);
+                update.set_phase(Phase::BackingUp);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn back_up(&self, tables: &Tables) -> Result<(), Status> {
+        let service_ids = saved_services(tables, self.update);
+        if self.update.backup_runs.is_empty() && !service_ids.is_empty() {
+            let runs = match self.maintenance.backups.start_for(&service_ids).await {
+                Ok(started) => started.runs,
+                Err(error) => return self.postpone_for_backup(&error.to_string()).await,
+            };
+            if !runs.is_empty() {
+                let numbers = runs.iter().map(|run| run.number).collect();
+                return self
+                    .change(|_, update| {
+                        update.backup_runs = numbers;
+                        Ok(())
+                    })
+                    .await;
+            }
+        }
+        let mut backups = Vec::new();
+        for &number in &self.update.backup_runs {
+            let key = BackupRun { number, ..Default::default() }.key();
+            match skep_resources::get::<BackupRun>(tables, &key).map_err(ControlError::from)? {
+                Some(run) if !run.has_ended() => return Ok(()),
+                Some(run) => match saved_volumes(run) {
+                    Ok(saved) => backups.extend(saved),
+                    Err(BadBackup(why)) => return self.postpone_for_backup(&why).await,
+                },
+                None => return self.postpone_for_backup("its result is gone").await,
+            }
+        }
+        self.change(|tx, update| {
+            update.backups = backups;
+            if let Some(why) = changed_service(tx, update) {
+                update.message = why;
+                update.set_phase(Phase::Interrupted);
+                return Ok(());
+            }
+            update.set_phase(Phase::Deploying);
+            if update.stack.is_empty()
+                && let Err(error) = outcome::replace_image(tx, update)
+            {
+                update.message = error.to_string();
+                update.set_phase(Phase::Postponed);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn postpone_for_backup(&self, why: &str) -> Result<(), Status> {
+        info!(services = service_names(self.update), error = why, "no backup before an update");
+        // The error may have the URL of the repository, which only administrators see.
+        let why = "the backup before it has failed; see 'skep backup status'";
+        self.enter(Phase::Postponed, why.to_owned()).await
+    }
+
+    async fn deploy(&self) -> Result<(), Status> {
+        match self.maintenance.deployer.submit_images(self.update).await {
+            Ok(number) => {
+                self.change(|_, update| {
+                    update.deployment = number;
+                    Ok(())
+                })
+                .await
+            }
+            Err(status) if status.code() == Code::InvalidArgument => {
+                self.enter(Phase::Postponed, status.message().to_owned()).await
+            }
+            Err(status) => Err(status),
+        }
+    }
+
+    async fn enter(&self, phase: Phase, message: String) -> Result<(), Status> {
+        self.change(|_, update| {
+            update.set_phase(phase);
+            update.message = message;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Changes the update, unless another leader has done so.
+    async fn change(
+        &self,
+        change: impl FnOnce(&mut Tx, &mut ImageUpdate) -> Result<(), ControlError>,
+    ) -> Result<(), Status> {
+        let old = self.update;
+        let write = |tx: &mut Tx| {
+            let stored = skep_resources::get::<ImageUpdate>(tx, &old.key())?;
+            let Some(mut update) = stored.filter(|stored| stored == old) else { return Ok(()) };
+            change(tx, &mut update)?;
+            if update.phase() != old.phase() {
+                update.phase_began_at = tx.now().seconds;
+                let (services, phase) = (service_names(&update), update.phase().as_str_name());
+                info!(
+                    services,
+                    image = update.image,
+                    phase,
+                    reason = update.message,
+                    "image update"
+                );
+            }
+            if has_ended(&update) {
+                outcome::record(tx, &update, old.phase() >= Phase::Deploying)?;
+            }
+            if update != *old {
+                save(tx, &update)?;
+            }
+            Ok(())
+        };
+        self.maintenance.write(write).await
+    }
+}
+
+/// Why the update is no longer needed.
+fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
+    let changed = update.services.iter().find(|updated| {
+        let service = tables.get_text::<Service>(&updated.id);
+        service.is_none_or(|service| image_of(service.task_spec()) != updated.old_image)
+    });
+    changed.map(|service| format!("service {} has got another image, or was removed", service.name))
+}
+
+/// The IDs of the services that are backed up first. A step may migrate any database of its stack.
+fn saved_services(tables: &Tables, update: &ImageUpdate) -> Vec<String> {
+    let has_steps = update.services.iter().any(|service| service.old_steps.is_some());
+    let is_involved = |service: &Service| {
+        update.services.iter().any(|updated| updated.id == service.id)
+            || has_steps && labels::stack(service) == Some(&update.stack)
+    };
+    let saved = tables
+        .all::<Service>()
+        .filter(|service| is_involved(service) && has_backups(tables, service));
+    saved.map(|service| service.id.clone()).collect()
+}
+
+/// Why a backup is no way back.
+struct BadBackup(String);
+
+fn saved_volumes(run: BackupRun) -> Result<Vec<SavedVolume>, BadBackup> {
+    if run.phase() != backup_run::Phase::Done || !run.message.is_empty() {
+        return Err(BadBackup(run.message));
+    }
+    let saved = run.volumes.into_iter().filter_map(|volume| volume.backup).map(|saved| {
+        if saved.shrunk_from_bytes > 0 {
+            return Err(BadBackup(format!(
+                "that of {} is much smaller than the last",
+                saved.volume
+            )));
+        }
+        let is_dump = saved.kind() == backup::Kind::Dump;
+        Ok(SavedVolume { name: saved.volume, backup_id: saved.id, is_dump })
+    });
+    saved.collect()
+}

@@ -1,0 +1,180 @@
+//! Whether an update has worked. Pure.
+
+use std::time::Duration;
+
+use skep_objects::{
+    containers::tasks_of,
+    names,
+    service::replacement_time,
+    task::{created_at, is_alive, status_error},
+    task_end::has_crashed,
+    update_phase::{UpdatePhase, last_error},
+};
+use skep_proto::{
+    skep::{Deployment, DeploymentState, ImageUpdate, ServiceHealth, service_health::Level},
+    swarmkit::{Service, Task},
+};
+use skep_resources::{ReadError, deployment::key, image_updates::image_of};
+use skep_store::Tables;
+
+/// How long the new tasks must run. Nodes need 35 s to report a site that fails.
+const WATCH_SECONDS: u64 = 60;
+/// The time for the other services, which may restart after their database has.
+const RECOVERY_SECONDS: u64 = 180;
+/// The time for a service to get its tasks, beside what its own settings allow.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// The result of one look at a phase.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Pending,
+    Passed,
+    Failed(String),
+    /// Somebody else has taken over.
+    Interrupted(String),
+}
+
+/// An update, and the swarm now.
+pub struct Evidence<'e> {
+    pub tables: &'e Tables,
+    pub update: &'e ImageUpdate,
+    pub health: &'e [ServiceHealth],
+    /// The seconds since the phase began; 0 while this leader is too new to judge by them.
+    pub seconds: u64,
+}
+
+impl Evidence<'_> {
+    /// Whether all tasks have the new image.
+    pub fn of_deployment(&self) -> Result<Verdict, ReadError> {
+        let ImageUpdate { stack, deployment: number, image, .. } = self.update;
+        if stack.is_empty() {
+            return Ok(self.failure().unwrap_or_else(|| self.rollout(|other| other != image)));
+        }
+        let Some(deployment) =
+            skep_resources::get::<Deployment>(self.tables, &key(stack, *number))?
+        else {
+            return Ok(Verdict::Interrupted("the stack was removed".to_owned()));
+        };
+        Ok(match deployment.state() {
+            DeploymentState::Complete => Verdict::Passed,
+            DeploymentState::Failed => match self.failure() {
+                Some(Verdict::Interrupted(why)) if self.is_changed_by_others() => {
+                    Verdict::Interrupted(why)
+                }
+                _ => Verdict::Failed(deployment.error),
+            },
+            DeploymentState::Cancelled => Verdict::Interrupted(deployment.error),
+            _ => Verdict::Pending,
+        })
+    }
+
+    /// Whether the new tasks keep running, and the sites answer.
+    pub fn of_watch(&self) -> Verdict {
+        if let Some(verdict) = self.failure() {
+            return verdict;
+        }
+        if self.seconds < WATCH_SECONDS {
+            return Verdict::Pending;
+        }
+        let own = |id: &String| self.update.services.iter().any(|service| service.id == *id);
+        let troubled = self.health.iter().filter(|health| {
+            (own(&health.service_id)
+                || self.update.watched_service_ids.contains(&health.service_id))
+                && matches!(health.level(), Level::Problem | Level::Changing)
+        });
+        let mut verdict = Verdict::Passed;
+        for health in troubled {
+            let has_had_time = own(&health.service_id) || self.seconds >= RECOVERY_SECONDS;
+            if health.level() == Level::Problem && has_had_time {
+                let service = self.tables.get_text::<Service>(&health.service_id);
+                let name = service.map_or("", |service| names::service(service));
+                return Verdict::Failed(format!("service {name}: {}", health.summary));
+            } else if self.seconds < RECOVERY_SECONDS {
+                verdict = Verdict::Pending;
+            }
+        }
+        verdict
+    }
+
+    /// Whether the old image runs again.
+    pub fn of_rollback(&self) -> Verdict {
+        self.rollout(|image| image == self.update.image)
+    }
+
+    /// Whether the services have their tasks, and none with an unwanted image.
+    fn rollout(&self, is_unwanted: impl Fn(&str) -> bool) -> Verdict {
+        for service in self.services() {
+            let Some(health) = self.health.iter().find(|health| health.service_id == service.id)
+            else {
+                continue;
+            };
+            let mut alive = tasks_of(self.tables, service).filter(|task| is_alive(task));
+            let is_done = health.level() != Level::Changing
+                && (health.level() != Level::Problem
+                    || health.running_tasks >= health.desired_tasks)
+                && !alive.any(|task| is_unwanted(image_of(task.spec.as_deref())));
+            if is_done {
+                continue;
+            }
+            let for_each = service.spec.as_ref().map(replacement_time).unwrap_or_default();
+            let limit = (ROLLOUT_TIMEOUT + for_each).as_secs().saturating_mul(health.desired_tasks);
+            // A canary waits for as long as its service says.
+            if self.seconds < limit.max(1) || UpdatePhase::of(service).is_canary_step() {
+                return Verdict::Pending;
+            }
+            return Verdict::Failed(format!(
+                "service {}: {}",
+                names::service(service),
+                health.summary
+            ));
+        }
+        Verdict::Passed
+    }
+
+    /// A failure that needs no more time to show.
+    fn failure(&self) -> Option<Verdict> {
+        self.update.services.iter().find_map(|updated| {
+            let name = &updated.name;
+            let Some(service) = self.tables.get_text::<Service>(&updated.id) else {
+                return Some(Verdict::Interrupted(format!("service {name} was removed")));
+            };
+            let has_image = image_of(service.task_spec()) == self.update.image;
+            let is_new = |task: &&Task| {
+                image_of(task.spec.as_deref()) == self.update.image
+                    && created_at(task).0 >= self.update.created_at
+            };
+            let tasks = || tasks_of(self.tables, service).filter(is_new);
+            let phase = UpdatePhase::of(service);
+            if let Some(task) =
+                tasks().filter(|task| has_crashed(task)).max_by_key(|task| created_at(task))
+            {
+                let error = Some(status_error(task)).filter(|error| !error.is_empty());
+                Some(Verdict::Failed(format!(
+                    "service {name}: {}",
+                    error.unwrap_or("its task has exited")
+                )))
+            } else if has_image && phase.has_failed() {
+                let stated = service.update_status.as_ref().map_or("", |status| &status.message);
+                let error = last_error(service, tasks()).unwrap_or(stated);
+                Some(Verdict::Failed(format!("service {name}: {error}")))
+            } else {
+                (!has_image)
+                    .then(|| Verdict::Interrupted(format!("service {name} has got another image")))
+            }
+        })
+    }
+
+    /// Whether a service has neither its old nor its new image. After a failed step it has the old.
+    fn is_changed_by_others(&self) -> bool {
+        self.update.services.iter().any(|updated| {
+            let service = self.tables.get_text::<Service>(&updated.id);
+            let image = service.map_or("", |service| image_of(service.task_spec()));
+            image != updated.old_image && image != self.update.image
+        })
+    }
+
+    fn services(&self) -> impl Iterator<Item = &Service> {
+        let ids = self.update.services.iter().map(|service| &service.id);
+        ids.filter_map(|id| self.tables.get_text::<Service>(id)).map(|service| &**service)
+    }
+}

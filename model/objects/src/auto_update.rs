@@ -1,0 +1,121 @@
+//! Which images the swarm keeps current, and when.
+
+use skep_proto::{
+    local_data::spec_needs_local_data,
+    swarmkit::{ServiceSpec, mount::Type},
+};
+use skep_store::Tables;
+
+use crate::{
+    cluster,
+    labels::{self, AUTO_UPDATE, AUTO_UPDATE_ANY_VERSION, InvalidLabel},
+    quote::bare,
+    settings::ServiceSettings,
+    swarm_images::Name,
+    volumes::mounts,
+};
+
+/// The label of the cluster that turns the daily check for new images off.
+pub const CHECKS_LABEL: &str = "skep.update-checks";
+/// The label of a node with the schedule of its reboots.
+pub const REBOOT_WINDOW_LABEL: &str = "skep.reboot-window";
+/// The schedule that `true` stands for. It is after the default time of backups.
+const DEFAULT_SCHEDULE: &str = "0 4 * * *";
+
+/// Whether the leader asks registries about the services that have no window.
+pub fn has_checks(tables: &Tables) -> bool {
+    let text = cluster::get(tables).and_then(|cluster| cluster::label(cluster, CHECKS_LABEL));
+    text.is_none_or(|text| labels::boolean(text) == Ok(true))
+}
+
+/// The schedule in the value of a label that opens a window; `None` if that is turned off.
+pub fn schedule_in(text: &str) -> Option<&str> {
+    match labels::boolean(text) {
+        Ok(is_on) => is_on.then_some(DEFAULT_SCHEDULE),
+        Err(_) => Some(text),
+    }
+}
+
+/// The schedule on which the service gets new images.
+pub fn schedule(spec: &ServiceSpec) -> Option<&str> {
+    schedule_in(labels::text(spec, AUTO_UPDATE)?)
+}
+
+/// Whether a new release may migrate data that the service needs.
+pub fn has_data(spec: &ServiceSpec) -> bool {
+    let mut mounts = mounts(spec.task.as_deref()).iter();
+    spec_needs_local_data(spec) || mounts.any(|mount| mount.r#type() == Type::Cluster)
+}
+
+/// The tag of a service with data, if that names no version and no label accepts this.
+pub fn unversioned_tag(spec: &ServiceSpec) -> Option<&str> {
+    let image = &spec.container()?.image;
+    let name = image.split('@').next()?.rsplit('/').next()?;
+    let tag = name.split_once(':').map_or("latest", |(_, tag)| tag);
+    let is_accepted = ServiceSettings::of(spec).auto_update_any_version.get() == Some(true);
+    (has_data(spec) && !has_version(tag) && !is_accepted).then_some(tag)
+}
+
+/// What follows a dash names a variant, and the number in `alpine3.21` is that of the base image.
+fn has_version(tag: &str) -> bool {
+    let first = tag.split('-').next().unwrap_or(tag);
+    first.contains(|letter: char| letter.is_ascii_digit()) && !first.starts_with("alpine")
+}
+
+/// Refuses a window that could bring a new major version to a service's data.
+pub(crate) fn check(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
+    let spec = settings.spec;
+    let is_built = spec.task.as_deref().and_then(Name::of_task).is_some();
+    match unversioned_tag(spec).filter(|_| schedule(spec).is_some() && !is_built) {
+        Some(tag) => Err(settings.auto_update.invalid(format!(
+            "the service has data, and the tag {} can bring a new major version; write a tag with \
+             a version, or add the label {AUTO_UPDATE_ANY_VERSION}=true",
+            bare(tag)
+        ))),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Annotations, ContainerSpec, Mount, TaskSpec, task_spec::Runtime};
+
+    use super::*;
+
+    fn database(image: &str, labels: &[(&str, &str)]) -> ServiceSpec {
+        let mount = Mount { r#type: Type::Volume.into(), ..Default::default() };
+        let container =
+            ContainerSpec { image: image.into(), mounts: vec![mount], ..Default::default() };
+        let task = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
+        let labels = labels.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+        let annotations = Some(Annotations { labels, ..Default::default() });
+        ServiceSpec { annotations, task: Some(task.into()), ..Default::default() }
+    }
+
+    #[test]
+    fn a_tag_has_a_version_if_it_begins_with_one() {
+        for (image, expected) in [
+            ("postgres", Some("latest")),
+            ("registry.example.org:5000/db@sha256:1234", Some("latest")),
+            ("postgres:alpine3.21", Some("alpine3.21")),
+            ("timescaledb:latest-pg16", Some("latest-pg16")),
+            ("postgres:17-alpine@sha256:1234", None),
+            ("pgvector:pg17", None),
+            ("app:v2", None),
+        ] {
+            assert_eq!(unversioned_tag(&database(image, &[])), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn a_window_for_data_needs_a_version_or_a_second_label() {
+        let is_valid =
+            |image, labels: &[_]| ServiceSettings::of(&database(image, labels)).validate().is_ok();
+        let window = (AUTO_UPDATE, "true");
+        assert!(!is_valid("postgres", &[window]));
+        assert!(is_valid("postgres:17", &[window]));
+        assert!(is_valid("postgres", &[window, (AUTO_UPDATE_ANY_VERSION, "true")]));
+        assert!(is_valid("postgres", &[window, ("skep.local-data", "disposable")]));
+        assert!(is_valid("postgres", &[(AUTO_UPDATE, "off")]));
+    }
+}

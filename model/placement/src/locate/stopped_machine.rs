@@ -1,0 +1,33 @@
+//! A task with local data waits for a machine that reboots, also if its service is not sticky.
+
+use skep_objects::{
+    service::{is_global, is_job},
+    sticky,
+    task::created_at,
+};
+use skep_proto::{
+    ids::NodeId,
+    local_data::spec_needs_local_data,
+    sticky::required_node,
+    swarmkit::{Service, Task},
+};
+use skep_resources::reboots::is_stopped;
+use skep_store::{By, Tables};
+
+/// Whether the tasks of the service stay on this node while it is stopped.
+pub(super) fn keeps(tables: &Tables, service: &Service, node_id: &str) -> bool {
+    has_data(service) && is_stopped(tables, node_id)
+}
+
+/// The node of the slot's last task, if it keeps the new one.
+pub(super) fn node(tables: &Tables, service: &Service, new: &Task) -> Option<NodeId> {
+    let service_id = service.id.parse().ok().filter(|_| has_data(service))?;
+    let earlier = tables.find::<Task>(By::Slot(service_id, new.slot));
+    let nodes = earlier.filter_map(|task| Some((created_at(task), required_node(task)?)));
+    nodes.max().map(|(_, node)| node).filter(|node| is_stopped(tables, node.as_str()))
+}
+
+fn has_data(service: &Service) -> bool {
+    let needs_data = |spec| spec_needs_local_data(spec) && sticky::label(spec) != Some(false);
+    !is_global(service) && !is_job(service) && service.spec.as_ref().is_some_and(needs_data)
+}

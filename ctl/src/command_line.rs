@@ -2,22 +2,43 @@
 
 use std::ffi::OsString;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::{CommandFactory as _, FromArgMatches as _, error::{ContextKind, ContextValue, ErrorKind}};
 use skep_ctl_base::{
     errors::{EXIT_ERROR, Failure},
     target::Choice,
 };
 
-use crate::{commands::Arguments, unused_options};
+use crate::{commands::Arguments, compose_habits, help, unused_options};
 
 /// Parses `words`, which begin with the program's name, and warns of options that have no effect.
 pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::Error> {
-    let command = skep_input::without_empty_variables(Arguments::command());
-    let matches = command.try_get_matches_from(words)?;
+    let words = compose_habits::respelled(words.collect());
+    let first = words.get(1).map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
+    let matches = command().try_get_matches_from(words).map_err(|error| with_tip(error, &first))?;
     unused_options::warnings(&matches).iter().for_each(|text| eprintln!("Warning: {text}"));
     let mut arguments = Arguments::from_arg_matches(&matches)?;
     arguments.choice = Choice::of(&matches);
     Ok(arguments)
+}
+
+/// The definition of the command line, with its help.
+pub fn command() -> clap::Command {
+    help::with_groups(skep_input::without_empty_variables(Arguments::command()))
+}
+
+/// Replaces clap's guess for a command of Compose, or for an option of its `up`.
+fn with_tip(mut error: clap::Error, command: &str) -> clap::Error {
+    let refused = match (error.kind(), error.get(ContextKind::InvalidArg)) {
+        (ErrorKind::InvalidSubcommand, _) => command,
+        (ErrorKind::UnknownArgument, Some(ContextValue::String(option))) if command == "up" => option,
+        _ => "",
+    };
+    if let Some(tip) = compose_habits::tip(refused) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
 }
 
 /// Runs a command and all tasks that it spawns on this thread, prints its error, and returns the

@@ -87,6 +87,11 @@ pub struct Arguments {
 enum Command {
     Up(project::Up),
     Down(project::Down),
+    Ps(project::Ps),
+    Logs(project::Logs),
+    Restart(project::Restart),
+    Stop(project::Stop),
+    Start(project::Start),
     /// Keep the variables of a project in the swarm, so that no checkout needs .env
     #[command(subcommand)]
     Env(project::env::Command),
@@ -256,6 +261,11 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
     match command {
         Command::Up(up) => up.run(session).await,
         Command::Down(down) => down.run(session).await,
+        Command::Ps(ps) => ps.run(session).await,
+        Command::Logs(logs) => logs.run(session).await,
+        Command::Restart(restart) => restart.run(session).await,
+        Command::Stop(stop) => stop.run(session).await,
+        Command::Start(start) => start.run(session).await,
         Command::Env(command) => project::env::run(command, session).await,
         Command::Swarm(command) => swarm::run(command, session).await,
         Command::Node(command) => node::run(command, session).await,

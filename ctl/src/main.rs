@@ -18,22 +18,21 @@ extern crate skep_ctl_base;
 mod command_line;
 mod commands;
 mod completion;
+mod compose_habits;
 mod dashboard;
+mod help;
 mod unused_options;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, error::ErrorKind};
+use clap::error::ErrorKind;
 use skep_ctl_base::errors;
-
-use crate::commands::Arguments;
 
 fn main() -> ExitCode {
     let arguments = match command_line::parse(std::env::args_os()) {
         Ok(arguments) => arguments,
         Err(error) if error.kind() == ErrorKind::MissingSubcommand => {
-            let command = skep_input::without_empty_variables(Arguments::command());
-            eprint!("{}", commands::help_of(command, std::env::args().skip(1)));
+            eprint!("{}", commands::help_of(command_line::command(), std::env::args().skip(1)));
             return ExitCode::from(errors::EXIT_USAGE);
         }
         Err(error) => error.exit(),

@@ -31,11 +31,11 @@ pub use builds::Build;
 pub use error::{Error, Note, grouped};
 pub use forms::port;
 pub use kept::{Edit, Edited};
-pub use names::is_path_volume;
+pub use names::{dns_label as service_name, is_path_volume};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use source::{
-    ProjectName, Search, Source, cleaned, find_name, load, load_project, load_uploaded,
+    ProjectName, Search, Selection, Source, cleaned, find_name, load, load_project, load_selection, load_uploaded, load_uploaded_project,
     project_name, read_env_file,
 };
 pub use translation::{

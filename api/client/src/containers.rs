@@ -19,6 +19,8 @@ use crate::backend::Backend;
 pub const CHUNK_BYTES: usize = 64 << 10;
 /// An exec always has keys that detach. The default would hold back Ctrl-P, which shells need.
 pub const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
+/// With this query, the operation `State` returns `ImageEntrypoint` and `ImageCmd` instead.
+pub const IMAGE_COMMAND_QUERY: &str = "image-command";
 /// Frames that wait for the connection.
 const QUEUED_FRAMES: usize = 4;
 /// The largest response that is read whole.

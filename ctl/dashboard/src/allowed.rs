@@ -86,6 +86,9 @@ const ALLOWED: &[Allowed] = &[
         ["stack", "deploy"],
         &["--detach", "--compose-file", "--prune", "--with-registry-auth"],
     ),
+    changes(["up", "--file=compose.yaml"], &["--detach", "--project-name", "--prune"]),
+    changes(["stop", "--detach"], &["--project-name"]),
+    changes(["start", "--detach"], &["--project-name"]),
     changes(
         ["stack", "redeploy"],
         &["--detach", "--deployment", "--file", "--env-file", "--prune", "--with-registry-auth"],
@@ -197,6 +200,8 @@ mod tests {
             ("env set --project-name=shop KEY", Verdict::Changes),
             ("env ls --project-name=shop --show-values", Verdict::Refused),
             ("up --detach", Verdict::Refused),
+            ("up --file=compose.yaml --detach --project-name=shop", Verdict::Changes),
+            ("up --file=compose.yaml --seed=/etc", Verdict::Refused),
             ("image token shop/web", Verdict::Refused),
             ("service", Verdict::Refused),
             ("", Verdict::Refused),

@@ -1,4 +1,4 @@
-// All pages, in the order of the navigation.
+// All pages, in the order of the navigation: applications, what they need, the cluster, and administration.
 
 /** @import {Child} from './dom.js' */
 
@@ -35,19 +35,21 @@ import { access, may, maySomewhere } from './session.js';
 /** @type {Page[]} */
 export const PAGES = [
   { name: '', title: 'Overview', keys: 'o', group: 1, view: overviewPage },
-  { name: 'topology', title: 'Topology', keys: 't', group: 1, view: topologyPage },
-  { name: 'stacks', title: 'Stacks', keys: 'k', group: 2, view: stacksPage, detail: stackPage },
-  { name: 'services', title: 'Services', keys: 's', group: 2, view: servicesPage, detail: servicePage },
-  { name: 'tasks', title: 'Tasks', keys: 'a', group: 2, view: tasksPage, detail: taskPage },
-  { name: 'nodes', title: 'Nodes', keys: 'n', group: 2, view: nodesPage, detail: nodePage },
+  { name: 'stacks', title: 'Stacks', keys: 'k', group: 1, view: stacksPage, detail: stackPage },
+  { name: 'logs', title: 'Logs', keys: 'l', group: 1, view: logsPage, isOffered: () => maySomewhere('logs') },
+  { name: 'volumes', title: 'Volumes', keys: 'v', group: 2, view: volumesPage },
+  { name: 'backups', title: 'Backups', keys: 'b', group: 2, view: backupsPage },
+  { name: 'certificates', title: 'Certificates', keys: 'h', group: 2, view: certificatesPage },
+  { name: 'images', title: 'Images', keys: 'i', group: 2, view: imagesPage },
+  { name: 'secrets', title: 'Secrets', keys: 'x', group: 2, view: secretsPage },
+  { name: 'configs', title: 'Configs', keys: 'c', group: 2, view: configsPage },
+  { name: 'nodes', title: 'Nodes', keys: 'n', group: 3, view: nodesPage, detail: nodePage },
+  { name: 'services', title: 'Services', keys: 's', group: 3, view: servicesPage, detail: servicePage },
+  { name: 'tasks', title: 'Tasks', keys: 'a', group: 3, view: tasksPage, detail: taskPage },
   { name: 'networks', title: 'Networks', keys: 'w', group: 3, view: networksPage },
-  { name: 'volumes', title: 'Volumes', keys: 'v', group: 3, view: volumesPage },
-  { name: 'images', title: 'Images', keys: 'i', group: 3, view: imagesPage },
-  { name: 'certificates', title: 'Certificates', keys: 'h', group: 3, view: certificatesPage },
-  { name: 'secrets', title: 'Secrets', keys: 'x', group: 3, view: secretsPage },
-  { name: 'configs', title: 'Configs', keys: 'c', group: 3, view: configsPage },
-  { name: 'managers', title: 'Managers', keys: 'm', group: 4, view: managersPage },
-  { name: 'backups', title: 'Backups', keys: 'b', group: 4, view: backupsPage },
+  { name: 'topology', title: 'Topology', keys: 't', group: 3, view: topologyPage },
+  { name: 'managers', title: 'Managers', keys: 'm', group: 3, view: managersPage },
+  { name: 'events', title: 'Events', keys: 'e', group: 3, view: eventsPage },
   {
     name: 'notifications',
     title: 'Notifications',
@@ -65,8 +67,6 @@ export const PAGES = [
     detail: userPage,
     isOffered: () => may('administer'),
   },
-  { name: 'events', title: 'Events', keys: 'e', group: 4, view: eventsPage },
-  { name: 'logs', title: 'Logs', keys: 'l', group: 4, view: logsPage, isOffered: () => maySomewhere('logs') },
   {
     name: 'audit',
     title: 'Audit log',

@@ -9,6 +9,7 @@ import { capitalized } from './words.js';
 
 /** The commands that have `--dry-run`. @type {Record<string, string[]>} */
 const DRY_RUNS = {
+  up: ['--file=compose.yaml'],
   service: ['create', 'update', 'scale', 'rollback', 'promote', 'abort', 'release', 'rebalance', 'rm'],
   stack: ['deploy', 'redeploy', 'rollback', 'promote', 'abort', 'rm'],
   node: ['drain', 'update', 'promote', 'demote', 'prune', 'reboot', 'rm'],

@@ -9,7 +9,7 @@
 import { nodeActions } from './actions/nodes.js';
 import { siteActions } from './actions/sites.js';
 import { causeOf } from './failures.js';
-import { serviceHealth, takesTasks } from './health.js';
+import { quorum, serviceHealth, takesTasks } from './health.js';
 import { remedy, serviceButton } from './remedies.js';
 import { path } from './route.js';
 import { sitesOf, usedBy } from './stacks.js';
@@ -87,6 +87,9 @@ function sentence({ detail, objects }) {
   return `${startsWithName ? detail : capitalized(detail)}${detail.endsWith('.') ? '' : '.'}`;
 }
 
+/** A single manager is a choice. @param {Finding} finding */
+const isHint = ({ is_hint: isNote, kind }) => isNote || (kind === 'quorum-margin' && quorum().managers.length === 1);
+
 /** @param {string} key @param {Finding[]} group @param {Tables} tables @returns {Problem} */
 function problem(key, group, tables) {
   const [first] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
@@ -104,7 +107,7 @@ function problem(key, group, tables) {
     key,
     kind: first.kind,
     objects: group.flatMap((finding) => finding.objects),
-    level: group.some((finding) => finding.is_problem) ? 'bad' : first.is_hint ? 'hint' : 'warn',
+    level: group.some((finding) => finding.is_problem) ? 'bad' : isHint(first) ? 'hint' : 'warn',
     title: name ? `${name}: ${first.title}` : capitalized(first.title),
     cause: first.kind === 'service-update' ? capitalized(causeOf(first.detail).replace(/^service \S+ /, '')) : '',
     advice,

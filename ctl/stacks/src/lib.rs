@@ -1,4 +1,4 @@
-//! The commands of `skep` that deploy Compose files: `stack`, `up`, `down` and `proxy`.
+//! The commands of `skep` that deploy Compose files: `stack`, `proxy`, and those of a project.
 
 #![forbid(unsafe_code)]
 

@@ -99,9 +99,14 @@ impl Sequence {
             project: record,
             ..self.request(&stack, files, objects)
         };
-        if self.rollout.is_dry_run() && !changes.is_empty() {
+        // The translation is worth reading also if the plan is refused.
+        let mut planned = None;
+        if self.rollout.is_dry_run() {
+            planned = Some(self.rollout.summarize(session, &request).await);
             changes.iter().try_for_each(|note| session.output.line(one_line(&note.to_string())))?;
-            session.output.line("")?;
+            if !changes.is_empty() {
+                session.output.line("")?;
+            }
         }
         if let (Input::Compose(..), Some(Source::File(file))) = (&input, &request.source) {
             volumes::check_unused(session, &stack, file, empty_paths).await?;
@@ -126,7 +131,10 @@ impl Sequence {
                 return Err(failure);
             }
         }
-        self.rollout.run(session, request).await
+        match planned {
+            Some(plan) => self.rollout.show_details(session, &request, plan?).await,
+            None => self.rollout.run(session, request).await,
+        }
     }
 
     /// The request for these objects, without what the swarm keeps of their files.

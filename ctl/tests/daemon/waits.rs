@@ -256,6 +256,13 @@ const ROWS: &[Row] = &[
         ..SERVICE_ROW
     },
     Row { name: "up", command: "skep up -p shop", ..STACK_ROW },
+    Row {
+        name: "restart",
+        setup: &["skep up -q -p shop"],
+        command: "skep restart -p shop",
+        waiting: Waiting::Prints("overall progress"),
+        ..STACK_ROW
+    },
     Row { name: "stack deploy", command: "skep stack deploy -c compose.yaml shop", ..STACK_ROW },
     Row {
         name: "stack status",
@@ -331,6 +338,9 @@ const WITHOUT_ROW: &[&str] = &[
     // These need a registry, or systemd. `cargo vm-test` restarts `skepd` under `node reboot`.
     "image update",
     "node reboot",
+    // These have the loop of `restart`.
+    "start",
+    "stop",
     // These need a stock manager, and have the loop of `takeover run`.
     "takeover abort",
     "takeover undo",

@@ -1,12 +1,13 @@
 //! Builds the packages of a release: `cargo packages`.
 //!
 //! `programs` builds the programs, `content` says which files a package has, `needs` reads off the
-//! programs what they need from the system, and `debian` and `tarball` write the two formats. The
-//! files themselves are in `deploy/`.
+//! programs what they need from the system, and `debian` and `tarball` write the two formats, and
+//! `checksums` lists them for `deploy/install.sh`. The files themselves are in `deploy/`.
 
 #![forbid(unsafe_code)]
 
 mod cargo;
+mod checksums;
 mod content;
 mod debian;
 mod manual;
@@ -22,14 +23,15 @@ use clap::{Parser, ValueEnum};
 
 use crate::{content::Content, needs::Needs};
 
-/// Build the packages of a release: a Debian package and an archive for other systems.
+/// Build the packages of a release: a Debian package, an archive for other systems, an archive of
+/// the client, their checksums, and the installation script.
 ///
 /// Builds the programs for a release first, which takes minutes.
 #[derive(Debug, Parser)]
 #[command(name = "cargo packages")]
 struct Options {
     /// Which packages to build.
-    #[arg(value_enum, default_values_t = [Format::Deb, Format::Tar])]
+    #[arg(value_enum, default_values_t = [Format::Deb, Format::Tar, Format::Client])]
     formats: Vec<Format>,
     /// Package the skepd and skep in this folder instead of building them.
     #[arg(long, value_name = "DIR")]
@@ -51,6 +53,8 @@ enum Format {
     Deb,
     /// A compressed archive for any Linux with the C library that its name says.
     Tar,
+    /// An archive with only `skep`, for laptops and CI.
+    Client,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -73,14 +77,17 @@ fn main() -> anyhow::Result<()> {
     for format in options.formats {
         let prefix = match format {
             Format::Deb => "usr",
-            Format::Tar => "usr/local",
+            Format::Tar | Format::Client => "usr/local",
         };
         let content = Content::collect(&programs, &skep, workspace, prefix)?;
         let path = match format {
             Format::Deb => debian::write(&options.out, &content, &needs, workspace)?,
             Format::Tar => tarball::write(&options.out, &content, &needs)?,
+            Format::Client => tarball::write_client(&options.out, &content, &needs)?,
         };
         println!("{}", path.display());
     }
-    Ok(())
+    std::fs::copy(workspace.join("deploy/install.sh"), options.out.join("install.sh"))
+        .context("cannot copy the installation script")?;
+    checksums::write(&options.out).context("cannot write the checksums")
 }

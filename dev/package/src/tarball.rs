@@ -1,4 +1,4 @@
-//! A compressed archive with the files below `usr/local`, to be unpacked into the root folder.
+//! The compressed archives. Their names say which C library they need.
 
 use std::{
     fs::File,
@@ -15,16 +15,9 @@ use crate::{
     needs::Needs,
 };
 
-/// Writes the archive. Its name says which C library it needs.
+/// Writes the files below `usr/local`, to be unpacked into the root folder.
 pub fn write(out: &Path, content: &Content, needs: &Needs) -> anyhow::Result<PathBuf> {
-    let name = format!(
-        "skep-{}-linux-{}-glibc{}.tar.gz",
-        env!("CARGO_PKG_VERSION"),
-        needs.architecture,
-        needs.glibc_version()
-    );
-    let path = out.join(name);
-    let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+    let (path, file) = create(out, "skep", needs)?;
     // Options that the operator has set stay: the units work without these files.
     let path_of = |file: &InstalledFile| match file.path.strip_prefix(OPTIONS) {
         Some(name) => format!("usr/local/share/doc/skep/{name}.default"),
@@ -33,6 +26,28 @@ pub fn write(out: &Path, content: &Content, needs: &Needs) -> anyhow::Result<Pat
     let paths: Vec<String> = content.files.iter().map(path_of).collect();
     archive(file, "", paths.iter().map(String::as_str).zip(&content.files))?.sync_all()?;
     Ok(path)
+}
+
+/// Writes only `skep` and the licence, without folders.
+pub fn write_client(out: &Path, content: &Content, needs: &Needs) -> anyhow::Result<PathBuf> {
+    let (path, file) = create(out, "skep-client", needs)?;
+    let files = content.files.iter().filter_map(|file| {
+        let (folder, name) = file.path.rsplit_once('/')?;
+        (name == "LICENSE" || (name == "skep" && folder.ends_with("/bin"))).then_some((name, file))
+    });
+    archive(file, "", files)?.sync_all()?;
+    Ok(path)
+}
+
+fn create(out: &Path, name: &str, needs: &Needs) -> anyhow::Result<(PathBuf, File)> {
+    let path = out.join(format!(
+        "{name}-{}-linux-{}-glibc{}.tar.gz",
+        env!("CARGO_PKG_VERSION"),
+        needs.architecture,
+        needs.glibc_version()
+    ));
+    let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+    Ok((path, file))
 }
 
 /// Writes files, which belong to root, and the folders above them. `start` stands before each path.

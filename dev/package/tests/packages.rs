@@ -13,7 +13,7 @@ use std::{
 
 use skep_testkit::{
     command::run,
-    requirements::{missing, skipped},
+    requirements::{missing, missing_programs, skipped},
     wait::until_blocking,
 };
 use tempfile::TempDir;
@@ -96,6 +96,30 @@ fn found_a_swarm(root: &Path, bin: &str) {
 
 mod slow {
     use super::*;
+
+    #[test]
+    fn the_script_installs_the_client_only_if_it_has_its_checksum() {
+        if skipped(missing_programs("the installation script", &["curl", "sha256sum", "strip"])) {
+            return;
+        }
+        let (folder, [archive]) = packages(["client"]);
+        let (release, bin) = (archive.parent().unwrap(), folder.path().join("my bin"));
+        let install = || {
+            let mut script = Command::new("sh");
+            script.arg(release.join("install.sh")).arg("--client");
+            run(script.arg(format!("file://{}/", release.display())).arg(&bin))
+        };
+        let intact = fs::read(&archive).unwrap();
+        fs::write(&archive, [&intact[..], &[0]].concat()).unwrap();
+        let refused = install().unwrap_err().to_string();
+        assert!(refused.contains("does not have the checksum") && !bin.exists(), "{refused}");
+
+        fs::write(&archive, intact).unwrap();
+        install().unwrap();
+        let version = run(Command::new(bin.join("skep")).arg("--version")).unwrap();
+        assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
+        assert_eq!(fs::read_dir(&bin).unwrap().count(), 1);
+    }
 
     #[test]
     fn each_package_founds_a_swarm_on_a_bare_system() {

@@ -11,7 +11,7 @@ use skep_proto::skep::{BoundPath, ProjectFiles};
 
 use super::Trace;
 use crate::{
-    ComposeProject, Error, Project, Search, Source,
+    ComposeProject, Error, Project, Search, Selection, Source,
     source::{
         ENV_FILE, FileSystem, Values, WORKING_FOLDER_VARIABLE, cleaned, load_from,
         load_project_from, unkept_files,
@@ -52,7 +52,7 @@ impl Edit {
             (edit.source(), FileSystem::Edited(edit.clone(), trace.clone()));
         let loaded = if edit.kept.is_compose {
             let search = Search { source, name: Some(stack.to_owned()), ..Search::default() };
-            load_project_from(&search, file_system).map(|it| Edited::Compose(Box::new(it)))
+            load_project_from(&search, &Selection::default(), file_system).map(|it| Edited::Compose(Box::new(it)))
         } else {
             load_from(&source, file_system).map(|it| Edited::Stack(Box::new(it)))
         };

@@ -12,6 +12,7 @@ mod paths;
 mod profiles;
 mod read;
 mod search;
+mod selection;
 mod state;
 mod unique;
 mod variables;
@@ -36,8 +37,9 @@ pub use paths::{absolute, cleaned, device_of, relative, unkept_files};
 use read::Reader;
 pub use search::{
     FILES_VARIABLE, HOME_VARIABLE, NAME_VARIABLE, ProjectName, Search, WORKING_FOLDER_VARIABLE,
-    find_name, is_true, load_project, load_project_from, project_name,
+    find_name, is_true, load_project, load_selection, load_uploaded_project, load_project_from, project_name,
 };
+pub use selection::Selection;
 use state::LoadState;
 pub use variables::{ValueSource, Values, Variables};
 
@@ -102,7 +104,7 @@ pub fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Er
     let application = Application { files: source.files.clone(), folder, variables };
     let tree = application.load(&mut state, &[])?;
     let working_folder = std::env::current_dir().unwrap_or_default();
-    project(tree, application, working_folder, &source.profiles, state)
+    project(tree, application, working_folder, &source.profiles, &Selection::default(), state)
 }
 
 /// Checks the merged files, and resolves their profiles, paths and environments.
@@ -111,6 +113,7 @@ fn project(
     Application { files, folder, variables }: Application,
     working_folder: PathBuf,
     profiles: &[String],
+    selection: &Selection,
     mut state: LoadState,
 ) -> Result<Project, Error> {
     fields::check(&tree)?;
@@ -122,7 +125,7 @@ fn project(
         }
         profiles => profiles.to_vec(),
     };
-    let applied = profiles::apply(&mut tree, &active)?;
+    let applied = profiles::apply(&mut tree, &active, selection)?;
     let layout = Layout {
         main_files: files,
         folder: cleaned(&working_folder.join(&folder)),

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::Selection;
 use crate::{
     Error,
     forms::Entry,
@@ -19,8 +20,10 @@ pub struct Applied {
     pub inactive: Vec<String>,
 }
 
-/// Removes the services whose profiles are not active, and checks that nothing depends on them.
-pub fn apply(tree: &mut Node, active: &[String]) -> Result<Applied, Error> {
+/// Removes the services whose profiles are not active, and checks that nothing depends on them. A
+/// selection takes the place of the profiles.
+pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Result<Applied, Error> {
+    let selected = selection.keys(tree)?;
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
     let mut inactive = HashSet::new();
@@ -30,13 +33,17 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<Applied, Error> {
             let profiles = service.read_or_default("profiles", Entry::texts)?;
             unused.retain(|name| !profiles.contains(name));
             let is_active = |profile: &String| active.iter().any(|a| a == ALL || a == profile);
-            if !profiles.is_empty() && !profiles.iter().any(is_active) {
+            let is_included = match &selected {
+                Some(keys) => keys.contains(name),
+                None => profiles.is_empty() || profiles.iter().any(is_active),
+            };
+            if !is_included {
                 inactive.insert(name.to_owned());
             }
         }
         for (name, service) in services.entries()? {
             if !inactive.contains(name) {
-                check_dependencies(&service, &services, &inactive)?;
+                check_dependencies(&service, &services, selected.is_none().then_some(&inactive))?;
             }
         }
     }
@@ -51,7 +58,7 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<Applied, Error> {
 fn check_dependencies(
     service: &Entry,
     services: &Entry,
-    inactive: &HashSet<String>,
+    inactive: Option<&HashSet<String>>,
 ) -> Result<(), Error> {
     let Some(dependencies) = service.get("depends_on") else { return Ok(()) };
     let names: Vec<(String, Entry)> = match dependencies.node.value {
@@ -70,7 +77,7 @@ fn check_dependencies(
         if services.node.get(&name).is_none() {
             return Err(entry.refuse(format_args!("there is no service '{name}'")));
         }
-        if inactive.contains(&name) {
+        if inactive.is_some_and(|inactive| inactive.contains(&name)) {
             let cause = format!(
                 "the profile of '{name}' is not active: activate it, or write 'required: false'"
             );

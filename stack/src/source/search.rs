@@ -1,12 +1,14 @@
 //! Finds the files and the name of a project as `docker compose` does.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
+use prost::bytes::Bytes;
+
 use super::{
-    Application, FileSystem, Source, env_files, parent,
+    Application, FileSystem, Selection, Source, env_files, file_system::UPLOAD_FOLDER, parent,
     paths::{self, cleaned},
     project,
     read::Reader,
@@ -66,11 +68,30 @@ pub fn find_name(search: &Search) -> Result<ProjectName, Error> {
 
 /// Reads a project with the meaning that it has for `docker compose`.
 pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
-    load_project_from(search, FileSystem::Local)
+    load_selection(search, &Selection::default())
+}
+
+/// Like [`load_project`], for some of its services.
+pub fn load_selection(search: &Search, selection: &Selection) -> Result<ComposeProject, Error> {
+    load_project_from(search, selection, FileSystem::Local)
+}
+
+/// Like [`load_project`], for a server. It reads what [`load_uploaded`](crate::load_uploaded) does.
+pub fn load_uploaded_project(
+    source: &Source,
+    name: &str,
+    files: BTreeMap<String, Bytes>,
+) -> Result<ComposeProject, Error> {
+    if source.files.is_empty() || name.is_empty() {
+        return Err(Error::in_file("", "name the project and its Compose file"));
+    }
+    let source = Source { folder: Some(UPLOAD_FOLDER.into()), ..source.clone() };
+    let search = Search { source, name: Some(name.to_owned()), ..Search::default() };
+    load_project_from(&search, &Selection::default(), FileSystem::uploaded(files))
 }
 
 /// Unless the files are local, `search` must name them, their folder and the project.
-pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposeProject, Error> {
+pub fn load_project_from(search: &Search, selection: &Selection, files: FileSystem) -> Result<ComposeProject, Error> {
     let mut state = LoadState { is_compose: true, ..LoadState::new(files) };
     let found = search.find(&state)?;
     let mut scratch = state.scratch();
@@ -99,12 +120,18 @@ pub fn load_project_from(search: &Search, files: FileSystem) -> Result<ComposePr
     }
     state.trace.lock().own_paths.clone_from(&through_variables);
     own_paths.extend(through_variables);
+    // The translation would read such a path on this machine.
+    if let (FileSystem::Uploaded(_), Some(path)) = (&state.file_system, own_paths.first()) {
+        paths::refuse_relative_mounts(&tree)?;
+        let cause = format!("{} is relative: write its absolute path on the nodes", path.display());
+        return Err(Error::in_file("", cause));
+    }
     let home = env.get(HOME_VARIABLE).map(|home| format!("{home}{}", mark(HOME_VARIABLE)));
     paths::make_absolute(&mut second, home.as_deref());
     let home_paths = host_paths(&second, |path| path.contains(mark(HOME_VARIABLE)));
     let opened_from = search.absolute_of_opened(Path::new(""));
     Ok(ComposeProject {
-        project: project(tree, application, opened_from, &search.source.profiles, state)?,
+        project: project(tree, application, opened_from, &search.source.profiles, selection, state)?,
         name: found.name,
         folder: found.folder,
         working_folder: search.absolute(Path::new("")),

@@ -81,7 +81,7 @@ impl OldMachines {
             let how = if self.has_repository {
                 "When all machines have joined, run 'skep volume restore --all'."
             } else {
-                "This swarm has no repository; see 'The right data' in docs/guides/volumes.md."
+                "This swarm has no repository; see docs/guides/volume-placement.md."
             };
             lines.push(format!("Tasks with pinned volumes wait for their data. {how}"));
         }

@@ -27,6 +27,12 @@ export const PRUNE_FIELD = {
   flag: '--prune',
 };
 
+/** A stack keeps its meaning, and a new one is a project. @param {string} stack */
+function isProject(stack) {
+  const services = stacks().find(({ name }) => name === stack)?.services ?? [];
+  return services.length === 0 || services.some(({ labels }) => 'skep.compose' in labels);
+}
+
 /** The upload that `--with-registry-auth` reads. @param {Values} values @returns {Values} */
 export const loginFile = ({ registry, username, password }) =>
   password
@@ -52,15 +58,10 @@ export function deployAction(name) {
       stacks().some((one) => one.name === stack)
         ? `Stack ${stack} exists, and this file replaces its settings. To start from its present file, press Edit on its page.`
         : '',
-    words: ({ stack, prune, password }) => [
-      'stack',
-      'deploy',
-      '--detach',
-      '--compose-file=compose.yaml',
-      ...flag('prune', prune),
-      ...flag('with-registry-auth', password),
-      name ?? stack,
-    ],
+    words: ({ stack = name ?? '', prune, password }) =>
+      isProject(stack)
+        ? ['up', '--file=compose.yaml', '--detach', `--project-name=${stack}`, ...flag('prune', prune)]
+        : ['stack', 'deploy', '--detach', '--compose-file=compose.yaml', ...flag('prune', prune), ...flag('with-registry-auth', password), stack],
     files: (values, uploads) => ({
       ...uploads,
       'compose.yaml': values.compose,

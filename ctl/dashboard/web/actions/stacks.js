@@ -17,6 +17,10 @@ export function stackActions(name) {
     (service) => service.stack === name && canaryStep(service),
   );
   const hasEarlier = [...swarm.tables.deployment.values()].some(({ stack, number }) => stack === name && number > 1);
+  const replicated = [...swarm.tables.service.values()].filter(({ stack, mode }) => stack === name && mode === 'replicated');
+  const turn = (/** @type {string} */ verb) => () => [verb, '--detach', `--project-name=${name}`];
+  const stop = { name: 'Stop', title: `Stop ${name}`, destroys: 'Its services are down until you start them. Their data stays.', words: turn('stop') };
+  const start = { name: 'Start', title: `Start ${name}`, words: turn('start') };
   return offered(
     [
       ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
@@ -31,6 +35,8 @@ export function stackActions(name) {
             },
           ]
         : []),
+      ...(replicated.some(({ replicas }) => replicas === 0) ? [start] : []),
+      ...(replicated.some(({ replicas }) => replicas) ? [stop] : []),
       {
         name: 'Remove',
         title: `Remove stack ${name}`,

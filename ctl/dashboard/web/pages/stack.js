@@ -28,7 +28,8 @@ import { variablesSection } from './variables.js';
 
 /**
  * As `skep stack history` prints it.
- * @typedef {{id: string, ID: number, CreatedAt: string, Status: string, Origin: string, Author: string, Error: string}} HistoryRow
+ * @typedef {{id: string, ID: number, CreatedAt: string, Status: string, Origin: string, Author: string, Error: string,
+ *   Changes: string}} HistoryRow
  */
 
 /** @type {Record<string, string>} */
@@ -42,9 +43,9 @@ const state = (row) =>
   row.Origin === 'found' ? status('off', 'recorded') : status(LEVELS[row.Status] ?? 'off', row.Status);
 
 /** @param {HistoryRow} row */
-function note({ Origin: origin, Error: error }) {
+function note({ Origin: origin, Error: error, Changes: changes }) {
   if (origin === 'found') return `changes that were made without a deployment${error && `; at that time, ${error}`}`;
-  return causeOf(error) || (origin === 'file' ? '' : origin);
+  return [origin === 'file' ? '' : origin, changes, causeOf(error)].filter(Boolean).join('. ');
 }
 
 /** @param {Stack} stack */

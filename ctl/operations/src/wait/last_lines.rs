@@ -28,13 +28,25 @@ const LINE_CHARS_MAX: usize = 500;
 /// The error of the command does not wait longer for a node.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Prints the end of the log of the service's last task that has exited with its current spec, or
-/// `since` the deployment began. Prints nothing if the managers do not give the log to this user.
-pub async fn print_last_lines(
+/// The end of a task's log.
+pub struct LastLines {
+    name: String,
+    lines: VecDeque<String>,
+}
+
+/// Prints the result of [`LastLines::read`], if there is one.
+pub async fn print_last_lines(connection: &Connection, service: &Service, since: Option<Timestamp>) {
+    LastLines::read(connection, service, since).await.inspect(LastLines::print);
+}
+
+impl LastLines {
+/// Reads those of the service's last task that has exited with its current spec, or `since` the
+/// deployment began. `None` also if the managers do not give the log to this user.
+pub async fn read(
     connection: &Connection,
     service: &Service,
     since: Option<Timestamp>,
-) {
+) -> Option<LastLines> {
     let since = since.and_then(|time| SystemTime::try_from(time).ok()).unwrap_or(UNIX_EPOCH);
     let (mut name, mut lines) = (String::new(), VecDeque::new());
     let read = async {
@@ -55,10 +67,14 @@ pub async fn print_last_lines(
     };
     // What has come until then is still worth showing.
     let _ = timeout(TIMEOUT, read).await;
-    if !lines.is_empty() {
-        eprintln!("Last output of {}:", one_line(&name));
-        lines.iter().for_each(|line| eprintln!("  | {line}"));
-    }
+    (!lines.is_empty()).then_some(LastLines { name, lines })
+}
+
+/// Prints them on standard error.
+pub fn print(&self) {
+    eprintln!("Last output of {}:", one_line(&self.name));
+    self.lines.iter().for_each(|line| eprintln!("  | {line}"));
+}
 }
 
 async fn last_exited(

@@ -98,9 +98,12 @@ async fn warn_of_unknown_names(names: BTreeSet<String>) {
 
 fn read(file: &str) -> Result<files::File, Failure> {
     let text = skep_input::decode(&input::bytes(file, FILE_BYTES_MAX)?).ok();
+    let name = if file == "-" { "the input" } else { file };
+    if text.as_ref().is_some_and(|text| text.trim().is_empty()) {
+        return Err(Failure::Invalid(format!("{} is empty", one_line(name))));
+    }
     let text =
         text.filter(|text| text.contains("-----BEGIN") || text.trim_start().starts_with('{'));
-    let name = if file == "-" { "the input" } else { file };
     text.map(|text| (name.to_owned(), text.to_string())).ok_or_else(|| {
         Failure::Invalid(format!(
             "{} is neither PEM nor an acme.json; convert DER, PKCS #7 and PKCS #12 files with \

@@ -31,6 +31,7 @@ use tonic::Status;
 use super::{
     Chosen, described, find, find_all,
     prefixed::Prefixed,
+    project,
     stdio::{Printer, send_stdin},
     terminal::{self, RawMode},
     variables,
@@ -62,9 +63,12 @@ pub struct Exec {
     /// Pass standard input to the command
     #[arg(short, long)]
     interactive: bool,
-    /// Give the command a terminal
+    /// Give the command a terminal; in a project's folder, -it is the default if you have one
     #[arg(short, long)]
     tty: bool,
+    /// Pass standard input without a terminal, as in Compose
+    #[arg(short = 'T', long, alias = "no-TTY", conflicts_with_all = ["tty", "all"])]
+    no_tty: bool,
     /// Run it in every task of the service, and prefix each line with the task
     #[arg(long, conflicts_with_all = ["interactive", "tty"])]
     all: bool,
@@ -84,7 +88,14 @@ pub struct Exec {
 
 impl Exec {
     /// Runs the command, and ends with its exit code.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub async fn run(mut self, session: Session) -> Result<(), Failure> {
+        self.interactive |= self.no_tty;
+        if !(self.all || self.interactive)
+            && terminal::is_attached()
+            && project::service(&session.connection, &self.words[0]).await?.is_some()
+        {
+            (self.interactive, self.tty) = (true, true);
+        }
         let options = self.options()?;
         let (given, backend, printer) =
             (&self.words[0], session.connection.backend(), Printer::start()?);
@@ -175,7 +186,7 @@ async fn in_all(
 }
 
 /// An exec that the engine has created.
-struct Command<'c> {
+pub(super) struct Command<'c> {
     backend: &'c Backend,
     container: &'c TaskContainer,
     options: &'c ExecOptions,
@@ -183,7 +194,7 @@ struct Command<'c> {
 }
 
 impl<'c> Command<'c> {
-    async fn create(
+    pub(super) async fn create(
         backend: &'c Backend,
         container: &'c TaskContainer,
         options: &'c ExecOptions,
@@ -202,7 +213,7 @@ impl<'c> Command<'c> {
     }
 
     /// Returns the exit code.
-    async fn run(&self, printer: &Printer, prefix: Option<&str>) -> Result<u8, Failure> {
+    pub(super) async fn run(&self, printer: &Printer, prefix: Option<&str>) -> Result<u8, Failure> {
         let ExecOptions { tty, attach_stdin, console_size, .. } = self.options.clone();
         let call = ContainerCall {
             exec: Some(ExecOptions { tty, console_size, ..Default::default() }),

@@ -6,7 +6,7 @@ mod exec;
 mod forward;
 mod pack;
 mod prefixed;
-mod project;
+pub(crate) mod project;
 mod run;
 mod state;
 mod stdio;
@@ -19,7 +19,7 @@ use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_req
 use tonic::Status;
 
 pub(crate) use self::state::add_hints;
-pub use self::{copy::Copy, exec::Exec, forward::PortForward, run::Run};
+pub use self::{state::health_check_failure, copy::Copy, exec::Exec, forward::PortForward, run::Run};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},

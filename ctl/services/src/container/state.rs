@@ -60,12 +60,8 @@ pub async fn add_hints(
 
 async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<String> {
     let Some(task_id) = task_id else { return Vec::new() };
-    let (backend, call) =
-        (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
-    let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
-    let container: Value =
-        match answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer"))) {
-            Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
+    let container = match container_state(connection, task_id).await {
+            Ok(container) => container,
             Err(status) if status.code() == Code::Unavailable => {
                 return vec![format!(
                     "OOM kills and health checks are unknown: {}",
@@ -77,7 +73,23 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
     let state = &container["State"];
     let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true)
         .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());
-    let check = state["Health"]["Log"]
+    oom.into_iter().chain(failed_check(&container)).collect()
+}
+
+/// The exit code and the output of the task's last health check, if that has failed.
+pub async fn health_check_failure(connection: &Connection, task_id: &str) -> Option<String> {
+    failed_check(&container_state(connection, task_id).await.ok()?)
+}
+
+async fn container_state(connection: &Connection, task_id: &str) -> Result<Value, Status> {
+    let (backend, call) = (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
+    let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
+    let body = answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer")))?;
+    Ok(serde_json::from_slice(&body).unwrap_or_default())
+}
+
+fn failed_check(container: &Value) -> Option<String> {
+    container["State"]["Health"]["Log"]
         .as_array()
         .and_then(|log| log.last())
         .filter(|last| last["ExitCode"] != 0)
@@ -90,6 +102,5 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
                 last["ExitCode"],
                 if end.is_empty() { "no output" } else { &end }
             )
-        });
-    oom.into_iter().chain(check).collect()
+        })
 }

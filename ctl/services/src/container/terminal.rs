@@ -32,3 +32,9 @@ pub fn size() -> Option<[u32; 2]> {
         .ok()?;
     (size.ws_row > 0).then_some([size.ws_row.into(), size.ws_col.into()])
 }
+
+/// Whether standard input and output are both a terminal.
+pub fn is_attached() -> bool {
+    use std::io::IsTerminal as _;
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}

@@ -9,7 +9,7 @@ mod explain;
 mod inspect;
 pub mod list;
 mod lists;
-mod logs;
+pub mod logs;
 mod old_images;
 mod options;
 mod parse;
@@ -87,13 +87,16 @@ enum Subject {
     Task(Box<Task>),
 }
 
-/// The service that `given` names, else the task.
+/// The service that `given` names, else the task, else the service of the project in this folder.
 async fn subject(connection: &Connection, given: &str) -> Result<Subject, Failure> {
     match resolve::<Service>(connection, given).await {
         Ok(service) => Ok(Subject::Service(Box::new(service))),
         Err(missing @ Failure::NotFound { .. }) => match task::resolve(connection, given).await? {
             Some(task) => Ok(Subject::Task(Box::new(task))),
-            None => Err(missing),
+            None => match crate::container::project::service(connection, given).await? {
+                Some(service) => Ok(Subject::Service(Box::new(service))),
+                None => Err(missing),
+            },
         },
         Err(failure) => Err(failure),
     }

@@ -1,19 +1,23 @@
-//! `skep up`, `skep down` and `skep env`: a Compose project as a stack.
+//! `skep up`, `down`, `env` and the daily commands: a Compose project as a stack.
 //!
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
 //! result like any other stack. `memory` reads what the swarm has of earlier deployments.
 
 pub(crate) mod anonymous;
 mod checkout;
+pub(crate) mod choice;
 mod down;
 pub mod env;
 mod files;
 mod images;
+mod lifecycle;
+mod logs;
 pub(crate) mod memory;
 pub(crate) mod merges;
 mod new_images;
 pub(crate) mod orphans;
 mod other_stacks;
+mod ps;
 mod question;
 mod restarts;
 pub(crate) mod seed;
@@ -22,5 +26,8 @@ mod up;
 pub(crate) mod volumes;
 
 pub use down::Down;
+pub use lifecycle::{Restart, Start, Stop};
+pub use logs::Logs;
+pub use ps::Ps;
 pub(crate) use steps::ComposeOptions;
 pub use up::Up;

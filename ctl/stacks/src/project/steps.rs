@@ -41,7 +41,7 @@ pub struct ComposeOptions {
     pub memory: Memory,
     /// That of the project's folder, if the project is named after it.
     pub folder_id: Option<String>,
-    /// `None` in an edit.
+    /// `None` in an edit and an upload.
     pub checkout: Option<Checkout>,
 }
 
@@ -125,7 +125,7 @@ impl ComposeOptions {
         images.requester = Requester::of(connection).await?.unwrap_or(nobody);
         images.renews_latest = self.checkout.is_some();
         images.look_up(&context).await;
-        if context.running.is_empty() && self.memory.record().is_none() {
+        if self.checkout.is_some() && context.running.is_empty() && self.memory.record().is_none() {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use skep_ctl_base::{errors::Failure, session::Session};
-use skep_stack::{ProjectName, find_name, load_project};
+use skep_ctl_base::{console::{Uploads, uploads}, errors::Failure, session::Session};
+use skep_stack::{ComposeProject, ProjectName, Search, Selection, find_name, load_selection, load_uploaded_project};
 
 use super::{
     ComposeOptions, checkout, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
@@ -25,6 +25,7 @@ const HEADING: &str = "Translation";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep up --dry-run
+  skep up web
   skep up -f compose.yaml -f compose.production.yaml -p shop --remove-orphans
   skep up --seed ./data --ignore privileged
   skep up --replace ./config/app.yml")]
@@ -62,10 +63,16 @@ pub struct Up {
     #[arg(short, long)]
     yes: bool,
     /// Remove services that are no longer in the file
-    #[arg(long, visible_alias = "prune")]
+    #[arg(long, visible_alias = "prune", conflicts_with = "services")]
     remove_orphans: bool,
+    /// Leave out the services that the named ones depend on
+    #[arg(long, requires = "services")]
+    no_deps: bool,
     #[command(flatten)]
     rollout: RolloutOptions,
+    /// Deploy only these services and those that they depend on [default: all]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
 }
 
 impl Up {
@@ -82,25 +89,54 @@ impl Up {
             yes,
             ..ComposeOptions::ignoring(&self.ignore)?
         };
-        let mut search = self.project.search();
-        let ProjectName { name, folder } = find_name(&search).map_err(invalid)?;
-        let folder_id = folder.map(|folder| checkout::folder_id(&folder));
-        options.folder_id = folder_id.map(|id| id.map(|id| format!("{id:x}")).unwrap_or_default());
-        let folder_id = options.folder_id.as_deref().unwrap_or_default();
-        options.memory = match Memory::read(&session.connection, &name, folder_id).await {
-            Ok(memory) => memory,
-            // An error of the files comes before that of a daemon which does not run.
-            Err(failure) => return load_project(&search).map_err(invalid).and(Err(failure)),
+        let selection = Selection { services: self.services, without_dependencies: self.no_deps };
+        let project = match uploads() {
+            Some(files) => load_upload(&session, self.project.search(), files, &mut options).await?,
+            None => load_folder(&session, self.project.search(), &selection, &mut options).await?,
         };
-        other_stacks::check_renamed(&options.memory, &name)?;
-        search.source.stored = options.memory.variables();
-        search.name = Some(name);
-        let project = load_project(&search).map_err(invalid)?;
-        options.checkout = Some(checkout::read(&project).await);
-        let prune =
+        let rollout = rollout.leaving(project.inactive_services());
+        let prune = selection.services.is_empty() &&
             orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
             .run(&mut session, Input::Compose(Box::new(project), Box::new(options)))
             .await
     }
+}
+
+/// Reads the project of this machine, and what the swarm has of it.
+async fn load_folder(
+    session: &Session,
+    mut search: Search,
+    selection: &Selection,
+    options: &mut ComposeOptions,
+) -> Result<ComposeProject, Failure> {
+    let ProjectName { name, folder } = find_name(&search).map_err(invalid)?;
+    let folder_id = folder.map(|folder| checkout::folder_id(&folder));
+    options.folder_id = folder_id.map(|id| id.map(|id| format!("{id:x}")).unwrap_or_default());
+    let folder_id = options.folder_id.as_deref().unwrap_or_default();
+    options.memory = match Memory::read(&session.connection, &name, folder_id).await {
+        Ok(memory) => memory,
+        // An error of the files comes before that of a daemon which does not run.
+        Err(failure) => return load_selection(&search, selection).map_err(invalid).and(Err(failure)),
+    };
+    other_stacks::check_renamed(&options.memory, &name)?;
+    search.source.stored = options.memory.variables();
+    search.name = Some(name);
+    let project = load_selection(&search, selection).map_err(invalid)?;
+    options.checkout = Some(checkout::read(&project).await);
+    Ok(project)
+}
+
+/// Reads the files that a browser has sent, and nothing of this machine.
+async fn load_upload(
+    session: &Session,
+    Search { mut source, name, .. }: Search,
+    files: Uploads,
+    options: &mut ComposeOptions,
+) -> Result<ComposeProject, Failure> {
+    let name = name.unwrap_or_default();
+    options.memory = Memory::read(&session.connection, &name, "").await?;
+    source.env.clear();
+    source.stored = options.memory.variables();
+    load_uploaded_project(&source, &name, files).map_err(invalid)
 }

@@ -136,7 +136,8 @@ impl Abort {
             session
                 .output
                 .line(format!("Would roll back to deployment {}", worked.deployment.number))?;
-            return show::dry_run(&mut session, &request, show::Values::OfFiles).await;
+            let plan = deployments::plan(&session.connection, &request).await?;
+            return show::dry_run(&mut session, &request, plan, show::Values::OfFiles).await;
         }
         let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;

@@ -1,6 +1,6 @@
 //! Submits a deployment, prints what it does, and waits for its outcome.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -14,7 +14,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
-    wait::{Display, WaitOptions, print_last_lines},
+    wait::{Display, WaitOptions},
 };
 use skep_ctl_services::certificate;
 use skep_deployer::{
@@ -32,18 +32,15 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{
+    causes::Causes,
     deployments::{self, Follower},
     fallback,
     show::{self, Values},
     silent_nodes, steps,
 };
-
-/// The most services whose logs a failed deployment shows, and the time for all of them.
-const CAUSES_MAX: usize = 3;
-const CAUSES_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The options of commands that start a deployment.
 #[derive(Debug, clap::Args)]
@@ -58,6 +55,9 @@ pub struct RolloutOptions {
     /// Let --dry-run print the values of variables, also those from .env and env_file
     #[arg(long, requires = "dry_run")]
     show_values: bool,
+    /// The services that the user has left out on purpose.
+    #[arg(skip)]
+    left_out: BTreeSet<String>,
 }
 
 impl RolloutOptions {
@@ -67,15 +67,14 @@ impl RolloutOptions {
         session: &mut Session,
         mut request: DeploymentRequest,
     ) -> Result<(), Failure> {
-        steps::check_leader(&session.connection, &request).await?;
         if self.dry_run.is_asked() {
-            // The dashboard shows its review to somebody who may read the specs.
-            let values =
-                if self.show_values || is_captured() { Values::All } else { Values::OfFiles };
-            return show::dry_run(session, &request, values).await;
+            let plan = self.summarize(session, &request).await?;
+            return self.show_details(session, &request, plan).await;
         }
+        steps::check_leader(&session.connection, &request).await?;
         request.progress_deadline = self.progress_deadline.map(wire_duration);
-        let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
+        let mut plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
+        plan.left.retain(|name| !self.left_out.contains(name));
         show::warn(&plan);
         print_objects(&mut session.output, &plan)?;
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
@@ -103,6 +102,32 @@ impl RolloutOptions {
         certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
     }
 
+    /// The beginning of a dry run.
+    pub(crate) async fn summarize(&self, session: &Session, request: &DeploymentRequest) -> Result<DeploymentPlan, Failure> {
+        steps::check_leader(&session.connection, request).await?;
+        let mut plan = deployments::plan(&session.connection, request).await?;
+        plan.left.retain(|name| !self.left_out.contains(name));
+        show::summarize(&request.stack, &plan);
+        Ok(plan)
+    }
+
+    /// The rest of a dry run.
+    pub(crate) async fn show_details(
+        &self,
+        session: &mut Session,
+        request: &DeploymentRequest,
+        plan: DeploymentPlan,
+    ) -> Result<(), Failure> {
+        // The dashboard shows its review to somebody who may read the specs.
+        let values = if self.show_values || is_captured() { Values::All } else { Values::OfFiles };
+        show::dry_run(session, request, plan, values).await
+    }
+
+    /// Gives no warning that these services are missing from the file.
+    pub(crate) fn leaving(self, left_out: BTreeSet<String>) -> RolloutOptions {
+        RolloutOptions { left_out, ..self }
+    }
+
     pub(crate) fn is_quiet(&self) -> bool {
         self.wait.is_quiet()
     }
@@ -125,6 +150,7 @@ pub async fn follow(
     let mut lines = Lines { services, applied: 0, removed: 0 };
     let mut last = Deployment::default();
     let mut lost_data = wait.lost_data();
+    let mut causes = Causes::default();
     let poll = async || {
         last = follower.next().await.inspect_err(|_| display.end())?;
         lines.print(&mut session.output, &mut display, &last)?;
@@ -135,6 +161,9 @@ pub async fn follow(
             return Ok(wait::Progress::Streaming);
         }
         display.show(&progress(&last), None, Instant::now());
+        if !wait.is_quiet() && !wait.is_detached() {
+            causes.show_new(&session.connection, &last, &mut display).await;
+        }
         if let Some(news) = held_canaries(&session.connection, &last).await {
             display.end();
             news.iter().for_each(|line| eprintln!("{line}"));
@@ -161,12 +190,12 @@ pub async fn follow(
     };
     let why = match wait.start().poll(poll).await {
         Ok(()) if is_unfinished(&last) => return Ok(()),
-        Ok(()) => return outcome(&session.connection, &last, &mut display).await,
+        Ok(()) => return outcome(&session.connection, &last, &mut causes, &mut display).await,
         Err(Stop::Failed(failure)) => return Err(failure),
         Err(Stop::Interrupted) => "interrupted".to_owned(),
         Err(Stop::TimedOut(limit)) => {
             display.end();
-            print_causes(&session.connection, &last).await;
+            causes.show_rest(&session.connection, &last, &mut display).await;
             let limit = humantime::format_duration(limit);
             format!("stack {} did not converge: not within {limit}", one_line(stack))
         }
@@ -220,6 +249,7 @@ async fn held_canaries(connection: &Connection, deployment: &Deployment) -> Opti
 async fn outcome(
     connection: &Connection,
     deployment: &Deployment,
+    causes: &mut Causes,
     display: &mut Display,
 ) -> Result<(), Failure> {
     let stack = one_line(&deployment.stack);
@@ -231,7 +261,7 @@ async fn outcome(
     display.show(&progress(deployment), None, Instant::now());
     display.end();
     if deployment.state() == DeploymentState::Failed {
-        print_causes(connection, deployment).await;
+        causes.show_rest(connection, deployment, display).await;
     }
     let tables = fallback::read::history(connection, &deployment.stack).await.unwrap_or_default();
     let records = match History::read(&tables, &deployment.stack) {
@@ -257,26 +287,6 @@ async fn outcome(
         "stack {stack} did not converge: {}; {hint}",
         one_line(&deployment.error)
     )))
-}
-
-/// Prints the last output of the tasks that have kept services from converging.
-async fn print_causes(connection: &Connection, deployment: &Deployment) {
-    let mut unfinished = Vec::from_iter(
-        deployment
-            .progress
-            .iter()
-            .filter(|service| !service.has_converged && !service.summary.is_empty()),
-    );
-    unfinished.sort_by_key(|service| !deployment.error.contains(&format!(" {}: ", service.name)));
-    let print = async {
-        for progress in unfinished.into_iter().take(CAUSES_MAX) {
-            if let Ok(service) = resolve::<Service>(connection, &progress.name).await {
-                print_last_lines(connection, &service, deployment.submitted_at).await;
-            }
-        }
-    };
-    // The error matters more.
-    let _ = timeout(CAUSES_TIMEOUT, print).await;
 }
 
 /// The number of services that a deployment applies.

@@ -11,7 +11,7 @@ use skep_deployer::history::{self, state_word};
 use skep_proto::skep::Deployment;
 use skep_shapes::time;
 
-use super::{deployments, fallback};
+use super::{deployments, fallback, summary};
 
 const COLUMNS: &[Column] = &[
     column("ID", "DEPLOYMENT"),
@@ -45,12 +45,18 @@ impl History {
         }
         let tables = fallback::read::history(&session.connection, &self.stack).await?;
         let records = history::History::read(&tables, &self.stack)?.records;
-        let rows: Vec<Value> = records.iter().map(|record| row(&record.deployment)).collect();
+        let services = |index: usize| Some(&records.get(index)?.content(&tables)?.services[..]);
+        let changes = |index| {
+            let both = services(index + 1).zip(services(index));
+            both.map(|(old, new)| summary::between(&self.stack, old, new)).unwrap_or_default()
+        };
+        let rows = records.iter().enumerate();
+        let rows = Vec::from_iter(rows.map(|(index, record)| row(&record.deployment, &changes(index))));
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
     }
 }
 
-fn row(deployment: &Deployment) -> Value {
+fn row(deployment: &Deployment, changes: &[String]) -> Value {
     json!({
         "ID": deployment.number,
         "CreatedAt": time::ago_or_nothing(deployment.created_at.as_ref()),
@@ -58,6 +64,7 @@ fn row(deployment: &Deployment) -> Value {
         "Services": deployment.services,
         "Origin": deployment.origin,
         "Error": deployment.error,
+        "Changes": changes.join("; "),
         "Author": deployment.author,
     })
 }

@@ -7,10 +7,11 @@
 
 pub(crate) mod builds;
 mod canary;
+mod causes;
 mod config;
 mod deploy;
 pub(crate) mod deployments;
-mod fallback;
+pub(crate) mod fallback;
 pub(crate) mod files;
 mod follow;
 mod history;
@@ -27,6 +28,7 @@ mod show;
 mod silent_nodes;
 mod status;
 pub(crate) mod steps;
+mod summary;
 
 use clap::Subcommand;
 

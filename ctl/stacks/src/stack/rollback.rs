@@ -38,7 +38,9 @@ struct Target {
 impl Diff {
     /// Prints the changes.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        show::dry_run(&mut session, &self.target.request(), show::Values::All).await
+        let request = self.target.request();
+        let plan = deployments::plan(&session.connection, &request).await?;
+        show::dry_run(&mut session, &request, plan, show::Values::All).await
     }
 }
 

@@ -30,7 +30,8 @@ use skep_proto::{
 use skep_shapes as shapes;
 use tonic::Code;
 
-use super::{deployments, list::services, private_values::Written};
+use super::{list::services, private_values::Written, summary};
+use crate::project::choice::key;
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;
@@ -43,14 +44,29 @@ pub enum Values {
     OfFiles,
 }
 
+/// Prints one line for each service that would change. The details follow on standard output.
+pub fn summarize(stack: &str, plan: &DeploymentPlan) {
+    let changed = plan.services.iter().filter(|change| change.action() != ChangeAction::Keep);
+    let lines = changed.filter_map(|change| match change.action() {
+        ChangeAction::Remove => {
+            Some(format!("{}: removed", key(stack, &change.name)))
+        }
+        _ => summary::line(stack, change.old.as_ref(), change.new.as_ref()),
+    });
+    let lines = String::from_iter(lines.map(|line| format!("  {}\n", one_line(&line))));
+    if !lines.is_empty() && plan.rollback_to == 0 {
+        eprintln!("Summary:\n{lines}");
+    }
+}
+
 /// Prints what a request would change, and where tasks would go. Fails with [`Failure::Changes`] if
 /// there are changes.
 pub async fn dry_run(
     session: &mut Session,
     request: &DeploymentRequest,
+    plan: DeploymentPlan,
     values: Values,
 ) -> Result<(), Failure> {
-    let plan = deployments::plan(&session.connection, request).await?;
     if plan.rollback_to != 0 {
         eprintln!("{}", one_line(&rollback_summary(&plan)));
     }

@@ -1,6 +1,7 @@
 //! Stacks on real managers with simulated workers.
 
 mod canaries;
+mod daily;
 mod docker_client;
 mod failures;
 mod managers;

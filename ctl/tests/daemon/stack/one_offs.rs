@@ -59,7 +59,7 @@ fn a_run_returns_its_output_and_exit_code_and_leaves_nothing() {
 
     for (command, code, expected) in [
         ("skep run -e SKEP_SIM=fail=prepare web", 125, "the task has failed"),
-        ("echo | skep run -i web", 2, "gets no piped input"),
+        ("echo | skep run -it web", 2, "not a terminal"),
         ("skep run nothing", 125, "no such service"),
     ] {
         let refused = daemon.run(command);

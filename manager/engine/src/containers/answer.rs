@@ -14,7 +14,7 @@ use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde_json::{Value, json};
-use skep_client::containers::{FrameReceiver, FrameSender};
+use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY};
 use skep_docker::server::{
     engine::{self, CONTAINER_HEADERS, Engine},
     error::ApiError,
@@ -124,6 +124,13 @@ impl Answerer {
                     input,
                 )
                 .await;
+            }
+            Operation::State if call.query == IMAGE_COMMAND_QUERY => {
+                let id = container["Image"].as_str().unwrap_or_default();
+                let image = self.inspect("images", id.trim_start_matches("sha256:")).await?;
+                let config = &image["Config"];
+                let command = json!({ "ImageEntrypoint": config["Entrypoint"], "ImageCmd": config["Cmd"] });
+                axum::response::IntoResponse::into_response(axum::Json(command))
             }
             Operation::State => {
                 let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });

@@ -79,6 +79,11 @@ impl<'c> Job<'c> {
         Wait::new(None, false).retry(start).await
     }
 
+    /// Waits until the task runs, or is over.
+    pub async fn started(&self) -> Result<Task, Failure> {
+        self.wait_until(|task| state(task) >= TaskState::Running as i32 || is_over(task)).await
+    }
+
     /// Waits until the task is over.
     pub async fn ended(&self) -> Result<Task, Failure> {
         self.wait_until(is_over).await

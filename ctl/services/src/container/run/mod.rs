@@ -1,11 +1,13 @@
-//! `skep run`. `job` creates and follows the task, and `output` carries what it writes.
+//! `skep run`. `job` creates and follows the task, and `output` carries what it writes. `piped`
+//! runs a command that gets input.
 
 mod job;
 mod output;
+mod piped;
 
 use std::{
     io::{self, IsTerminal as _},
-    pin::pin,
+    pin::{Pin, pin},
 };
 
 use skep_ctl_base::{
@@ -23,8 +25,8 @@ use skep_proto::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::{job::Job, output::Output};
-use super::{project, stdio::Printer, terminal::RawMode, variables};
+use self::{job::Job, output::Output, piped::Outcome};
+use super::{project, stdio::Printer, terminal::{self, RawMode}, variables};
 
 /// Run a command in a new task with the image, secrets, networks and volumes of a service
 ///
@@ -34,14 +36,24 @@ use super::{project, stdio::Printer, terminal::RawMode, variables};
 #[command(after_help = "Examples:
   skep run shop_web ./manage.py migrate
   skep run -it shop_web sh
+  cat rows.csv | skep run shop_web ./manage.py import
   skep run --entrypoint ls shop_db -l /var/lib/postgresql")]
 pub struct Run {
-    /// Pass the keys of your terminal to the command; needs -t
-    #[arg(short, long)]
-    interactive: bool,
-    /// Give the command a terminal
+    /// Pass standard input to the command [default: true for a pipe or a file]
+    #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    interactive: Option<bool>,
+    /// Give the command a terminal; in a project's folder, the default if you have one
     #[arg(short, long)]
     tty: bool,
+    /// Give the command no terminal
+    #[arg(short = 'T', long, alias = "no-TTY", conflicts_with = "tty")]
+    no_tty: bool,
+    /// Accepted for scripts of Compose; the task is always removed
+    #[arg(long, hide = true)]
+    rm: bool,
+    /// Accepted for scripts of Compose; no other service is started anyway
+    #[arg(long, hide = true)]
+    no_deps: bool,
     /// User in the container
     #[arg(short, long, value_name = "NAME|UID[:GROUP]")]
     user: Option<String>,
@@ -61,10 +73,31 @@ pub struct Run {
 
 impl Run {
     /// Runs the command, and ends with its exit code.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
-        let (connection, options) = (&session.connection, self.options()?);
-        let service = find_service(connection, &self.words[0]).await?;
+    pub async fn run(mut self, session: Session) -> Result<(), Failure> {
+        let (connection, mut options) = (&session.connection, self.options()?);
+        let of_project = project::service(connection, &self.words[0]).await?;
+        if of_project.is_some() && !self.no_tty && self.interactive.is_none() && terminal::is_attached() {
+            (self.tty, options.tty, options.stdin) = (true, true, true);
+        }
+        let service = match of_project {
+            Some(service) => service,
+            None => find_service(connection, &self.words[0]).await?,
+        };
         let mut stopped = pin!(stop_signal()?);
+        if !self.tty && self.interactive.unwrap_or_else(piped::has_input) {
+            match run_piped(connection, &service, &options, stopped.as_mut()).await? {
+                Outcome::Exited(0) => return Ok(()),
+                Outcome::Exited(code) => return Err(Failure::Exited(code)),
+                Outcome::Impossible(why) if self.interactive.is_some() => {
+                    return Err(Failure::Invalid(format!("the command can get no input: {why}")));
+                }
+                Outcome::Impossible(why) if piped::has_bytes() => {
+                    eprintln!("Warning: the command gets no input: {why}");
+                }
+                Outcome::Impossible(_) => {}
+            }
+        }
+        let has_keys = options.stdin;
         let job = Job::create(connection, &service, options).await?;
         let (printer, mut mode) = (Printer::start()?, None);
         let outcome = tokio::select! {
@@ -75,7 +108,7 @@ impl Run {
                 job.remove().await;
                 return Err(Failure::Exited(code));
             }
-            outcome = self.follow(&job, &printer, &mut mode) => outcome,
+            outcome = self.follow(&job, has_keys, &printer, &mut mode) => outcome,
         };
         job.remove().await;
         let printed = printer.finish().await;
@@ -88,6 +121,7 @@ impl Run {
     async fn follow(
         &self,
         job: &Job<'_>,
+        has_keys: bool,
         printer: &Printer,
         mode: &mut Option<RawMode>,
     ) -> Result<Task, Failure> {
@@ -95,24 +129,18 @@ impl Run {
         if job::is_over(&task) {
             return Ok(task);
         }
-        let output = Output::open(job, &task.id, self.tty, self.interactive).await?;
-        if self.interactive {
+        let output = Output::open(job, &task.id, self.tty, has_keys, self.interactive.is_some()).await?;
+        if has_keys && output.is_attached() {
             *mode = Some(RawMode::enter()?);
-        } else if rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
-            && !io::stdin().is_terminal()
-        {
-            eprintln!("Warning: {NO_PIPED_INPUT}");
         }
         job.start().await?;
         output.print(job, printer).await
     }
 
     fn options(&self) -> Result<OneOffOptions, Failure> {
-        if self.interactive && !io::stdin().is_terminal() {
-            return Err(Failure::Usage(NO_PIPED_INPUT.into()));
-        }
-        if self.interactive && !self.tty {
-            return Err(Failure::Usage("-i needs a terminal for the command; write -it".into()));
+        let has_keys = self.tty && self.interactive == Some(true);
+        if has_keys && !io::stdin().is_terminal() {
+            return Err(Failure::Usage("standard input is not a terminal; leave out -t".into()));
         }
         let after_dashes = self.words[1..].strip_prefix(&["--".to_owned()]);
         let command = after_dashes.unwrap_or(&self.words[1..]);
@@ -139,20 +167,35 @@ impl Run {
             user: self.user.clone(),
             working_dir: self.workdir.clone(),
             tty: self.tty,
-            stdin: self.interactive,
+            stdin: has_keys,
         })
     }
 }
 
-/// An engine never closes the input of a task, so the command would wait for its end for ever.
-const NO_PIPED_INPUT: &str =
-    "a one-off task gets no piped input; pass that to a running task with 'skep exec -i'";
+async fn run_piped(
+    connection: &Connection,
+    service: &Service,
+    options: &OneOffOptions,
+    stopped: Pin<&mut impl Future<Output = u8>>,
+) -> Result<Outcome, Failure> {
+    let job = Job::create(connection, service, piped::of_shell(options)).await?;
+    let printer = Printer::start()?;
+    let outcome = tokio::select! {
+        biased;
+        code = stopped => {
+            job.remove().await;
+            return Ok(Outcome::Exited(code));
+        }
+        outcome = piped::run(&job, service, options, &printer) => outcome,
+    };
+    job.remove().await;
+    printer.finish().await?;
+    outcome
+}
 
-/// In the folder of a project its own service comes first, since `db` may also begin an ID.
+/// For a name that no service of the folder's project has. Those come first, since `db` may also
+/// begin an ID.
 async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
-    if let Some(service) = project::service(connection, given).await? {
-        return Ok(service);
-    }
     match resolve(connection, given).await {
         Err(Failure::NotFound { .. }) if project::is_inactive(given) => {
             Err(Failure::Invalid(one_line(&format!(

@@ -49,6 +49,7 @@ impl Output {
         task_id: &str,
         tty: bool,
         stdin: bool,
+        is_stdin_asked: bool,
     ) -> Result<Output, Failure> {
         let backend = job.connection.backend();
         let query = format!("stream=1&stdout=1&stderr=1&stdin={stdin}&detachKeys={DETACH_KEYS}");
@@ -62,7 +63,7 @@ impl Output {
             Ok(attached) => Some(attached),
             // The node has no link, allows no access, or has an older `skepd`.
             Err(status)
-                if !stdin
+                if !(stdin && is_stdin_asked)
                     && matches!(
                         status.code(),
                         Code::FailedPrecondition | Code::Unimplemented | Code::InvalidArgument
@@ -78,6 +79,11 @@ impl Output {
             Err(status) => return Err(broken("attach to the task".into(), status)),
         };
         Ok(Output { backend, task_id: task_id.to_owned(), tty, stdin, attached })
+    }
+
+    /// Whether the task can get input.
+    pub fn is_attached(&self) -> bool {
+        self.attached.is_some()
     }
 
     /// Prints all output, and returns the task as it has ended.

@@ -21,7 +21,7 @@ pub struct Style {
     pub resolved: bool,
 }
 
-/// The labels of the tasks of a service.
+/// The labels of the tasks of some services.
 pub struct Labels {
     connection: Connection,
     style: Style,
@@ -34,11 +34,11 @@ impl Labels {
     /// Labels for the tasks that there are; others are asked for when they write.
     pub async fn new(
         connection: &Connection,
-        service_id: &str,
+        service_ids: Vec<String>,
         style: Style,
     ) -> Result<Labels, Failure> {
         let names = if style.resolved { Names::all(connection).await? } else { Names::default() };
-        let filters = Filters { service_ids: vec![service_id.to_owned()], ..Filters::default() };
+        let filters = Filters { service_ids, ..Filters::default() };
         let tasks = task::list(connection, filters).await?;
         let mut labels = Labels {
             connection: connection.clone(),

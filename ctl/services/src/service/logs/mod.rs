@@ -16,6 +16,7 @@ use skep_client::{
     log_stream::{INCOMPLETE, LogStream},
 };
 use skep_ctl_base::{
+    connect::Connection,
     errors::{Failure, one_line},
     name_arg::NameArg,
     session::Session,
@@ -37,6 +38,19 @@ use super::{Subject, runs, subject};
   skep service logs --tail 100 --follow web
   skep service logs --since 10m --timestamps web")]
 pub struct Logs {
+    #[command(flatten)]
+    options: LogOptions,
+    /// Show only this run of a scheduled job; see 'skep service runs'
+    #[arg(long, value_name = "NUMBER")]
+    run: Option<u64>,
+    /// Service (ID, ID prefix or name) or task (ID or ID prefix)
+    #[arg(value_name = "SERVICE|TASK", add = NameArg::SERVICE_OR_TASK)]
+    subject: String,
+}
+
+/// The options of commands that print logs.
+#[derive(Debug, clap::Args)]
+pub struct LogOptions {
     /// Show extra details provided to the log driver
     #[arg(long)]
     details: bool,
@@ -53,11 +67,8 @@ pub struct Logs {
     #[arg(long)]
     no_trunc: bool,
     /// Show the lines without their origin
-    #[arg(long)]
+    #[arg(long, alias = "no-log-prefix")]
     raw: bool,
-    /// Show only this run of a scheduled job; see 'skep service runs'
-    #[arg(long, value_name = "NUMBER")]
-    run: Option<u64>,
     /// Show lines since a time (2026-01-02T15:04:05Z) or duration (10m)
     #[arg(long, value_name = "TIME", value_parser = time_arg::parse)]
     since: Option<TimeArg>,
@@ -67,9 +78,6 @@ pub struct Logs {
     /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
-    /// Service (ID, ID prefix or name) or task (ID or ID prefix)
-    #[arg(value_name = "SERVICE|TASK", add = NameArg::SERVICE_OR_TASK)]
-    subject: String,
 }
 
 impl Logs {
@@ -95,13 +103,31 @@ impl Logs {
                 task.service_id
             }
         };
+        self.options.show(&connection, selector, vec![service_id], &self.subject).await
+    }
+}
+
+impl LogOptions {
+    /// Prints the logs of several services. `name` stands for them in errors.
+    pub async fn show_services(&self, connection: &Connection, service_ids: Vec<String>, name: &str) -> Result<(), Failure> {
+        let selector = LogSelector { service_ids: service_ids.clone(), ..Default::default() };
+        self.show(connection, selector, service_ids, name).await
+    }
+
+    async fn show(
+        &self,
+        connection: &Connection,
+        selector: LogSelector,
+        service_ids: Vec<String>,
+        name: &str,
+    ) -> Result<(), Failure> {
         let style = Style {
             with_ids: !self.no_task_ids,
             whole_ids: self.no_trunc,
             resolved: !self.no_resolve,
         };
         let mut labels =
-            if self.raw { None } else { Some(Labels::new(&connection, &service_id, style).await?) };
+            if self.raw { None } else { Some(Labels::new(connection, service_ids, style).await?) };
         let options = LogSubscriptionOptions {
             streams: Vec::new(),
             follow: self.follow,
@@ -113,7 +139,7 @@ impl Logs {
             match stream.next().await {
                 Ok(Some(messages)) => self.print(&messages, &mut labels).await?,
                 Ok(None) => return Ok(()),
-                Err(status) => return Err(self.failure(status, &labels)),
+                Err(status) => return Err(failure(name, status, &labels)),
             }
         }
     }
@@ -160,19 +186,19 @@ impl Logs {
         to.extend(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
         to.push(b'\n');
     }
+}
 
-    fn failure(&self, status: Status, labels: &Option<Labels>) -> Failure {
+    fn failure(name: &str, status: Status, labels: &Option<Labels>) -> Failure {
         match status.message().split_once(INCOMPLETE) {
             Some((_, why)) => {
                 let why = one_line(why);
                 let begin = "some logs could not be retrieved for the following reasons:";
                 let why = with_names(why.trim_start_matches(begin).trim(), labels);
-                Failure::IncompleteLogs { name: self.subject.clone(), why }
+                Failure::IncompleteLogs { name: name.to_owned(), why }
             }
-            None => Failure::call(format!("read the logs of {}", self.subject))(status),
+            None => Failure::call(format!("read the logs of {name}"))(status),
         }
     }
-}
 
 /// Replaces the node IDs in a message of the managers with names, if log lines show names.
 fn with_names(text: &str, labels: &Option<Labels>) -> String {

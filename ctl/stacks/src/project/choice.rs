@@ -1,0 +1,81 @@
+//! The deployed services that a command in a project's folder means.
+
+use std::path::PathBuf;
+
+use skep_ctl_base::{
+    connect::Connection,
+    console::is_captured,
+    errors::{Failure, one_line},
+    input::variables,
+    objects::Stored as _,
+};
+use skep_objects::one_off::purpose_of_service;
+use skep_proto::swarmkit::Service;
+use skep_stack::{Search, Source, project_name, service_name};
+
+use crate::stack::list::services;
+
+const HEADING: &str = "Project";
+
+#[derive(Debug, clap::Args)]
+pub struct ServiceChoice {
+    /// Name of the project or stack [default: that of the Compose file in this folder]
+    #[arg(short, long, help_heading = HEADING, value_name = "NAME")]
+    project_name: Option<String>,
+    /// Compose file that gives the name
+    #[arg(long = "file", help_heading = HEADING, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Services, as the Compose file names them [default: all]
+    #[arg(value_name = "SERVICE")]
+    keys: Vec<String>,
+}
+
+/// At least one service.
+pub struct Chosen {
+    pub stack: String,
+    pub services: Vec<Service>,
+    /// Whether the user has named them.
+    pub is_named: bool,
+}
+
+impl ServiceChoice {
+    pub async fn find(&self, connection: &Connection) -> Result<Chosen, Failure> {
+        let stack = self.stack()?;
+        let mut services = services(connection, &stack).await?;
+        services.retain(|service| purpose_of_service(service).is_none());
+        if services.is_empty() {
+            let text = format!("project {stack} is not deployed; run 'skep up', or see 'skep stack ls'");
+            return Err(Failure::Invalid(one_line(&text)));
+        }
+        let is_meant = |service: &Service, key: &str| {
+            service.name() == service_name(&stack, key) || service.name() == key
+        };
+        let is_unknown = |key: &&String| !services.iter().any(|service| is_meant(service, key));
+        if let Some(unknown) = self.keys.iter().find(is_unknown) {
+            let known = Vec::from_iter(services.iter().map(|service| key(&stack, service.name())));
+            let text = format!("project {stack} has no service {unknown}; it has {}", known.join(", "));
+            return Err(Failure::Invalid(one_line(&text)));
+        }
+        let is_named = !self.keys.is_empty();
+        services.retain(|service| !is_named || self.keys.iter().any(|key| is_meant(service, key)));
+        Ok(Chosen { stack, services, is_named })
+    }
+
+    fn stack(&self) -> Result<String, Failure> {
+        match &self.project_name {
+            Some(name) => Ok(name.clone()),
+            None if is_captured() => Err(Failure::Usage("name the project with -p".into())),
+            None => {
+                let source = Source { files: self.files.clone(), env: variables(), ..Source::default() };
+                project_name(&Search { source, ..Search::default() }).map_err(|error| {
+                    Failure::Invalid(format!("{error}. Without a file, name the project with -p; see 'skep stack ls'"))
+                })
+            }
+        }
+    }
+}
+
+/// The name of a service in the file of its stack.
+pub fn key<'n>(stack: &str, name: &'n str) -> &'n str {
+    name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
+}

@@ -1,0 +1,182 @@
+//! `skep stop`, `start` and `restart`. A stopped service has no replicas.
+
+use std::collections::BTreeMap;
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::Stored as _,
+    session::Session,
+    stored::all_done,
+};
+use skep_ctl_operations::{
+    change::change,
+    wait::{Operation, WaitOptions},
+};
+use skep_deployer::{content::name, history::History};
+use skep_objects::service::is_job;
+use skep_proto::{
+    skep::StackService,
+    swarmkit::{Service, ServiceSpec, service_spec::Mode},
+};
+
+use super::choice::{Chosen, ServiceChoice, key};
+use crate::stack::fallback;
+
+/// Stop the services of a project, and keep their settings and data
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep stop\n  skep stop worker")]
+pub struct Stop {
+    #[command(flatten)]
+    options: Options,
+}
+
+/// Start the services of a project that were stopped
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep start\n  skep start worker")]
+pub struct Start {
+    #[command(flatten)]
+    options: Options,
+}
+
+/// Replace the containers of a project's services, as their update settings say
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep restart\n  skep restart web")]
+pub struct Restart {
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, clap::Args)]
+struct Options {
+    #[command(flatten)]
+    wait: WaitOptions,
+    #[command(flatten)]
+    choice: ServiceChoice,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Verb {
+    Stop,
+    Start,
+    Restart,
+}
+
+impl Stop {
+    /// Stops services before those that they depend on.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        self.options.run(session, Verb::Stop).await
+    }
+}
+
+impl Start {
+    /// Starts services after those that they depend on.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        self.options.run(session, Verb::Start).await
+    }
+}
+
+impl Restart {
+    /// Restarts services after those that they depend on. A stopped one is started.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        self.options.run(session, Verb::Restart).await
+    }
+}
+
+impl Options {
+    async fn run(self, mut session: Session, verb: Verb) -> Result<(), Failure> {
+        let Chosen { stack, services, is_named } = self.choice.find(&session.connection).await?;
+        let deployed = last_deployed(&session.connection, &stack).await;
+        let (mut waves, mut failures) = (BTreeMap::<isize, Vec<Service>>::new(), Vec::new());
+        for service in services {
+            if let Some(why) = obstacle(&service, verb) {
+                if is_named || !is_job(&service) {
+                    failures.push(Failure::Invalid(one_line(&why)));
+                }
+                continue;
+            }
+            let depth = depth(&deployed, service.name());
+            waves.entry(if verb == Verb::Stop { -depth } else { depth }).or_default().push(service);
+        }
+        for wave in waves.into_values() {
+            let mut changed = Vec::new();
+            for service in &wave {
+                let edit = async |current: &Service, spec: &mut ServiceSpec| {
+                    verb.apply(spec, former_replicas(current, &deployed));
+                    Ok(())
+                };
+                match change(&session.connection, &service.id, edit).await {
+                    Ok(service) => changed.push(service),
+                    Err(failure) => failures.push(failure),
+                }
+            }
+            for service in &changed {
+                match self.wait.wait(&session.connection, service, Operation::Update).await {
+                    Ok(()) => session.output.line(one_line(key(&stack, service.name())))?,
+                    Err(failure) => failures.push(failure),
+                }
+            }
+        }
+        all_done(failures)
+    }
+}
+
+impl Verb {
+    fn apply(self, spec: &mut ServiceSpec, former_replicas: u64) {
+        match &mut spec.mode {
+            Some(Mode::Replicated(mode)) if self == Verb::Stop => mode.replicas = 0,
+            Some(Mode::Replicated(mode)) if mode.replicas == 0 => mode.replicas = former_replicas,
+            _ if self == Verb::Restart => {
+                let task = spec.task.get_or_insert_default();
+                task.force_update = task.force_update.wrapping_add(1);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn obstacle(service: &Service, verb: Verb) -> Option<String> {
+    let name = service.name();
+    if is_job(service) {
+        Some(format!("{name} is a job; see 'skep service run' and 'skep run'"))
+    } else {
+        (verb == Verb::Stop && service.spec.as_ref().and_then(replicas).is_none()).then(|| {
+            format!("{name} is global, and runs until it is removed: 'skep service rm {name}'")
+        })
+    }
+}
+
+/// The services of the last deployment; none if it cannot be read.
+async fn last_deployed(connection: &Connection, stack: &str) -> Vec<StackService> {
+    let tables = fallback::read::history(connection, stack).await.unwrap_or_default();
+    let records = History::read(&tables, stack).map_or_else(|_| Vec::new(), |history| history.records);
+    let content = records.first().and_then(|record| record.content(&tables));
+    content.map(|content| content.services.clone()).unwrap_or_default()
+}
+
+/// The length of the longest chain of dependencies from a service.
+fn depth(deployed: &[StackService], service_name: &str) -> isize {
+    let (mut names, mut depth) = (vec![service_name], -1);
+    // The leader refuses cycles, but a stored one must not hang this.
+    while !names.is_empty() && depth < deployed.len().cast_signed() {
+        let reached = deployed.iter().filter(|service| names.contains(&name(service.spec.as_ref())));
+        let needed = reached.flat_map(|service| &service.after).map(|after| after.service.as_str());
+        (names, depth) = (needed.collect(), depth + 1);
+    }
+    depth
+}
+
+/// The replicas before the stop, or else those of the file, which may be 0.
+fn former_replicas(service: &Service, deployed: &[StackService]) -> u64 {
+    let mut specs = deployed.iter().filter_map(|deployed| deployed.spec.as_ref());
+    let in_file = specs.find(|spec| name(Some(spec)) == service.name()).and_then(replicas);
+    let previous = service.previous_spec.as_ref().and_then(replicas);
+    previous.filter(|count| *count > 0 && in_file != Some(0)).or(in_file).unwrap_or(1)
+}
+
+fn replicas(spec: &ServiceSpec) -> Option<u64> {
+    match &spec.mode {
+        Some(Mode::Replicated(mode)) => Some(mode.replicas),
+        _ => None,
+    }
+}

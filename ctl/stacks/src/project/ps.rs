@@ -1,0 +1,136 @@
+//! `skep ps`.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::Stored as _,
+    output::{Column, ListOptions, column},
+    session::Session,
+    stored::Shown as _,
+};
+use skep_ctl_operations::{
+    repository::{self, rows::age},
+    task::{self, Names, without_digest},
+};
+use skep_objects::{
+    auto_update::has_data,
+    backups::is_declined,
+    containers::is_running,
+    service::is_job,
+};
+use skep_proto::{
+    skep::{
+        BackupStatus, ListServiceHealthRequest, ServiceHealth, SiteHealth, backup_run::Kind,
+        backup_status::Verdict, service_health::Level,
+    },
+    swarmkit::{Service, Task, list_tasks_request::Filters},
+};
+use skep_resources::image_updates::image_of;
+
+use super::choice::{Chosen, ServiceChoice, key};
+
+const COLUMNS: &[Column] = &[
+    column("Service", "SERVICE"),
+    column("Image", "IMAGE"),
+    column("Status", "STATUS"),
+    column("Nodes", "NODES"),
+    column("Ports", "PORTS"),
+    column("Sites", "SITES"),
+    column("Backup", "BACKUP"),
+];
+/// More nodes of a service are only counted.
+const NODES_MAX: usize = 3;
+
+/// Show what runs of a project, its sites and its backups
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep ps\n  skep ps -p shop --format json")]
+pub struct Ps {
+    #[command(flatten)]
+    options: ListOptions,
+    /// Accepted for scripts of Compose; stopped services are listed anyway
+    #[arg(short, long, hide = true)]
+    all: bool,
+    #[command(flatten)]
+    choice: ServiceChoice,
+}
+
+impl Ps {
+    /// Prints a row for each service.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let connection = &session.connection;
+        let Chosen { stack, services, .. } = self.choice.find(connection).await?;
+        let service_ids = services.iter().map(|service| service.id.clone()).collect();
+        let (health, tasks, names) = tokio::try_join!(
+            health(connection),
+            task::list(connection, Filters { service_ids, ..Filters::default() }),
+            Names::all(connection),
+        )?;
+        // Without a repository, the call fails.
+        let backups = repository::summary(connection).await.unwrap_or_default().statuses;
+        let row = |service: &Service| {
+            let health = health.iter().find(|health| health.service_id == service.id);
+            let health = health.cloned().unwrap_or_default();
+            json!({
+                "ID": service.id,
+                "Name": service.name(),
+                "Service": key(&stack, service.name()),
+                "Image": without_digest(image_of(service.task_spec())),
+                "Status": status(service, &health),
+                "Nodes": nodes(service, &tasks, &names),
+                "Ports": service.row()["Ports"],
+                "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
+                "Backup": backup(service, &backups),
+            })
+        };
+        let rows: Vec<Value> = services.iter().map(row).collect();
+        session.output.list(COLUMNS, &rows, &self.options)
+    }
+}
+
+async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
+    let request = connection.request(ListServiceHealthRequest::default());
+    let reply = connection.diagnosis().list_service_health(request).await;
+    Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner().services)
+}
+
+fn status(service: &Service, health: &ServiceHealth) -> String {
+    let ServiceHealth { summary, running_tasks, desired_tasks, .. } = health;
+    if is_job(service) || *desired_tasks == 0 {
+        summary.clone()
+    } else {
+        format!("{summary} ({running_tasks}/{desired_tasks})")
+    }
+}
+
+fn nodes(service: &Service, tasks: &[Task], names: &Names) -> String {
+    let running = tasks.iter().filter(|task| task.service_id == service.id && is_running(task));
+    let nodes = BTreeSet::from_iter(running.map(|task| names.of(&task.node_id)));
+    match nodes.len() {
+        ..=NODES_MAX => Vec::from_iter(nodes).join(", "),
+        count => format!("{count} nodes"),
+    }
+}
+
+fn site(site: &SiteHealth) -> String {
+    let SiteHealth { name, path, summary, .. } = site;
+    let state = if site.level() == Level::Running { String::new() } else { format!(" ({summary})") };
+    format!("https://{name}{path}{state}")
+}
+
+/// The worst state of the service's backups, and the age of the oldest.
+fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
+    let own = statuses.iter().filter(|status| {
+        status.kind() == Kind::Volumes && status.service_name == service.name()
+    });
+    let worst = own.max_by_key(|status| (status.verdict(), -status.succeeded_at));
+    let needs_one = service.spec.as_ref().is_some_and(|spec| has_data(spec) && !is_declined(spec));
+    match worst {
+        Some(status) if status.verdict() == Verdict::Ok => age(status.succeeded_at),
+        Some(status) => status.verdict().word().to_owned(),
+        None if needs_one => "none".to_owned(),
+        None => String::new(),
+    }
+}

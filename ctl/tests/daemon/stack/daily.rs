@@ -1,0 +1,89 @@
+//! The daily commands of Compose, in the folder of a project.
+
+use super::succeeds;
+use crate::daemon::skepd::{Daemon, text};
+
+const PROJECT: &str = "
+name: shop
+services:
+  web:
+    image: app:${WEB:-1}
+    depends_on: [db]
+    deploy: {replicas: 2, update_config: {monitor: 100ms}}
+  db:
+    image: data:${DB:-1}
+    volumes: [data:/data]
+    deploy: {update_config: {monitor: 100ms}}
+volumes: {data: }
+";
+const IMAGES: &str = "skep ps --format '{{.Service}} {{.Image}}'";
+
+fn deployed() -> Daemon {
+    let daemon = Daemon::with_workers(2);
+    daemon.write("compose.yaml", PROJECT);
+    succeeds(&daemon, "skep up -d --wait -q");
+    daemon
+}
+
+fn tasks(daemon: &Daemon, key: &str) -> String {
+    succeeds(daemon, &format!("skep service ps -q -f desired-state=running shop_{key}"))
+}
+
+#[test]
+fn services_are_stopped_started_and_restarted_in_the_order_of_their_dependencies() {
+    let daemon = deployed();
+    let (web, db) = (tasks(&daemon, "web"), tasks(&daemon, "db"));
+    assert_eq!(succeeds(&daemon, "skep restart -q web"), "web\n");
+    assert_ne!(tasks(&daemon, "web"), web);
+    assert_eq!(tasks(&daemon, "db"), db);
+
+    succeeds(&daemon, "skep service scale -q shop_web=3");
+    assert_eq!(succeeds(&daemon, "skep stop -q"), "web\ndb\n");
+    assert_eq!(tasks(&daemon, "web") + &tasks(&daemon, "db"), "");
+    assert_eq!(succeeds(&daemon, "cd / && skep -p shop start -q"), "db\nweb\n");
+    assert_eq!(tasks(&daemon, "web").lines().count(), 3);
+
+    let db = tasks(&daemon, "db");
+    let unknown = text(&daemon.run("skep stop db wbe"));
+    assert!(unknown.contains("has no service wbe; it has db, web"), "{unknown}");
+    assert_eq!(tasks(&daemon, "db"), db);
+}
+
+#[test]
+fn ps_and_logs_show_the_project() {
+    let daemon = deployed();
+    let rows = succeeds(&daemon, "skep ps --format '{{.Service}};{{.Status}};{{.Backup}}'");
+    assert_eq!(rows, "db;running (1/1);none\nweb;running (2/2);\n");
+    let both = "skep logs -f | awk '/^db/ {d=1} /^web/ {w=1} d && w {print \"both\"; exit}'";
+    assert_eq!(succeeds(&daemon, both), "both\n");
+    let of_web = succeeds(&daemon, "skep logs web");
+    assert!(!of_web.is_empty() && of_web.lines().all(|line| line.starts_with("web")), "{of_web}");
+}
+
+#[test]
+fn up_with_a_service_leaves_the_others_as_they_are() {
+    let daemon = deployed();
+    let dry_run = text(&daemon.run("WEB=2 skep up --dry-run"));
+    assert!(dry_run.contains("Summary:\n  web: image app:1 -> app:2\n\n"), "{dry_run}");
+    for (command, images) in [
+        ("WEB=2 DB=2 skep up -q --no-deps web", "db data:1\nweb app:2\n"),
+        ("WEB=3 DB=2 COMPOSE_REMOVE_ORPHANS=1 skep up -q db", "db data:2\nweb app:2\n"),
+        ("WEB=3 DB=3 skep up -q web", "db data:3\nweb app:3\n"),
+    ] {
+        let said = succeeds(&daemon, command);
+        assert!(!said.contains("Warning"), "{said}");
+        assert_eq!(succeeds(&daemon, IMAGES), images);
+    }
+    let changes = succeeds(&daemon, "skep stack history --format '{{.Changes}}' shop");
+    assert!(changes.contains("\ndb: image data:1 -> data:2\nweb: image app:1 -> app:2\n"), "{changes}");
+}
+
+#[test]
+fn the_output_of_a_crash_is_shown_while_the_deployment_runs() {
+    let daemon = Daemon::with_workers(1);
+    daemon.write("compose.yaml", "name: shop\nservices: {web: {image: 'sim:crash'}}");
+    let watch = "mkfifo said; skep up > said 2>&1 & grep -q 'line 1' said; \
+                 skep stack history --format '{{.Status}}' shop; kill $!; true";
+    let status = succeeds(&daemon, watch);
+    assert!(status.starts_with("running"), "{status}");
+}

@@ -1,0 +1,54 @@
+//! The services that a command names.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    Error,
+    forms::Entry,
+    tree::{Node, Value},
+};
+
+/// The fields by which a service needs others.
+const NEEDING_FIELDS: [&str; 3] = ["depends_on", "links", "volumes_from"];
+
+/// A part of a project. The other services are left out, like those of an inactive profile.
+#[derive(Clone, Default)]
+pub struct Selection {
+    /// Their keys; empty for the whole project.
+    pub services: Vec<String>,
+    /// Whether the services that they need are left out too.
+    pub without_dependencies: bool,
+}
+
+impl Selection {
+    /// The keys of the selected services; `None` for the whole project.
+    pub(super) fn keys(&self, tree: &Node) -> Result<Option<BTreeSet<String>>, Error> {
+        let root = Entry::root(tree);
+        let Some(services) = root.get("services").filter(|_| !self.services.is_empty()) else {
+            return Ok(None);
+        };
+        if let Some(unknown) = self.services.iter().find(|key| services.node.get(key).is_none()) {
+            let known = Vec::from_iter(services.entries()?.map(|(key, _)| key)).join(", ");
+            let cause = format!("the project has no service {unknown}; it has {known}");
+            return Err(Error::in_file("", cause));
+        }
+        let (mut keys, mut open) = (BTreeSet::new(), self.services.clone());
+        while let Some(key) = open.pop() {
+            let Some(service) = services.get(&key) else { continue };
+            if keys.insert(key) && !self.without_dependencies {
+                for field in NEEDING_FIELDS.iter().filter_map(|field| service.get(field)) {
+                    open.extend(needed(&field)?);
+                }
+            }
+        }
+        Ok(Some(keys))
+    }
+}
+
+fn needed(field: &Entry) -> Result<Vec<String>, Error> {
+    if let Value::Map(_) = field.node.value {
+        return Ok(field.entries()?.map(|(key, _)| key.to_owned()).collect());
+    }
+    let key = |text: &String| text.split(':').next().unwrap_or_default().to_owned();
+    Ok(field.texts()?.iter().map(key).collect())
+}

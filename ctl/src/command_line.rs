@@ -2,7 +2,10 @@
 
 use std::ffi::OsString;
 
-use clap::{CommandFactory as _, FromArgMatches as _, error::{ContextKind, ContextValue, ErrorKind}};
+use clap::{
+    CommandFactory as _, FromArgMatches as _,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
 use skep_ctl_base::{
     errors::{EXIT_ERROR, Failure},
     target::Choice,
@@ -30,7 +33,9 @@ pub fn command() -> clap::Command {
 fn with_tip(mut error: clap::Error, command: &str) -> clap::Error {
     let refused = match (error.kind(), error.get(ContextKind::InvalidArg)) {
         (ErrorKind::InvalidSubcommand, _) => command,
-        (ErrorKind::UnknownArgument, Some(ContextValue::String(option))) if command == "up" => option,
+        (ErrorKind::UnknownArgument, Some(ContextValue::String(option))) if command == "up" => {
+            option
+        }
         _ => "",
     };
     if let Some(tip) = compose_habits::tip(refused) {

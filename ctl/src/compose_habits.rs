@@ -46,7 +46,9 @@ pub fn respelled(mut words: Vec<OsString>) -> Vec<OsString> {
 /// In Compose, `-d --wait` means what `skep up` does by itself.
 fn respell_wait(words: &mut Vec<OsString>) {
     let has_duration = |at: usize| {
-        words.get(at + 1).is_some_and(|next| next.as_encoded_bytes().first().is_some_and(u8::is_ascii_digit))
+        words
+            .get(at + 1)
+            .is_some_and(|next| next.as_encoded_bytes().first().is_some_and(u8::is_ascii_digit))
     };
     if let Some(at) = (0..words.len()).find(|&at| words[at] == "--wait" && !has_duration(at)) {
         words.remove(at);
@@ -80,7 +82,9 @@ mod tests {
             ("run web up -d --wait", "run web up -d --wait"),
             ("-p shop", "-p shop"),
         ] {
-            let words = |line: &str| Vec::from_iter(["skep"].into_iter().chain(line.split(' ')).map(OsString::from));
+            let words = |line: &str| {
+                Vec::from_iter(["skep"].into_iter().chain(line.split(' ')).map(OsString::from))
+            };
             assert_eq!(respelled(words(typed)), words(expected));
         }
     }

@@ -7,8 +7,14 @@ const NAME_WIDTH: usize = 14;
 
 /// Those that are used most come first.
 const GROUPS: [(&str, &str); 5] = [
-    ("In the folder of a Compose project", "up down ps logs restart stop start exec run cp port-forward env"),
-    ("Set up and look after the swarm", "swarm node proxy backup notify image doctor status stats dashboard"),
+    (
+        "In the folder of a Compose project",
+        "up down ps logs restart stop start exec run cp port-forward env",
+    ),
+    (
+        "Set up and look after the swarm",
+        "swarm node proxy backup notify image doctor status stats dashboard",
+    ),
     ("Access", "user login logout whoami context audit"),
     ("Objects of the swarm", "stack service task volume network secret config certificate"),
     ("For experts", "takeover raft events docker-context support-bundle info version completion"),

@@ -35,8 +35,8 @@ pub use names::{dns_label as service_name, is_path_volume};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use source::{
-    ProjectName, Search, Selection, Source, cleaned, find_name, load, load_project, load_selection, load_uploaded, load_uploaded_project,
-    project_name, read_env_file,
+    ProjectName, Search, Selection, Source, cleaned, find_name, load, load_project, load_selection,
+    load_uploaded, load_uploaded_project, project_name, read_env_file,
 };
 pub use translation::{
     Checkout, ComposeProject, Context, FileMerge, Image, MergeBase, Pull, START_PERIOD,

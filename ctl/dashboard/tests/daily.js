@@ -87,6 +87,7 @@ async function deployAndRepair(page) {
   await confirm(dialog);
 
   await page.getByRole('log').getByText('ERR bad MODE').first().waitFor();
+  await page.locator('.problems .output', { hasText: 'ERR bad MODE' }).waitFor();
   await visit(page, '/');
   await page.locator('.problems li.bad', { hasText: 'shop_app' }).getByRole('link', { name: 'Logs' }).click();
   await page.getByText('ERR bad MODE', { exact: true }).first().waitFor();

@@ -84,7 +84,9 @@ export function printedView(printed, showsValues) {
       .join('\n')
       .trim(),
   );
-  const text = hasFailed(printed) ? out : `${out}\n${err}`.trim();
+  // A dry run begins with its summary.
+  const both = /^Summary:$/m.test(err) ? `${err}\n\n${out}` : `${out}\n${err}`;
+  const text = hasFailed(printed) ? out : both.trim();
   return [
     warningsOf(printed).map((line) => warning(capitalized(line.replace(WARNING, '')))),
     text && h('pre.output', { tabindex: '0' }, showsValues ? text : withoutValues(text)),

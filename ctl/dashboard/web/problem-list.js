@@ -23,7 +23,7 @@ const details = (texts) =>
   );
 
 /** @param {Problem} problem */
-const problemLine = ({ key, level, href, title, cause, advice, details: texts = [], remedies }) =>
+const problemLine = ({ key, level, href, title, cause, output, advice, details: texts = [], remedies }) =>
   h(
     `li.${level}`,
     { key },
@@ -33,6 +33,7 @@ const problemLine = ({ key, level, href, title, cause, advice, details: texts = 
       null,
       h('a', { href }, h('bdi', null, title)),
       cause && h('p.cause.clamped', null, cause),
+      output && h('pre.output', { tabindex: '0' }, output),
       advice && h('p', null, advice),
       details(texts),
     ),

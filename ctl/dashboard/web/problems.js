@@ -20,7 +20,7 @@ import { RUNNING, capitalized } from './words.js';
  * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
  * `cause` is the error in short, `advice` is the remedy as a sentence, and `details` are shown on request.
  * @typedef {{key: string, level: string, title: string, cause?: string, advice: string, details?: string[], href: string,
- *   kind?: string, objects?: FindingObject[], remedies?: Remedy[]}} Problem
+ *   output?: string, kind?: string, objects?: FindingObject[], remedies?: Remedy[]}} Problem
  * @typedef {(tables: Tables) => Problem[]} Rule
  */
 

@@ -90,6 +90,11 @@ impl Update {
             let held = new.iter().filter(|image| !image.obstacle.is_empty());
             failures.extend(held.map(|image| refusal("update", image)));
         }
+        if updates.is_empty() && !new.is_empty() && self.services.is_empty() && !self.dry_run {
+            eprintln!(
+                "Nothing was updated. To apply an image that is held back, name its service."
+            );
+        }
         if !updates.is_empty() && !self.wait.is_detached() {
             for update in self.follow(&session, &updates).await? {
                 match outcome(&update) {

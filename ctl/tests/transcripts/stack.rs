@@ -96,6 +96,10 @@ fn a_dry_run_prints_each_field_and_changes_nothing() {
     ~ TaskTemplate.ContainerSpec.Configs: …
 ~ service shop_db
     ~ TaskTemplate.ContainerSpec.Secrets: …
+! Summary:
+!   web: configs or mounted files
+!   db: secrets
+! 
 ! Task placement is not supported by this daemon.
 exit 10
 "

@@ -11,7 +11,8 @@ pub fn write(out: &Path) -> io::Result<()> {
     let mut lines = Vec::new();
     for entry in fs::read_dir(out)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let is_package = name.starts_with("skep") && name.split(['-', '_']).any(|part| part == VERSION);
+        let is_package =
+            name.starts_with("skep") && name.split(['-', '_']).any(|part| part == VERSION);
         if is_package || name == "install.sh" {
             let sum = digest(&SHA256, &fs::read(out.join(&name))?);
             let sum = String::from_iter(sum.as_ref().iter().map(|byte| format!("{byte:02x}")));

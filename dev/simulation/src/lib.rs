@@ -5,7 +5,8 @@
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
 //! one service gets one command after the other, `users` those of a deployer, and
-//! `maintenance` those with new images and reboots. [`backups`] has a smaller world of its own, in which months pass.
+//! `maintenance` those with new images and reboots. [`backups`] has a smaller world of its own,
+//! in which months pass.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]

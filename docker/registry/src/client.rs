@@ -98,8 +98,8 @@ impl Client {
         self.trust.allows_http
     }
 
-    /// Sends a request, and follows the redirects of a GET or HEAD. The `Authorization` header is dropped
-    /// when they leave the origin.
+    /// Sends a request, and follows the redirects of a GET or HEAD. The `Authorization` header is
+    /// dropped when they leave the origin.
     ///
     /// reqwest's own policy would send the header again at a second redirect within the other
     /// origin.

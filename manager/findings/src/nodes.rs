@@ -15,7 +15,7 @@ use skep_proto::{
     lost_nodes::held_reason,
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
-use skep_resources::reboots;
+use skep_resources::{ReadResult as _, reboots};
 
 use super::{
     Facts, actions, addresses, objects,
@@ -141,7 +141,9 @@ fn frozen_engines(facts: &Facts<'_>, frozen: &[&Node]) -> Option<Finding> {
 /// The drain of a shutdown counts only for the time that a reboot takes.
 fn severity(facts: &Facts<'_>, down: &[&Node]) -> Severity {
     let is_overdue = |node: &Node| {
-        let stop = facts.tables.and_then(|tables| reboots::open_stop(tables, &node.id).ok()?);
+        let stop = facts
+            .tables
+            .and_then(|tables| reboots::open_stop(tables, &node.id).unreadable_as_absent());
         stop.is_some_and(|stop| {
             stop.availability != Availability::Drain as i32
                 && !reboots::is_on_time(&stop, skep_https::seconds(facts.now))

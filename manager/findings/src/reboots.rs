@@ -10,7 +10,7 @@ use skep_proto::{
     skep::{MachineReport, MachineStop, RebootRound, reboot_round::Phase},
     swarmkit::Node,
 };
-use skep_resources::{list_readable, reboots};
+use skep_resources::{ReadResult as _, list_readable, reboots};
 use skep_store::Tables;
 
 use super::{Facts, nodes::shown, objects};
@@ -43,8 +43,13 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
     nodes.first()?;
     let has_window =
         |node: &&Node| pairing::label(node, REBOOT_WINDOW_LABEL).and_then(schedule_in).is_some();
-    let round = reboots::round(tables).unwrap_or_default();
+    let round = reboots::round(tables).unreadable_as_absent();
     let is_postponed = round.phase() == Phase::Postponed;
+    let is_in_round =
+        |node: &&Node| round.machines.iter().any(|machine| machine.node_id == node.id);
+    if !reboots::has_ended(&round) && nodes.iter().all(is_in_round) {
+        return None;
+    }
     let is_planned =
         nodes.iter().all(has_window) && !is_postponed && round.phase() != Phase::Failed;
     let mut what = format!("{what} {}", shown(nodes));
@@ -68,7 +73,7 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
     )
 }
 
-/// The machines that are stopped, and a round that waits or has failed.
+/// The machines that are stopped, and a round that runs or has failed.
 pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let mut found = Vec::new();
@@ -92,6 +97,14 @@ pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
         let what = format!("the round of reboots waits: {}", round.message);
         let title = title!("a round of reboots waits");
         found.push(Finding::new(Id::Rebooting, Severity::Note, title, what));
+    } else if let Some(machine) = reboots::current(&round).filter(|_| !reboots::has_ended(&round)) {
+        let what = format!("a round of reboots has reached {}", machine.hostname);
+        found.push(Finding::new(
+            Id::Rebooting,
+            Severity::Note,
+            title!("a round of reboots runs"),
+            what,
+        ));
     }
     found.extend(failed(&round, skep_https::seconds(facts.now)));
     found

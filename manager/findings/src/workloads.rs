@@ -18,9 +18,10 @@ use skep_placement::data_warnings::{DataWarnings, NO_REPOSITORY};
 use skep_proto::{
     canary::step_message,
     skep::JobRunState,
+    sticky::pinned_node,
     swarmkit::{Service, Task},
 };
-use skep_resources::{ReadResult as _, job_schedule};
+use skep_resources::{ReadResult as _, job_schedule, reboots};
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::{By, Tables};
@@ -40,11 +41,16 @@ fn of_services<F: IntoIterator<Item = Finding>>(
     findings.take(LISTED_MAX).collect()
 }
 
-/// Tasks that wait for the node that has their data.
+/// Tasks that wait for the node that has their data, unless it is rebooting.
 pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let finding = |task: &Arc<Task>| {
-        let hints = notes::data_hints(tables, task)?;
+        let mut hints = notes::data_hints(tables, task)?;
+        hints.retain(|hint| hint != notes::NODE_IS_DOWN_HINT);
+        let stop = reboots::open_stop(tables, pinned_node(task)?.as_str()).unreadable_as_absent();
+        if stop.is_some_and(|stop| reboots::is_on_time(&stop, skep_https::seconds(facts.now))) {
+            return None;
+        }
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
         let advice = format!("or {}.", hints.join("; or "));
         let what = format!("task {}: {why}", names::task(task));

@@ -1,10 +1,12 @@
-//! Warns of what new specs take away although all their tasks run: host names, and data.
+//! Warns of what new specs take away although all their tasks run: host names, data, and updates.
 
 use std::collections::BTreeSet;
 
 use skep_objects::{
+    auto_update::schedule,
     https::plain_router_names,
     https_route::{Claim, claims},
+    labels::{self, AUTO_UPDATE},
     volumes::{is_per_task, mounts, spec_name},
 };
 use skep_proto::swarmkit::{Mount, ServiceSpec, mount::Type};
@@ -52,6 +54,13 @@ pub fn of_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// A warning if only `old` has the label for automatic updates, as after `skep service update`.
+pub fn of_updates(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    (schedule(old).is_some() && labels::text(new, AUTO_UPDATE).is_none()).then(|| {
+        format!("service {} no longer gets new images by itself; to keep that, write the label {AUTO_UPDATE} in its file", spec_name(new))
+    })
 }
 
 fn addresses(spec: &ServiceSpec) -> Vec<Claim> {

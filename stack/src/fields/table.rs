@@ -21,7 +21,8 @@ const ALIASES: &str = "for another name, write networks.NETWORK.aliases";
 const COMPOSE_ONLY: &str = "used only by `docker compose`; has no effect";
 const SWARM_ADDRESSES: &str = "the swarm allocates task addresses";
 const GENERIC: &str = "for an NVIDIA GPU, advertise it as a generic resource of the node, and use deploy.resources.reservations.generic_resources";
-const NO_DEVICES: &str = "a task cannot open a device, not even a mounted one; run this service with Docker Compose";
+const NO_DEVICES: &str =
+    "a task cannot open a device, not even a mounted one; run this service with Docker Compose";
 
 /// All fields. `*` matches any name, and the items of a list have the path of the list.
 pub const FIELDS: &[Field] = &[
@@ -109,7 +110,7 @@ pub const FIELDS: &[Field] = &[
     same("services.*.deploy.update_config.parallelism"),
     more("services.*.develop", COMPOSE_ONLY),
     not("services.*.device_cgroup_rules", UNSUPPORTED, ""),
-    not("services.*.devices", UNSUPPORTED, GENERIC),
+    not("services.*.devices", UNSUPPORTED, NO_DEVICES),
     same("services.*.dns"),
     more("services.*.dns_opt", ""),
     same("services.*.dns_search"),

@@ -52,7 +52,8 @@ impl Edit {
             (edit.source(), FileSystem::Edited(edit.clone(), trace.clone()));
         let loaded = if edit.kept.is_compose {
             let search = Search { source, name: Some(stack.to_owned()), ..Search::default() };
-            load_project_from(&search, &Selection::default(), file_system).map(|it| Edited::Compose(Box::new(it)))
+            load_project_from(&search, &Selection::default(), file_system)
+                .map(|it| Edited::Compose(Box::new(it)))
         } else {
             load_from(&source, file_system).map(|it| Edited::Stack(Box::new(it)))
         };

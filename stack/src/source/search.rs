@@ -8,7 +8,9 @@ use std::{
 use prost::bytes::Bytes;
 
 use super::{
-    Application, FileSystem, Selection, Source, env_files, file_system::UPLOAD_FOLDER, parent,
+    Application, FileSystem, Selection, Source, env_files,
+    file_system::UPLOAD_FOLDER,
+    parent,
     paths::{self, cleaned},
     project,
     read::Reader,
@@ -91,7 +93,11 @@ pub fn load_uploaded_project(
 }
 
 /// Unless the files are local, `search` must name them, their folder and the project.
-pub fn load_project_from(search: &Search, selection: &Selection, files: FileSystem) -> Result<ComposeProject, Error> {
+pub fn load_project_from(
+    search: &Search,
+    selection: &Selection,
+    files: FileSystem,
+) -> Result<ComposeProject, Error> {
     let mut state = LoadState { is_compose: true, ..LoadState::new(files) };
     let found = search.find(&state)?;
     let mut scratch = state.scratch();
@@ -131,7 +137,14 @@ pub fn load_project_from(search: &Search, selection: &Selection, files: FileSyst
     let home_paths = host_paths(&second, |path| path.contains(mark(HOME_VARIABLE)));
     let opened_from = search.absolute_of_opened(Path::new(""));
     Ok(ComposeProject {
-        project: project(tree, application, opened_from, &search.source.profiles, selection, state)?,
+        project: project(
+            tree,
+            application,
+            opened_from,
+            &search.source.profiles,
+            selection,
+            state,
+        )?,
         name: found.name,
         folder: found.folder,
         working_folder: search.absolute(Path::new("")),

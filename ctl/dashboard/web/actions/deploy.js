@@ -61,7 +61,15 @@ export function deployAction(name) {
     words: ({ stack = name ?? '', prune, password }) =>
       isProject(stack)
         ? ['up', '--file=compose.yaml', '--detach', `--project-name=${stack}`, ...flag('prune', prune)]
-        : ['stack', 'deploy', '--detach', '--compose-file=compose.yaml', ...flag('prune', prune), ...flag('with-registry-auth', password), stack],
+        : [
+            'stack',
+            'deploy',
+            '--detach',
+            '--compose-file=compose.yaml',
+            ...flag('prune', prune),
+            ...flag('with-registry-auth', password),
+            stack,
+          ],
     files: (values, uploads) => ({
       ...uploads,
       'compose.yaml': values.compose,

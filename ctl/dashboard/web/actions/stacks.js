@@ -17,9 +17,16 @@ export function stackActions(name) {
     (service) => service.stack === name && canaryStep(service),
   );
   const hasEarlier = [...swarm.tables.deployment.values()].some(({ stack, number }) => stack === name && number > 1);
-  const replicated = [...swarm.tables.service.values()].filter(({ stack, mode }) => stack === name && mode === 'replicated');
+  const replicated = [...swarm.tables.service.values()].filter(
+    ({ stack, mode }) => stack === name && mode === 'replicated',
+  );
   const turn = (/** @type {string} */ verb) => () => [verb, '--detach', `--project-name=${name}`];
-  const stop = { name: 'Stop', title: `Stop ${name}`, destroys: 'Its services are down until you start them. Their data stays.', words: turn('stop') };
+  const stop = {
+    name: 'Stop',
+    title: `Stop ${name}`,
+    destroys: 'Its services are down until you start them. Their data stays.',
+    words: turn('stop'),
+  };
   const start = { name: 'Start', title: `Start ${name}`, words: turn('start') };
   return offered(
     [

@@ -21,6 +21,7 @@ const COLOURS = 8;
 /** The page of a stack shows this many lines, unless the stack has more tasks than that. */
 const RECENT_MAX = 100;
 const RECENT_TAIL = '20';
+const LAST_LINES = 10;
 /** Their IDs must fit into an address. */
 const SERVICES_MAX = 200;
 
@@ -141,6 +142,14 @@ export function recentLogs(stack, services) {
   const views = lines.length ? h('div.recent', null, lineViews(lines)) : log.end === null && nothing('No lines yet.');
   return section('Logs', link, views, streamEnd());
 }
+
+/** The end of a task's output, as far as the page has it. @param {string} task */
+export const lastLines = (task) =>
+  log.lines
+    .filter((line) => line.task === task)
+    .slice(-LAST_LINES)
+    .map(({ text }) => text)
+    .join('\n');
 
 export function logsPage() {
   const stack = stacks().find(({ name }) => name === chosen('stack'));

@@ -20,7 +20,7 @@ import { isUnfinished, stackHealth, stacks } from '../stacks.js';
 import { table } from '../table.js';
 import { MINUTE, ago, capitalized, number, plural } from '../words.js';
 import { dataSection } from './data.js';
-import { recentLogs } from './logs.js';
+import { lastLines, recentLogs } from './logs.js';
 import { SERVICE_COLUMNS } from './services.js';
 import { sitesSection } from './sites.js';
 import { usageColumns } from './usage.js';
@@ -147,7 +147,12 @@ function stackProblems(stack) {
     ...problem,
     remedies: problem.remedies?.filter(({ name }) => !isOffered(name)),
   }));
-  return [...deployment, ...others, ...firstFailures(stack, found)];
+  const all = [...deployment, ...others, ...firstFailures(stack, found)];
+  const output = stack.services
+    .flatMap(recentFailures)
+    .map(({ id }) => lastLines(id))
+    .find(Boolean);
+  return all.map((problem, index) => (index === 0 ? { ...problem, output } : problem));
 }
 
 /** @param {string} name */

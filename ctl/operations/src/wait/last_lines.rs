@@ -35,46 +35,50 @@ pub struct LastLines {
 }
 
 /// Prints the result of [`LastLines::read`], if there is one.
-pub async fn print_last_lines(connection: &Connection, service: &Service, since: Option<Timestamp>) {
+pub async fn print_last_lines(
+    connection: &Connection,
+    service: &Service,
+    since: Option<Timestamp>,
+) {
     LastLines::read(connection, service, since).await.inspect(LastLines::print);
 }
 
 impl LastLines {
-/// Reads those of the service's last task that has exited with its current spec, or `since` the
-/// deployment began. `None` also if the managers do not give the log to this user.
-pub async fn read(
-    connection: &Connection,
-    service: &Service,
-    since: Option<Timestamp>,
-) -> Option<LastLines> {
-    let since = since.and_then(|time| SystemTime::try_from(time).ok()).unwrap_or(UNIX_EPOCH);
-    let (mut name, mut lines) = (String::new(), VecDeque::new());
-    let read = async {
-        let task = last_exited(connection, service, since).await?;
-        name = format!("{} (task {})", names::service(service), task.id);
-        let selector = LogSelector { task_ids: vec![task.id], ..Default::default() };
-        // On the wire, the last n lines are -n - 1.
-        let options =
-            LogSubscriptionOptions { tail: -(LINES_MAX as i64) - 1, ..Default::default() };
-        let mut stream = LogStream::new(connection.backend(), selector, options);
-        while let Some(messages) = stream.next().await.ok()? {
-            for message in messages.iter().filter(|message| !is_notice(message)) {
-                lines.push_back(harmless(&message.data));
-                lines.drain(..lines.len().saturating_sub(LINES_MAX));
+    /// Reads those of the service's last task that has exited with its current spec, or `since` the
+    /// deployment began. `None` also if the managers do not give the log to this user.
+    pub async fn read(
+        connection: &Connection,
+        service: &Service,
+        since: Option<Timestamp>,
+    ) -> Option<LastLines> {
+        let since = since.and_then(|time| SystemTime::try_from(time).ok()).unwrap_or(UNIX_EPOCH);
+        let (mut name, mut lines) = (String::new(), VecDeque::new());
+        let read = async {
+            let task = last_exited(connection, service, since).await?;
+            name = format!("{} (task {})", names::service(service), task.id);
+            let selector = LogSelector { task_ids: vec![task.id], ..Default::default() };
+            // On the wire, the last n lines are -n - 1.
+            let options =
+                LogSubscriptionOptions { tail: -(LINES_MAX as i64) - 1, ..Default::default() };
+            let mut stream = LogStream::new(connection.backend(), selector, options);
+            while let Some(messages) = stream.next().await.ok()? {
+                for message in messages.iter().filter(|message| !is_notice(message)) {
+                    lines.push_back(harmless(&message.data));
+                    lines.drain(..lines.len().saturating_sub(LINES_MAX));
+                }
             }
-        }
-        Some(())
-    };
-    // What has come until then is still worth showing.
-    let _ = timeout(TIMEOUT, read).await;
-    (!lines.is_empty()).then_some(LastLines { name, lines })
-}
+            Some(())
+        };
+        // What has come until then is still worth showing.
+        let _ = timeout(TIMEOUT, read).await;
+        (!lines.is_empty()).then_some(LastLines { name, lines })
+    }
 
-/// Prints them on standard error.
-pub fn print(&self) {
-    eprintln!("Last output of {}:", one_line(&self.name));
-    self.lines.iter().for_each(|line| eprintln!("  | {line}"));
-}
+    /// Prints them on standard error.
+    pub fn print(&self) {
+        eprintln!("Last output of {}:", one_line(&self.name));
+        self.lines.iter().for_each(|line| eprintln!("  | {line}"));
+    }
 }
 
 async fn last_exited(

@@ -11,7 +11,10 @@ mod lost_data;
 
 pub use skep_deployer::convergence::Operation;
 
-pub use self::{display::Display, last_lines::{LastLines, print_last_lines}};
+pub use self::{
+    display::Display,
+    last_lines::{LastLines, print_last_lines},
+};
 
 use std::time::Duration;
 

@@ -19,7 +19,9 @@ use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_req
 use tonic::Status;
 
 pub(crate) use self::state::add_hints;
-pub use self::{state::health_check_failure, copy::Copy, exec::Exec, forward::PortForward, run::Run};
+pub use self::{
+    copy::Copy, exec::Exec, forward::PortForward, run::Run, state::health_check_failure,
+};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},

@@ -1,6 +1,8 @@
 //! The services of the Compose project in the working directory, by their names in its file.
 
-use skep_ctl_base::{connect::Connection, console::is_captured, errors::Failure, input::variables, resolve::named};
+use skep_ctl_base::{
+    connect::Connection, console::is_captured, errors::Failure, input::variables, resolve::named,
+};
 use skep_objects::labels;
 use skep_proto::swarmkit::Service;
 use skep_stack::{Search, Source, load_project, project_name, service_name};

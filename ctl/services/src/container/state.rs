@@ -61,15 +61,15 @@ pub async fn add_hints(
 async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<String> {
     let Some(task_id) = task_id else { return Vec::new() };
     let container = match container_state(connection, task_id).await {
-            Ok(container) => container,
-            Err(status) if status.code() == Code::Unavailable => {
-                return vec![format!(
-                    "OOM kills and health checks are unknown: {}",
-                    one_line(status.message())
-                )];
-            }
-            Err(_) => return Vec::new(),
-        };
+        Ok(container) => container,
+        Err(status) if status.code() == Code::Unavailable => {
+            return vec![format!(
+                "OOM kills and health checks are unknown: {}",
+                one_line(status.message())
+            )];
+        }
+        Err(_) => return Vec::new(),
+    };
     let state = &container["State"];
     let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true)
         .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());
@@ -82,7 +82,8 @@ pub async fn health_check_failure(connection: &Connection, task_id: &str) -> Opt
 }
 
 async fn container_state(connection: &Connection, task_id: &str) -> Result<Value, Status> {
-    let (backend, call) = (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
+    let (backend, call) =
+        (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
     let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
     let body = answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer")))?;
     Ok(serde_json::from_slice(&body).unwrap_or_default())

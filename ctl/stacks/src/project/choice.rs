@@ -44,7 +44,8 @@ impl ServiceChoice {
         let mut services = services(connection, &stack).await?;
         services.retain(|service| purpose_of_service(service).is_none());
         if services.is_empty() {
-            let text = format!("project {stack} is not deployed; run 'skep up', or see 'skep stack ls'");
+            let text =
+                format!("project {stack} is not deployed; run 'skep up', or see 'skep stack ls'");
             return Err(Failure::Invalid(one_line(&text)));
         }
         let is_meant = |service: &Service, key: &str| {
@@ -53,7 +54,8 @@ impl ServiceChoice {
         let is_unknown = |key: &&String| !services.iter().any(|service| is_meant(service, key));
         if let Some(unknown) = self.keys.iter().find(is_unknown) {
             let known = Vec::from_iter(services.iter().map(|service| key(&stack, service.name())));
-            let text = format!("project {stack} has no service {unknown}; it has {}", known.join(", "));
+            let text =
+                format!("project {stack} has no service {unknown}; it has {}", known.join(", "));
             return Err(Failure::Invalid(one_line(&text)));
         }
         let is_named = !self.keys.is_empty();
@@ -66,9 +68,12 @@ impl ServiceChoice {
             Some(name) => Ok(name.clone()),
             None if is_captured() => Err(Failure::Usage("name the project with -p".into())),
             None => {
-                let source = Source { files: self.files.clone(), env: variables(), ..Source::default() };
+                let source =
+                    Source { files: self.files.clone(), env: variables(), ..Source::default() };
                 project_name(&Search { source, ..Search::default() }).map_err(|error| {
-                    Failure::Invalid(format!("{error}. Without a file, name the project with -p; see 'skep stack ls'"))
+                    Failure::Invalid(format!(
+                        "{error}. Without a file, name the project with -p; see 'skep stack ls'"
+                    ))
                 })
             }
         }

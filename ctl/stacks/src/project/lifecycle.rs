@@ -149,7 +149,8 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
 /// The services of the last deployment; none if it cannot be read.
 async fn last_deployed(connection: &Connection, stack: &str) -> Vec<StackService> {
     let tables = fallback::read::history(connection, stack).await.unwrap_or_default();
-    let records = History::read(&tables, stack).map_or_else(|_| Vec::new(), |history| history.records);
+    let records =
+        History::read(&tables, stack).map_or_else(|_| Vec::new(), |history| history.records);
     let content = records.first().and_then(|record| record.content(&tables));
     content.map(|content| content.services.clone()).unwrap_or_default()
 }
@@ -159,7 +160,8 @@ fn depth(deployed: &[StackService], service_name: &str) -> isize {
     let (mut names, mut depth) = (vec![service_name], -1);
     // The leader refuses cycles, but a stored one must not hang this.
     while !names.is_empty() && depth < deployed.len().cast_signed() {
-        let reached = deployed.iter().filter(|service| names.contains(&name(service.spec.as_ref())));
+        let reached =
+            deployed.iter().filter(|service| names.contains(&name(service.spec.as_ref())));
         let needed = reached.flat_map(|service| &service.after).map(|after| after.service.as_str());
         (names, depth) = (needed.collect(), depth + 1);
     }

@@ -8,7 +8,10 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::{Pinned, look_up, look_up_configs};
 use skep_deployer::content::listed;
-use skep_proto::local_data::spec_needs_local_data;
+use skep_proto::{
+    local_data::spec_needs_local_data,
+    skep::{ListImageUpdatesRequest, image_update::Phase},
+};
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Pull};
 
@@ -67,11 +70,21 @@ struct Change {
     with_data: Vec<String>,
 }
 
-/// Prints each new digest. A name keeps its old image if a database would get another major
-/// version, if that cannot be ruled out, or if the user says so.
-pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Result<(), Failure> {
+/// Prints each new digest. A name keeps its old image if the new one has failed in an update, if a
+/// database would get another major version, if that cannot be ruled out, or if the user says so.
+pub async fn review(
+    images: &mut Images,
+    connection: &Connection,
+    context: &Context,
+    may_ask: bool,
+) -> Result<(), Failure> {
     let changes = changes(images, context);
     let is_asked_for = images.pull == Some(Pull::Always);
+    let failed = if changes.is_empty() || is_asked_for {
+        BTreeSet::new()
+    } else {
+        failed_digests(connection).await
+    };
     let with_data = changes.values().filter(|change| !change.with_data.is_empty());
     let compared =
         BTreeSet::from_iter(with_data.flat_map(|change| [&*change.old.image, &change.new]));
@@ -86,6 +99,12 @@ pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Re
         let digest = new.split_once('@').map_or("", |(_, digest)| digest);
         let (all, with_data) = (listed(services, ", "), listed(with_data, ", "));
         let stays = match (version(&old.image), version(&new)) {
+            _ if failed.contains(digest) => {
+                warn(&format!(
+                    "{all} keeps its image, because an update to the new {name} has failed; to try it again, add --pull always"
+                ));
+                true
+            }
             _ if with_data.is_empty() || is_asked_for => false,
             (Some(Some(old)), Some(Some(new))) if old != new => {
                 warn(&format!(
@@ -113,6 +132,17 @@ pub async fn review(images: &mut Images, context: &Context, may_ask: bool) -> Re
         }
     }
     Ok(())
+}
+
+/// Empty if the leader does not answer, as a stock one or that of an earlier release.
+async fn failed_digests(connection: &Connection) -> BTreeSet<String> {
+    let request = connection.request(ListImageUpdatesRequest {});
+    let reply = connection.maintenance().list_image_updates(request).await;
+    let updates = reply.map(|reply| reply.into_inner().updates).unwrap_or_default();
+    let failed = updates
+        .iter()
+        .filter(|update| matches!(update.phase(), Phase::RolledBack | Phase::Stopped));
+    failed.filter_map(|update| Some(update.image.split_once('@')?.1.to_owned())).collect()
 }
 
 fn warn(text: &str) {

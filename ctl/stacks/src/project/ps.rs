@@ -16,10 +16,7 @@ use skep_ctl_operations::{
     task::{self, Names, without_digest},
 };
 use skep_objects::{
-    auto_update::has_data,
-    backups::is_declined,
-    containers::is_running,
-    service::is_job,
+    auto_update::has_data, backups::is_declined, containers::is_running, service::is_job,
 };
 use skep_proto::{
     skep::{
@@ -116,15 +113,16 @@ fn nodes(service: &Service, tasks: &[Task], names: &Names) -> String {
 
 fn site(site: &SiteHealth) -> String {
     let SiteHealth { name, path, summary, .. } = site;
-    let state = if site.level() == Level::Running { String::new() } else { format!(" ({summary})") };
+    let state =
+        if site.level() == Level::Running { String::new() } else { format!(" ({summary})") };
     format!("https://{name}{path}{state}")
 }
 
 /// The worst state of the service's backups, and the age of the oldest.
 fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
-    let own = statuses.iter().filter(|status| {
-        status.kind() == Kind::Volumes && status.service_name == service.name()
-    });
+    let own = statuses
+        .iter()
+        .filter(|status| status.kind() == Kind::Volumes && status.service_name == service.name());
     let worst = own.max_by_key(|status| (status.verdict(), -status.succeeded_at));
     let needs_one = service.spec.as_ref().is_some_and(|spec| has_data(spec) && !is_declined(spec));
     match worst {

@@ -129,7 +129,7 @@ impl ComposeOptions {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }
-        new_images::review(&mut images, &context, !self.yes && !is_dry_run).await?;
+        new_images::review(&mut images, connection, &context, !self.yes && !is_dry_run).await?;
         images.read_configs(connection, &mut context).await?;
 
         let mut translation = translate(project, &context)?;

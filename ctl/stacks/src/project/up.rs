@@ -2,8 +2,15 @@
 
 use std::path::PathBuf;
 
-use skep_ctl_base::{console::{Uploads, uploads}, errors::Failure, session::Session};
-use skep_stack::{ComposeProject, ProjectName, Search, Selection, find_name, load_selection, load_uploaded_project};
+use skep_ctl_base::{
+    console::{Uploads, uploads},
+    errors::Failure,
+    session::Session,
+};
+use skep_stack::{
+    ComposeProject, ProjectName, Search, Selection, find_name, load_selection,
+    load_uploaded_project,
+};
 
 use super::{
     ComposeOptions, checkout, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
@@ -91,12 +98,14 @@ impl Up {
         };
         let selection = Selection { services: self.services, without_dependencies: self.no_deps };
         let project = match uploads() {
-            Some(files) => load_upload(&session, self.project.search(), files, &mut options).await?,
+            Some(files) => {
+                load_upload(&session, self.project.search(), files, &mut options).await?
+            }
             None => load_folder(&session, self.project.search(), &selection, &mut options).await?,
         };
         let rollout = rollout.leaving(project.inactive_services());
-        let prune = selection.services.is_empty() &&
-            orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
+        let prune = selection.services.is_empty()
+            && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
             .run(&mut session, Input::Compose(Box::new(project), Box::new(options)))
             .await
@@ -117,7 +126,9 @@ async fn load_folder(
     options.memory = match Memory::read(&session.connection, &name, folder_id).await {
         Ok(memory) => memory,
         // An error of the files comes before that of a daemon which does not run.
-        Err(failure) => return load_selection(&search, selection).map_err(invalid).and(Err(failure)),
+        Err(failure) => {
+            return load_selection(&search, selection).map_err(invalid).and(Err(failure));
+        }
     };
     other_stacks::check_renamed(&options.memory, &name)?;
     search.source.stored = options.memory.variables();

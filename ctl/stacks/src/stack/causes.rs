@@ -38,15 +38,23 @@ pub struct Causes {
 
 impl Causes {
     /// Shows the causes that are new, while the deployment runs.
-    pub async fn show_new(&mut self, connection: &Connection, deployment: &Deployment, display: &mut Display) {
+    pub async fn show_new(
+        &mut self,
+        connection: &Connection,
+        deployment: &Deployment,
+        display: &mut Display,
+    ) {
         let mut due = Vec::new();
         for progress in unfinished(deployment) {
             let name = &progress.name;
             let is_unhealthy = progress.state() == TaskState::Starting
-                && self.starting_since.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= HEALTH_DELAY
+                && self.starting_since.entry(name.clone()).or_insert_with(Instant::now).elapsed()
+                    >= HEALTH_DELAY
                 && !self.with_check.contains(name);
             let has_failed = !progress.trouble.is_empty() && !self.with_output.contains(name);
-            if (is_unhealthy || has_failed) && self.looked_at.get(name).is_none_or(|at| at.elapsed() >= INTERVAL) {
+            if (is_unhealthy || has_failed)
+                && self.looked_at.get(name).is_none_or(|at| at.elapsed() >= INTERVAL)
+            {
                 due.push((name, is_unhealthy));
             }
         }
@@ -55,7 +63,12 @@ impl Causes {
     }
 
     /// Shows what is left to show, when the wait has ended.
-    pub async fn show_rest(&mut self, connection: &Connection, deployment: &Deployment, display: &mut Display) {
+    pub async fn show_rest(
+        &mut self,
+        connection: &Connection,
+        deployment: &Deployment,
+        display: &mut Display,
+    ) {
         let mut due = Vec::from_iter(unfinished(deployment).map(|progress| (&progress.name, true)));
         due.sort_by_key(|(name, _)| !deployment.error.contains(&format!(" {name}: ")));
         self.show(connection, deployment, due, display).await;
@@ -74,7 +87,8 @@ impl Causes {
                 self.looked_at.insert(name.clone(), Instant::now());
                 let Ok(service) = resolve::<Service>(connection, name).await else { continue };
                 if !self.with_output.contains(name)
-                    && let Some(lines) = LastLines::read(connection, &service, deployment.submitted_at).await
+                    && let Some(lines) =
+                        LastLines::read(connection, &service, deployment.submitted_at).await
                 {
                     display.end();
                     lines.print();
@@ -95,11 +109,18 @@ impl Causes {
 }
 
 fn unfinished(deployment: &Deployment) -> impl Iterator<Item = &ServiceProgress> {
-    deployment.progress.iter().filter(|service| !service.has_converged && !service.summary.is_empty())
+    deployment
+        .progress
+        .iter()
+        .filter(|service| !service.has_converged && !service.summary.is_empty())
 }
 
 /// The health check of the newest task that it has stopped, or that still waits for it.
-async fn failed_check(connection: &Connection, service: &Service, with_starting: bool) -> Option<String> {
+async fn failed_check(
+    connection: &Connection,
+    service: &Service,
+    with_starting: bool,
+) -> Option<String> {
     let filters = Filters { service_ids: vec![service.id.clone()], ..Default::default() };
     let is_unhealthy = |task: &Task| {
         with_starting && state(task) == TaskState::Starting as i32
@@ -107,5 +128,9 @@ async fn failed_check(connection: &Connection, service: &Service, with_starting:
                 && skep_objects::task::status_error(task).contains("unhealthy")
     };
     let tasks = task::list(connection, filters).await.ok()?;
-    health_check_failure(connection, &tasks.into_iter().filter(is_unhealthy).max_by_key(created_at)?.id).await
+    health_check_failure(
+        connection,
+        &tasks.into_iter().filter(is_unhealthy).max_by_key(created_at)?.id,
+    )
+    .await
 }

@@ -73,7 +73,8 @@ impl RolloutOptions {
         }
         steps::check_leader(&session.connection, &request).await?;
         request.progress_deadline = self.progress_deadline.map(wire_duration);
-        let mut plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
+        let mut plan =
+            deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         plan.left.retain(|name| !self.left_out.contains(name));
         show::warn(&plan);
         print_objects(&mut session.output, &plan)?;
@@ -103,7 +104,11 @@ impl RolloutOptions {
     }
 
     /// The beginning of a dry run.
-    pub(crate) async fn summarize(&self, session: &Session, request: &DeploymentRequest) -> Result<DeploymentPlan, Failure> {
+    pub(crate) async fn summarize(
+        &self,
+        session: &Session,
+        request: &DeploymentRequest,
+    ) -> Result<DeploymentPlan, Failure> {
         steps::check_leader(&session.connection, request).await?;
         let mut plan = deployments::plan(&session.connection, request).await?;
         plan.left.retain(|name| !self.left_out.contains(name));

@@ -51,7 +51,8 @@ impl History {
             both.map(|(old, new)| summary::between(&self.stack, old, new)).unwrap_or_default()
         };
         let rows = records.iter().enumerate();
-        let rows = Vec::from_iter(rows.map(|(index, record)| row(&record.deployment, &changes(index))));
+        let rows =
+            Vec::from_iter(rows.map(|(index, record)| row(&record.deployment, &changes(index))));
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
     }
 }

@@ -48,9 +48,7 @@ pub enum Values {
 pub fn summarize(stack: &str, plan: &DeploymentPlan) {
     let changed = plan.services.iter().filter(|change| change.action() != ChangeAction::Keep);
     let lines = changed.filter_map(|change| match change.action() {
-        ChangeAction::Remove => {
-            Some(format!("{}: removed", key(stack, &change.name)))
-        }
+        ChangeAction::Remove => Some(format!("{}: removed", key(stack, &change.name))),
         _ => summary::line(stack, change.old.as_ref(), change.new.as_ref()),
     });
     let lines = String::from_iter(lines.map(|line| format!("  {}\n", one_line(&line))));

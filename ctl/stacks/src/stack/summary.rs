@@ -35,7 +35,9 @@ const FIELDS: &[(&str, &str)] = &[
 pub fn line(stack: &str, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) -> Option<String> {
     let spec = new.or(old).filter(|spec| !is_step(spec))?;
     let what = match (old, new) {
-        (Some(old), Some(new)) => Some(changes(old, new).join(", ")).filter(|text| !text.is_empty())?,
+        (Some(old), Some(new)) => {
+            Some(changes(old, new).join(", ")).filter(|text| !text.is_empty())?
+        }
         (None, _) => format!("new, with image {}", tag(spec)),
         (_, None) => "removed".to_owned(),
     };
@@ -68,7 +70,9 @@ fn changes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         let path = difference.field();
         let field = FIELDS.iter().find(|(part, _)| path.contains(part));
         let field = field.map_or("other settings", |(_, field)| field).to_owned();
-        let is_of_image = ["ContainerSpec.Image", ".stack.image", ".Platforms"].iter().any(|end| path.ends_with(end));
+        let is_of_image = ["ContainerSpec.Image", ".stack.image", ".Platforms"]
+            .iter()
+            .any(|end| path.ends_with(end));
         if !is_of_image && !found.contains(&field) {
             found.push(field);
         }

@@ -12,6 +12,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::cluster::update_node;
+use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
 use super::{
@@ -88,6 +89,11 @@ impl From<Role> for NodeRole {
     }
 }
 
+fn is_misspelled_window(key: &str) -> bool {
+    let lowercase = key.to_ascii_lowercase();
+    key != REBOOT_WINDOW_LABEL && lowercase.starts_with("skep") && lowercase.contains("reboot")
+}
+
 impl Update {
     /// Makes the changes and prints the node as it was named.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
@@ -101,6 +107,9 @@ impl Update {
             return Err(Failure::Invalid(text));
         }
         let added = pairs(&self.label_add);
+        if added.keys().any(|key| is_misspelled_window(key)) {
+            eprintln!("Warning: this label has no effect; did you mean {REBOOT_WINDOW_LABEL}?");
+        }
         if self.dry_run {
             let nodes = std::slice::from_ref(&self.node);
             return preview::change(session, nodes, |spec| self.apply(spec, &added)).await;

@@ -34,8 +34,8 @@ pub struct Update {
     /// Number of tasks to keep in the history of each slot
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<i64>,
-    /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: on, but
-    /// off in swarms from before 0.6]
+    /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: on,
+    /// but off in swarms from before 0.6]
     #[arg(long, value_name = "on|off|PERCENT")]
     image_cleanup: Option<ImageCleanup>,
     /// Ask the registries once a day whether the tags of services have new images [default: true]

@@ -75,7 +75,10 @@ fn up_with_a_service_leaves_the_others_as_they_are() {
         assert_eq!(succeeds(&daemon, IMAGES), images);
     }
     let changes = succeeds(&daemon, "skep stack history --format '{{.Changes}}' shop");
-    assert!(changes.contains("\ndb: image data:1 -> data:2\nweb: image app:1 -> app:2\n"), "{changes}");
+    assert!(
+        changes.contains("\ndb: image data:1 -> data:2\nweb: image app:1 -> app:2\n"),
+        "{changes}"
+    );
 }
 
 #[test]

@@ -207,7 +207,7 @@ mod tests {
 
     /// Services for nodes. A user who called them would act as the manager's node, so not even an
     /// administrator may.
-    const NODE_SERVICES: [&str; 12] = [
+    const NODE_SERVICES: [&str; 13] = [
         "docker.swarmkit.v1.Dispatcher",
         "docker.swarmkit.v1.LogBroker",
         "docker.swarmkit.v1.NodeCA",
@@ -220,6 +220,7 @@ mod tests {
         "skep.v1.Pairing",
         "skep.v1.RaftStream",
         "skep.v1.Sessions",
+        "skep.v1.Shutdowns",
     ];
 
     #[test]

@@ -129,7 +129,8 @@ impl Answerer {
                 let id = container["Image"].as_str().unwrap_or_default();
                 let image = self.inspect("images", id.trim_start_matches("sha256:")).await?;
                 let config = &image["Config"];
-                let command = json!({ "ImageEntrypoint": config["Entrypoint"], "ImageCmd": config["Cmd"] });
+                let command =
+                    json!({ "ImageEntrypoint": config["Entrypoint"], "ImageCmd": config["Cmd"] });
                 axum::response::IntoResponse::into_response(axum::Json(command))
             }
             Operation::State => {

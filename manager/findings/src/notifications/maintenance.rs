@@ -139,7 +139,7 @@ fn rolled_back(update: &ImageUpdate) -> Item {
         is_problem: true,
         what: safe_advice::without_commands(&what),
         title: "a new image has failed, and was rolled back".to_owned(),
-        impact: "The old image runs again, and this one is not tried again.".to_owned(),
+        impact: format!("The old image of {names} runs again, and the new one is not tried again."),
         ..succeeded(update)
     }
 }

@@ -20,7 +20,7 @@ use skep_proto::{
     skep::{NotificationItem as Item, NotificationPart as Part, service_health::Level},
     swarmkit::{Node, Service},
 };
-use skep_resources::reboots;
+use skep_resources::{ReadResult as _, reboots};
 use skep_store::Tables;
 
 use self::{failed_changes::FailedChanges, maintenance::Maintenance};
@@ -105,7 +105,8 @@ fn item(tables: &Tables, finding: Finding) -> Item {
     }));
     let mut object_ids = Vec::from_iter(finding.object_ids().iter().map(machine));
     // A round that has failed is an event, which has no end.
-    let round = (finding.id == Id::RebootFailed).then(|| reboots::round(tables).ok()).flatten();
+    let round =
+        (finding.id == Id::RebootFailed).then(|| reboots::round(tables).unreadable_as_absent());
     object_ids.extend(round.as_ref().map(|round| format!("round/{}", round.number)));
     Item {
         happened_at: round.map_or(0, |round| round.phase_began_at),

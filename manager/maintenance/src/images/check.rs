@@ -14,7 +14,7 @@ use skep_objects::{
 use skep_proto::{skep::NewImage, swarmkit::Service};
 use skep_registry::RegistryError;
 use skep_resources::{
-    ReadError,
+    ReadError, ReadResult as _,
     image_updates::{available, image_of},
 };
 use skep_shapes::image::ImageReference;
@@ -116,7 +116,7 @@ impl Maintenance {
         if image.digest == Some(&digest) || !has_data(spec) {
             return answer(String::new());
         }
-        if let Ok(Some(known)) = available(tables, service)
+        if let Some(known) = available(tables, service).unreadable_as_absent()
             && known.digest == digest
         {
             return answer(known.major_change);

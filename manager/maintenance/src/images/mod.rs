@@ -1,7 +1,7 @@
 //! New images of the tags that run.
 //!
 //! `check` asks the `registries`, and stores the digests: daily and in the windows of services
-//! (`schedule`), or on `request`. `queue` makes updates of them, and `update` takes each to its end:
+//! (`schedule`), or on `request`. `queue` makes updates of them, and `update` finishes each:
 //!
 //! 1. `Waiting`: until no machine reboots, and the stack is at rest (`turn`).
 //! 2. `BackingUp`: the services' own backups run.

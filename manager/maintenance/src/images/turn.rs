@@ -10,6 +10,7 @@ use skep_proto::{
     swarmkit::Service,
 };
 use skep_resources::{
+    ReadResult as _,
     image_updates::{has_ended, service_names, updates},
     list_readable, reboots,
 };
@@ -20,8 +21,9 @@ const RUNNING_MAX: usize = 4;
 
 /// The other work that the update waits for.
 pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<String> {
+    // A round that cannot be read reboots nothing.
     let is_restarting =
-        reboots::round(tables).is_ok_and(|round| round.phase() == RoundPhase::Restarting);
+        reboots::round(tables).unreadable_as_absent().phase() == RoundPhase::Restarting;
     let mut stops = list_readable::<MachineStop>(tables, &[]);
     if is_restarting || stops.any(|stop| stop.returned_at == 0 && reboots::is_on_time(&stop, now)) {
         return Some("a machine is restarting".to_owned());
@@ -61,7 +63,7 @@ pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) 
         (is_of_proxy || is_in_stack)
             && health.level() == Level::Running
             && !health.sites.is_empty()
-            && update.services.iter().all(|own| own.id != health.service_id)
+            && update.services.iter().all(|updated| updated.id != health.service_id)
     };
     health.iter().filter(is_watched).map(|health| health.service_id.clone()).collect()
 }

@@ -181,6 +181,10 @@ fn node_name(record: &StickySlot) -> &str {
     if record.hostname.is_empty() { &record.node_id } else { &record.hostname }
 }
 
+/// The first of [`data_hints`] for a node that is down.
+pub const NODE_IS_DOWN_HINT: &str =
+    "it starts when its node is back; `skep doctor` says why that is down";
+
 /// What the operator can do about a task that waits for the node with its data; `None` for any
 /// other task.
 pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
@@ -203,7 +207,7 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     let is_up = tables.get::<Node>(&node).is_some_and(|node| !is_lost(node));
     let mut hints = Vec::new();
     if !is_up && tables.get::<Node>(&node).is_some() {
-        hints.push("it starts when its node is back; `skep doctor` says why that is down".into());
+        hints.push(NODE_IS_DOWN_HINT.into());
     }
     if is_up && pin.is_some() {
         let names = Vec::from_iter(pins.iter().map(|pin| pin.name.as_str())).join(" ");

@@ -1,7 +1,7 @@
-//! The warnings of plans that take a host name or a volume away.
+//! The warnings of plans that take a host name, a volume or updates away.
 
 use skep_deployer::references::container;
-use skep_objects::labels::HTTPS;
+use skep_objects::labels::{AUTO_UPDATE, HTTPS};
 use skep_proto::{
     skep::DeploymentRequest,
     swarmkit::{Mount, mount},
@@ -60,4 +60,21 @@ async fn a_plan_names_the_volume_that_a_service_stops_using() {
     let removed = losses(&world, shop([service("db", "db:1")])).await;
     assert!(removed.starts_with("service db starts without its data at /data;"), "{removed}");
     assert_eq!(losses(&world, shop([database("data", "/elsewhere")])).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_says_that_automatic_updates_end() {
+    let world = World::new().await;
+    let updated = || {
+        service("web", "app:1").with(|spec| {
+            spec.annotations
+                .get_or_insert_default()
+                .labels
+                .insert(AUTO_UPDATE.into(), "true".into());
+        })
+    };
+    world.succeed(&shop([updated()])).await;
+    assert_eq!(losses(&world, shop([updated()])).await, "");
+    let removed = losses(&world, shop([service("web", "app:1")])).await;
+    assert!(removed.starts_with("service web no longer gets new images"), "{removed}");
 }

@@ -38,7 +38,8 @@ async fn a_one_off_task_has_the_data_the_output_and_the_terminal() {
     machine.refuses("skep run shop_web no-such-program", 125, "no-such-program");
     let piped = "head -c 2000000 /dev/urandom > in; skep run --rm -T shop_web cat < in | cmp - in";
     assert_eq!(machine.sh(piped), "");
-    let piped = "echo in | skep run -e A=1 -w /data shop_web sh -c 'echo $A $(cat - state); exit 7'";
+    let piped =
+        "echo in | skep run -e A=1 -w /data shop_web sh -c 'echo $A $(cat - state); exit 7'";
     assert_eq!(machine.try_sh(piped), (7, "1 in migrated".to_owned()));
 
     let inner = "stty rows 30 cols 100; before=$(stty -g); skep run -it shop_web sh; echo code=$?; \

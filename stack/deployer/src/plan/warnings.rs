@@ -24,7 +24,7 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let specs = changes.iter().flat_map(|change| &change.new);
     local_data(&data, changes)
         .into_iter()
-        .chain(changes.iter().flat_map(lost_volumes).take(WARNINGS_MAX))
+        .chain(changes.iter().flat_map(losses_of_service).take(WARNINGS_MAX))
         .chain(split_volumes(&data, changes))
         .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
         .chain(of_specs(&data, changes).take(WARNINGS_MAX))
@@ -60,10 +60,12 @@ pub fn lost_sites(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String>
     losses::of_sites(before, new.chain(unchanged.filter_map(|service| service.spec.as_ref())))
 }
 
-/// A step has the volumes of its service, which gets the warning.
-fn lost_volumes(change: &ServiceChange) -> Vec<String> {
+/// A step has the settings of its service, which gets the warning.
+fn losses_of_service(change: &ServiceChange) -> Vec<String> {
     match (&change.old, &change.new) {
-        (Some(old), Some(new)) if !is_step(new) => losses::of_volumes(old, new),
+        (Some(old), Some(new)) if !is_step(new) => {
+            losses::of_volumes(old, new).into_iter().chain(losses::of_updates(old, new)).collect()
+        }
         _ => Vec::new(),
     }
 }

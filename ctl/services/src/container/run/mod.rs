@@ -26,7 +26,12 @@ use skep_proto::{
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::{job::Job, output::Output, piped::Outcome};
-use super::{project, stdio::Printer, terminal::{self, RawMode}, variables};
+use super::{
+    project,
+    stdio::Printer,
+    terminal::{self, RawMode},
+    variables,
+};
 
 /// Run a command in a new task with the image, secrets, networks and volumes of a service
 ///
@@ -76,7 +81,11 @@ impl Run {
     pub async fn run(mut self, session: Session) -> Result<(), Failure> {
         let (connection, mut options) = (&session.connection, self.options()?);
         let of_project = project::service(connection, &self.words[0]).await?;
-        if of_project.is_some() && !self.no_tty && self.interactive.is_none() && terminal::is_attached() {
+        if of_project.is_some()
+            && !self.no_tty
+            && self.interactive.is_none()
+            && terminal::is_attached()
+        {
             (self.tty, options.tty, options.stdin) = (true, true, true);
         }
         let service = match of_project {
@@ -129,7 +138,8 @@ impl Run {
         if job::is_over(&task) {
             return Ok(task);
         }
-        let output = Output::open(job, &task.id, self.tty, has_keys, self.interactive.is_some()).await?;
+        let output =
+            Output::open(job, &task.id, self.tty, has_keys, self.interactive.is_some()).await?;
         if has_keys && output.is_attached() {
             *mode = Some(RawMode::enter()?);
         }

@@ -13,7 +13,9 @@ use skep_client::containers::{self, IMAGE_COMMAND_QUERY};
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_objects::task::status_error;
 use skep_proto::{
-    skep::{ContainerCall, ContainerOperation, ExecOptions, OneOffOptions, one_off_options::Entrypoint},
+    skep::{
+        ContainerCall, ContainerOperation, ExecOptions, OneOffOptions, one_off_options::Entrypoint,
+    },
     swarmkit::{ContainerSpec, Service},
 };
 
@@ -33,7 +35,8 @@ pub enum Outcome {
 pub fn has_input() -> bool {
     let stdin = io::stdin();
     let mut descriptors = [PollFd::new(&stdin, PollFlags::IN)];
-    let is_readable = poll(&mut descriptors, Some(&Timespec::default())).is_ok_and(|count| count > 0);
+    let is_readable =
+        poll(&mut descriptors, Some(&Timespec::default())).is_ok_and(|count| count > 0);
     match fstat(&stdin).map(|stat| FileType::from_raw_mode(stat.st_mode)) {
         Ok(FileType::Fifo | FileType::RegularFile) => !is_readable || has_bytes(),
         Ok(FileType::Socket) => has_bytes(),
@@ -123,9 +126,15 @@ mod tests {
             ["", "", "own", "", "own"],
             ["cat", "", "own", "work", "cat"],
         ] {
-            let entrypoint = (!entrypoint.is_empty()).then(|| Entrypoint { words: words(entrypoint) });
-            let options = OneOffOptions { entrypoint, command: words(command), ..Default::default() };
-            let spec = ContainerSpec { command: words(spec_command), args: words(spec_args), ..Default::default() };
+            let entrypoint =
+                (!entrypoint.is_empty()).then(|| Entrypoint { words: words(entrypoint) });
+            let options =
+                OneOffOptions { entrypoint, command: words(command), ..Default::default() };
+            let spec = ContainerSpec {
+                command: words(spec_command),
+                args: words(spec_args),
+                ..Default::default()
+            };
             assert_eq!(command_line(&options, &spec, &image).join(" "), expected);
         }
     }

@@ -48,6 +48,8 @@ pub struct Logs {
     subject: String,
 }
 
+const ORIGIN: &str = "Origin of lines";
+
 /// The options of commands that print logs.
 #[derive(Debug, clap::Args)]
 pub struct LogOptions {
@@ -58,16 +60,16 @@ pub struct LogOptions {
     #[arg(short, long)]
     follow: bool,
     /// Show IDs of services and nodes instead of names
-    #[arg(long)]
+    #[arg(long, help_heading = ORIGIN)]
     no_resolve: bool,
     /// Do not show task IDs
-    #[arg(long)]
+    #[arg(long, help_heading = ORIGIN)]
     no_task_ids: bool,
     /// Do not truncate task IDs
-    #[arg(long)]
+    #[arg(long, help_heading = ORIGIN)]
     no_trunc: bool,
     /// Show the lines without their origin
-    #[arg(long, alias = "no-log-prefix")]
+    #[arg(long, alias = "no-log-prefix", help_heading = ORIGIN)]
     raw: bool,
     /// Show lines since a time (2026-01-02T15:04:05Z) or duration (10m)
     #[arg(long, value_name = "TIME", value_parser = time_arg::parse)]
@@ -109,7 +111,12 @@ impl Logs {
 
 impl LogOptions {
     /// Prints the logs of several services. `name` stands for them in errors.
-    pub async fn show_services(&self, connection: &Connection, service_ids: Vec<String>, name: &str) -> Result<(), Failure> {
+    pub async fn show_services(
+        &self,
+        connection: &Connection,
+        service_ids: Vec<String>,
+        name: &str,
+    ) -> Result<(), Failure> {
         let selector = LogSelector { service_ids: service_ids.clone(), ..Default::default() };
         self.show(connection, selector, service_ids, name).await
     }
@@ -188,17 +195,17 @@ impl LogOptions {
     }
 }
 
-    fn failure(name: &str, status: Status, labels: &Option<Labels>) -> Failure {
-        match status.message().split_once(INCOMPLETE) {
-            Some((_, why)) => {
-                let why = one_line(why);
-                let begin = "some logs could not be retrieved for the following reasons:";
-                let why = with_names(why.trim_start_matches(begin).trim(), labels);
-                Failure::IncompleteLogs { name: name.to_owned(), why }
-            }
-            None => Failure::call(format!("read the logs of {name}"))(status),
+fn failure(name: &str, status: Status, labels: &Option<Labels>) -> Failure {
+    match status.message().split_once(INCOMPLETE) {
+        Some((_, why)) => {
+            let why = one_line(why);
+            let begin = "some logs could not be retrieved for the following reasons:";
+            let why = with_names(why.trim_start_matches(begin).trim(), labels);
+            Failure::IncompleteLogs { name: name.to_owned(), why }
         }
+        None => Failure::call(format!("read the logs of {name}"))(status),
     }
+}
 
 /// Replaces the node IDs in a message of the managers with names, if log lines show names.
 fn with_names(text: &str, labels: &Option<Labels>) -> String {

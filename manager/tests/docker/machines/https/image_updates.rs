@@ -7,12 +7,12 @@ use skep_testkit::requirements::{missing, skipped};
 use super::{lab::Lab, load, site::SHOP};
 use crate::docker::machines::machine::{Machine, eventually};
 
-const WEB: &str = "127.0.0.1:5000/web:1";
+const WEB: &str = "127.0.0.1:5000/web:latest";
 const DATABASE: &str = "127.0.0.1:5000/db:17";
 /// Each release of the database migrates its data, and the broken one crashes afterwards.
 const PROJECT: &str = "services:
   web:
-    image: 127.0.0.1:5000/web:1
+    image: 127.0.0.1:5000/web:latest
     command: [/busybox, sh, -c, '[ $$(/busybox cat /release) != broken ] && exec /busybox httpd -f -p 8080 -h /']
     init: true
     labels: {skep.https: 'shop.example.org:8080', skep.auto-update: '* * * * *'}
@@ -81,6 +81,8 @@ mod timed {
                 publish(machine, WEB, "broken");
                 machine.refuses("skep image update shop_web", 3, "was rolled back");
                 machine.sh_until("skep doctor", "it has failed before");
+                let said = machine.sh("skep up --quiet -p shop");
+                assert!(said.contains("shop_web keeps its image"), "{said}");
 
                 publish(machine, DATABASE, "second");
                 publish(machine, WEB, "second");
@@ -105,6 +107,6 @@ mod timed {
         machine.sh_until("skep exec shop_db /busybox ls /data", "last-write");
         assert_eq!(machine.sh(FORMAT), "second");
         // The checks have asked with HEAD.
-        machine.sh("grep -a 'HEAD /v2/web/manifests/1 ' registry.log");
+        machine.sh("grep -a 'HEAD /v2/web/manifests/latest ' registry.log");
     }
 }

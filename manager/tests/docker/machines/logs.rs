@@ -24,7 +24,7 @@ async fn logs_are_rotated_unless_the_service_has_a_setting_and_a_large_one_is_na
     machine.sh(&format!("truncate -s 2G $( {unlimited} -f '{{{{.LogPath}}}}'))"));
     let report = machine.sh_until("skep doctor; true", "has 2.0 GiB");
     assert!(
-        report.contains("--log-opt max-size=20m") && !report.contains("container plain"),
+        report.contains("'max-size=20m'") && !report.contains("container plain"),
         "{report}"
     );
 }

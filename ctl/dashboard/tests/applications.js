@@ -32,8 +32,12 @@ async function deploy(page) {
   await dialog.getByText('Variables and other files').click();
   await dialog.getByLabel(/^Variables/).fill('PASSWORD=hunter2');
   await dialog.getByRole('button', { name: 'Review' }).click();
+  const planned = await dialog.locator('.output').innerText();
+  assert.match(planned, /^Summary:\n +web: new/);
+  assert.doesNotMatch(planned, /ForceUpdate/);
   await confirm(dialog);
   await deployed(page, 1);
+  assert.ok('skep.compose' in web().Labels, 'it is a project');
 }
 
 /** This swarm has no proxy, so the site fails although its task runs. @param {Page} page */
@@ -51,6 +55,8 @@ async function addName(page) {
 
 /** The file comes back as it was written, and keeps the new name. @param {Page} page */
 async function edit(page) {
+  // A project with a site needs it.
+  skep('network', 'create', '--driver=overlay', 'skep-proxy');
   await visit(page, '/stacks/shop');
   await page.getByRole('button', { name: 'Edit', exact: true }).click();
   const dialog = page.getByRole('dialog');
@@ -78,6 +84,7 @@ async function edit(page) {
   await confirm(dialog);
   // The change of the form has become deployment 2.
   await deployed(page, 3);
+  await page.getByText('web: image nginx:1.27 -> nginx:1.28').waitFor();
   const { Labels: labels, TaskTemplate: task } = web();
   assert.deepEqual(task.ContainerSpec.Env, [`PASSWORD=${PASSWORD}`]);
   assert.match(labels['skep.https'], /^Shop.example.org:8080/);
@@ -109,6 +116,21 @@ async function undo(page) {
   await page.getByText('the files of deployment 3').waitFor();
   skep('stack', 'rollback', '--detach', '--to=3', 'shop');
   await page.getByText('root has deployed number 6 since you opened this').waitFor();
+}
+
+/** @param {Page} page */
+async function stopAndStart(page) {
+  await visit(page, '/stacks/shop');
+  await deployed(page, 6);
+  for (const [name, next, replicas] of /** @type {const} */ ([
+    ['Stop', 'Start', 0],
+    ['Start', 'Stop', 1],
+  ])) {
+    await page.getByRole('button', { name, exact: true }).click();
+    await confirm(page.getByRole('dialog'));
+    await page.getByRole('button', { name: next, exact: true }).waitFor();
+    assert.equal(web().Mode.Replicated.Replicas, replicas);
+  }
 }
 
 /** A stored value is in no command line and on no page. @param {Page} page */
@@ -165,6 +187,16 @@ async function notifications(page) {
 
 /** Leaves the stack `shop`. @param {Page} page */
 export async function applicationLife(page) {
-  const steps = [deploy, addName, edit, previewRollback, undo, storeVariable, narrowScreen, notifications];
+  const steps = [
+    deploy,
+    addName,
+    edit,
+    previewRollback,
+    undo,
+    stopAndStart,
+    storeVariable,
+    narrowScreen,
+    notifications,
+  ];
   for (const step of steps) await step(page);
 }

@@ -25,6 +25,17 @@ const EXIT_CHANGES = 10;
 const WARNING = /^warning: /i;
 /** A line of a difference, up to the name of its variable. */
 const VARIABLE = /^(\s*[-+~] \S*\.Env: [^=\n]*=).*$/gm;
+/** What a new service has without saying so. */
+const DEFAULTS = [
+  'EndpointSpec.Mode: vip',
+  'TaskTemplate.ContainerSpec.Isolation: default',
+  'TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges: false',
+  'TaskTemplate.ForceUpdate: 0',
+  'TaskTemplate.RestartPolicy.MaxAttempts: 0',
+  'TaskTemplate.Runtime: container',
+  'UpdateConfig.MaxFailureRatio: 0',
+  'RollbackConfig.MaxFailureRatio: 0',
+].map((field) => `+ ${field}`);
 
 /** The dry run of a command, if it has one. @param {string[]} words */
 export const dryRun = ([group, verb, ...rest]) =>
@@ -80,7 +91,7 @@ export function printedView(printed, showsValues) {
   const [out, err] = [printed.out, printed.err].map((text) =>
     text
       .split('\n')
-      .filter((line) => !WARNING.test(line))
+      .filter((line) => !WARNING.test(line) && !DEFAULTS.includes(line.trim()))
       .join('\n')
       .trim(),
   );

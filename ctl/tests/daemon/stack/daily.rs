@@ -54,10 +54,13 @@ fn ps_and_logs_show_the_project() {
     let daemon = deployed();
     let rows = succeeds(&daemon, "skep ps --format '{{.Service}};{{.Status}};{{.Backup}}'");
     assert_eq!(rows, "db;running (1/1);none\nweb;running (2/2);\n");
-    let both = "skep logs -f | awk '/^db/ {d=1} /^web/ {w=1} d && w {print \"both\"; exit}'";
+    let both = "timeout 60 skep logs -f | awk '/^shop_db/ {d=1} /^shop_web/ {w=1} d && w {print \"both\"; exit}'";
     assert_eq!(succeeds(&daemon, both), "both\n");
     let of_web = succeeds(&daemon, "skep logs web");
-    assert!(!of_web.is_empty() && of_web.lines().all(|line| line.starts_with("web")), "{of_web}");
+    assert!(
+        !of_web.is_empty() && of_web.lines().all(|line| line.starts_with("shop_web")),
+        "{of_web}"
+    );
 }
 
 #[test]

@@ -23,8 +23,5 @@ async fn logs_are_rotated_unless_the_service_has_a_setting_and_a_large_one_is_na
     assert_eq!(log_config(&unlimited), "{json-file map[]}");
     machine.sh(&format!("truncate -s 2G $( {unlimited} -f '{{{{.LogPath}}}}'))"));
     let report = machine.sh_until("skep doctor; true", "has 2.0 GiB");
-    assert!(
-        report.contains("'max-size=20m'") && !report.contains("container plain"),
-        "{report}"
-    );
+    assert!(report.contains("'max-size=20m'") && !report.contains("container plain"), "{report}");
 }

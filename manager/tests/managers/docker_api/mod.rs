@@ -183,7 +183,7 @@ async fn a_client_that_replaces_the_labels_of_the_swarm_keeps_its_settings() {
         updated.await.unwrap();
         swarm().await["Spec"]["Labels"].take()
     };
-    let mut expected = json!({ "skep.raft.timing": "fast" });
+    let mut expected = json!({ "skep.image-cleanup": "80%", "skep.raft.timing": "fast" });
     assert_eq!(labels_after(json!({})).await, expected);
     expected["skep.lost-nodes.at-once"] = "17".into();
     assert_eq!(labels_after(json!({ "skep.lost-nodes.at-once": "17" })).await, expected);

@@ -91,5 +91,5 @@ fn the_output_of_a_crash_is_shown_while_the_deployment_runs() {
     let watch = "mkfifo said; skep up > said 2>&1 & grep -q 'line 1' said; \
                  skep stack history --format '{{.Status}}' shop; kill $!; true";
     let status = succeeds(&daemon, watch);
-    assert!(status.starts_with("running"), "{status}");
+    assert!(status.starts_with("started"), "{status}");
 }

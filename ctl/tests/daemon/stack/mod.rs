@@ -132,7 +132,7 @@ secrets: {key: {file: ./key}}
     succeeds(&daemon, &format!("{docker} deploy --detach=true -c compose.yaml shop"));
     daemon.write("key", "other");
     let changed = text(&daemon.run("skep stack deploy --dry-run -c compose.yaml shop"));
-    assert!(changed.starts_with("~ secret shop_key: new content"), "{changed}");
+    assert!(changed.contains("\n~ secret shop_key: new content"), "{changed}");
     daemon.write("key", "secret");
     let unchanged = succeeds(&daemon, "skep stack deploy --dry-run -c compose.yaml shop");
     assert_eq!(unchanged, "No changes.\n");

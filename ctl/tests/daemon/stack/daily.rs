@@ -54,8 +54,10 @@ fn ps_and_logs_show_the_project() {
     let daemon = deployed();
     let rows = succeeds(&daemon, "skep ps --format '{{.Service}};{{.Status}};{{.Backup}}'");
     assert_eq!(rows, "db;running (1/1);none\nweb;running (2/2);\n");
-    let both = "timeout 60 skep logs -f | awk '/^shop_db/ {d=1} /^shop_web/ {w=1} d && w {print \"both\"; exit}'";
-    assert_eq!(succeeds(&daemon, both), "both\n");
+    for name in ["shop_db", "shop_web"] {
+        let followed = format!("timeout 60 skep logs -f 2> /dev/null | grep -om1 ^{name}");
+        assert_eq!(succeeds(&daemon, &followed).trim(), name);
+    }
     let of_web = succeeds(&daemon, "skep logs web");
     assert!(
         !of_web.is_empty() && of_web.lines().all(|line| line.starts_with("shop_web")),

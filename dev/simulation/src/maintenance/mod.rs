@@ -78,8 +78,9 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Each has its own registry, because a check asks one that is down for no further tag.
 fn tag(service: &str) -> String {
-    format!("example.org/{service}:1")
+    format!("{}.example.org/app:1", service.replace('_', "-"))
 }
 
 fn digest(release: u32, is_bad: bool) -> String {

@@ -92,6 +92,9 @@ fn spec(name: &str) -> ServiceSpec {
     let mut spec = specs::service(name, specs::replicated(if name == WEB { 2 } else { 1 }), "");
     specs::set_label(&mut spec, labels::AUTO_UPDATE, ALWAYS);
     specs::set_label(&mut spec, labels::VOLUME_BACKUP, "off");
+    if name == DATABASE {
+        specs::set_label(&mut spec, labels::STICKY, "true");
+    }
     if name != CACHE {
         specs::set_label(&mut spec, STACK_LABEL, STACK);
     }

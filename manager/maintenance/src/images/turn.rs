@@ -1,7 +1,8 @@
 //! When an update may begin, and which other services it watches. Pure.
 
 use skep_deployer::history::is_unfinished;
-use skep_objects::{https::is_proxy, labels};
+use skep_objects::{https::is_proxy, labels, warnings::MAY_LOSE_DATA};
+use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{
     skep::{
         Deployment, ImageUpdate, MachineStop, ServiceHealth, image_update::Phase,
@@ -42,6 +43,16 @@ pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<Str
     }
     let mut deployments = list_readable::<Deployment>(tables, &[&update.stack]);
     deployments.find(is_unfinished).map(|_| format!("stack {} is being deployed", update.stack))
+}
+
+/// Why the update could take a service away from its data: its new task may get another node.
+pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
+    let mut with_data = update.services.iter().filter(|service| service.has_data);
+    with_data.find_map(|service| {
+        let spec = tables.get_text::<Service>(&service.id)?.spec.as_ref()?;
+        let may_move = DataWarnings::new(tables, []).may_lose_data(spec);
+        may_move.then(|| format!("service {}: {MAY_LOSE_DATA}", service.name))
+    })
 }
 
 /// Why a service is in no state for the update. One that is broken gets it only on request.

@@ -118,6 +118,9 @@ impl Step<'_> {
                 update.set_phase(Phase::Postponed);
             } else if let Some(why) = obstacle {
                 update.message = why;
+            } else if let Some(why) = turn::risk_for_data(tx, update) {
+                update.message = why;
+                update.set_phase(Phase::Postponed);
             } else {
                 update.message.clear();
                 update.watched_service_ids = turn::watched(tx, update, health);

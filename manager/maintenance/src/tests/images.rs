@@ -180,6 +180,20 @@ async fn a_database_is_backed_up_before_its_new_image_starts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_service_that_could_start_away_from_its_data_keeps_its_image() {
+    let loose = || service("db").image(&image(DB, "a"));
+    for (spec, phase, starts) in
+        [(loose(), Phase::Postponed, 1), (loose().label("skep.sticky=true"), Phase::Done, 2)]
+    {
+        let swarm = Swarm::with(spec, &["node1", "node2"]).await;
+        swarm.push(DB, "b");
+        swarm.request(&["db"]).await;
+        assert_eq!(swarm.end_of_update(1).await.phase(), phase);
+        assert_eq!(swarm.starts("db").len(), starts);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_that_fails_postpones_the_update() {
     let swarm = Swarm::with_repository(db()).await;
     swarm.nodes.repository.content().failing = Some("snapshot");

@@ -68,6 +68,10 @@ impl Attributes<'_> {
     }
 
     fn names(&self) -> io::Result<Vec<Vec<u8>>> {
+        // Those of macOS mean nothing on a node, and there is no /proc to reach them.
+        if !cfg!(target_os = "linux") {
+            return Ok(Vec::new());
+        }
         let list = |buffer: &mut [u8]| match self {
             Self::Open(file) => fs::flistxattr(file, buffer),
             Self::Closed(path) => fs::llistxattr(&**path, buffer),

@@ -54,25 +54,33 @@ impl Entry {
         let is_file = kind(stat) == FileType::RegularFile;
         Entry {
             path: path.to_vec(),
-            mode: stat.st_mode,
+            mode: mode(stat),
             uid: stat.st_uid,
             gid: stat.st_gid,
             modified_seconds: stat.st_mtime,
             modified_nanos: stat.st_mtime_nsec as u32,
             size: if is_file { stat.st_size as u64 } else { 0 },
-            device: stat.st_rdev,
-            is_sparse: is_file && allocated_bytes(stat) < stat.st_size as u64,
+            device: stat.st_rdev as _,
+            // On macOS, a compressed file also takes less space than its size.
+            is_sparse: cfg!(target_os = "linux")
+                && is_file
+                && allocated_bytes(stat) < stat.st_size as u64,
             ..Entry::default()
         }
     }
 
     pub fn kind(&self) -> FileType {
-        FileType::from_raw_mode(self.mode)
+        FileType::from_raw_mode(self.mode as _)
     }
 }
 
 pub fn kind(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
+}
+
+/// The type and the permissions. macOS has them in a smaller number.
+pub fn mode(stat: &Stat) -> u32 {
+    stat.st_mode as _
 }
 
 pub fn allocated_bytes(stat: &Stat) -> u64 {
@@ -98,6 +106,6 @@ impl HardLinks {
 
     fn key(stat: &Stat) -> Option<[u64; 2]> {
         (stat.st_nlink > 1 && kind(stat) != FileType::Directory)
-            .then_some([stat.st_dev, stat.st_ino])
+            .then_some([stat.st_dev as _, stat.st_ino])
     }
 }

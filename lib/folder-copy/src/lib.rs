@@ -16,6 +16,7 @@ mod blocks;
 mod entry;
 mod error;
 pub mod merge;
+mod platform;
 mod receiver;
 mod record;
 mod sender;
@@ -25,6 +26,7 @@ mod tests;
 mod walk;
 
 pub use self::{
+    platform::create_special,
     receiver::receive,
     sender::{Round, Sender},
     target::{Target, is_full, room},

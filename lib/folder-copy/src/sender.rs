@@ -8,11 +8,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use rustix::fs::{fstatfs, syncfs};
+use rustix::fs::fstatfs;
 
 use crate::{
     blocks::{Blocks, Hashes},
     entry::HardLinks,
+    platform::sync_file_system,
     record::{End, Record},
     walk::{Found, Opened, sum, walk},
 };
@@ -85,7 +86,7 @@ impl Sender {
         if round == Round::Live && WITH_RELIABLE_TIMES.contains(&(fstatfs(&root)?.f_type as u32)) {
             let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             self.recent_from = seconds as i64 - RECENT_SECONDS;
-            syncfs(&root)?;
+            sync_file_system(&root)?;
         }
         Ok(())
     }

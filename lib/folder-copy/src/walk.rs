@@ -72,13 +72,13 @@ impl Found<'_> {
     pub fn digest(&self) -> u64 {
         let Stat { st_mode, st_uid, st_gid, st_size, st_rdev, .. } = self.stat;
         let size = if kind(&self.stat) == FileType::Directory { 0 } else { st_size };
-        self.hash([st_mode.into(), st_uid.into(), st_gid.into(), size as u64, st_rdev])
+        self.hash([st_mode.into(), st_uid.into(), st_gid.into(), size as u64, st_rdev as _])
     }
 
     /// A hash that differs after each change.
     pub fn version(&self) -> u64 {
         let Stat { st_ino, st_size, st_ctime, st_ctime_nsec, st_mtime, .. } = self.stat;
-        self.hash([st_ino, st_size as u64, st_ctime as u64, st_ctime_nsec, st_mtime as u64])
+        self.hash([st_ino, st_size as u64, st_ctime as u64, st_ctime_nsec as _, st_mtime as u64])
     }
 
     fn hash(&self, numbers: [u64; 5]) -> u64 {

@@ -7,8 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::fs::{Mode, OFlags};
-
 use crate::{Action, Finding, Id, Risk, Severity, title};
 
 /// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when
@@ -68,8 +66,7 @@ pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> 
 /// How long a small write takes until it is on the disk. The file has no name, so nothing is left
 /// behind. An error also if the file system has no such files.
 pub fn sync_time(dir: &Path) -> io::Result<Duration> {
-    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-    let mut file = File::from(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?);
+    let mut file = unnamed_file(dir)?;
     let mut times = Vec::with_capacity(TIMED_WRITES);
     for _ in 0..TIMED_WRITES {
         let start = Instant::now();
@@ -79,6 +76,18 @@ pub fn sync_time(dir: &Path) -> io::Result<Duration> {
     }
     times.sort_unstable();
     Ok(times[TIMED_WRITES / 2])
+}
+
+#[cfg(target_os = "linux")]
+fn unnamed_file(dir: &Path) -> io::Result<File> {
+    use rustix::fs::{Mode, OFlags};
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn unnamed_file(_: &Path) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// The folder, or the nearest one above it that is there.

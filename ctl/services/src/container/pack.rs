@@ -75,8 +75,8 @@ impl<W: Write> Packer<W> {
                 return self.builder.append_link(&mut header, name, target);
             }
         }
-        header.set_device_major(major(file.rdev()))?;
-        header.set_device_minor(minor(file.rdev()))?;
+        header.set_device_major(major(file.rdev() as _))?;
+        header.set_device_minor(minor(file.rdev() as _))?;
         self.builder.append_data(&mut header, name, io::empty())
     }
 }

@@ -8,8 +8,9 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, makedev, mknodat, utimensat};
+use rustix::fs::{AtFlags, CWD, Dev, FileType, Timespec, Timestamps, makedev, utimensat};
 use skep_ctl_base::errors::one_line;
+use skep_folder_copy::create_special;
 use tar::{Entry, EntryType};
 
 use super::at;
@@ -95,7 +96,9 @@ impl Unpacker {
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         let modified = Timespec { tv_sec: header.mtime()?.try_into().unwrap_or(0), tv_nsec: 0 };
         let mut attributes = Attributes { mode: header.mode()?, modified };
-        let special = |kind, device| mknodat(CWD, &path, kind, Mode::empty(), device);
+        let special = |kind, device: Dev| {
+            create_special(CWD, path.as_os_str().as_encoded_bytes(), kind, device as _)
+        };
         let device = || {
             io::Result::Ok(makedev(
                 header.device_major()?.unwrap_or(0),

@@ -151,8 +151,8 @@ fn write_header(entry: &Entry, size: u64, out: &mut dyn Write) -> io::Result<()>
     header.set_uid(entry.uid.into());
     header.set_gid(entry.gid.into());
     header.set_mtime(entry.modified_seconds.try_into().unwrap_or(0));
-    header.set_device_major(major(entry.device))?;
-    header.set_device_minor(minor(entry.device))?;
+    header.set_device_major(major(entry.device as _))?;
+    header.set_device_minor(minor(entry.device as _))?;
 
     write_records(header.clone(), EntryType::XHeader, &pax, out)?;
     write_block(header, entry_type(entry), size, out)

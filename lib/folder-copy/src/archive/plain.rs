@@ -2,10 +2,12 @@
 
 use std::io::{self, Read};
 
-use rustix::fs::{FileType, Mode, stat};
+use rustix::fs::{FileType, stat};
 
 use super::{Layout, layout::normalized, unpack::unpack_with};
 use crate::{entry::Entry, error::invalid, target::Target};
+
+const SETUID_AND_SETGID: u32 = 0o6000;
 
 /// Like [`unpack`](super::unpack()), but the folder gets nothing that grants privileges: a device
 /// is an error, and files lose their setuid and setgid bits and their capabilities. It also gets
@@ -33,7 +35,7 @@ fn without_privileges(mut entry: Entry) -> io::Result<Entry> {
         }
         // On a folder, these bits only choose the owner of new files.
         FileType::Directory => {}
-        _ => entry.mode &= !(Mode::SUID | Mode::SGID).bits(),
+        _ => entry.mode &= !SETUID_AND_SETGID,
     }
     let harmless: [&[u8]; 2] = [b"user.", b"system.posix_acl_"];
     entry.attributes.retain(|one| harmless.iter().any(|prefix| one.name.starts_with(prefix)));

@@ -184,14 +184,15 @@ fn entry(header: &Header, pax: &Pax) -> io::Result<Entry> {
     let (modified_seconds, modified_nanos) = pax.time().unwrap_or((header.mtime()? as i64, 0));
     let [major, minor] =
         [header.device_major(), header.device_minor()].map(|part| part.ok().flatten().unwrap_or(0));
+    let type_bits: u32 = kind.as_raw_mode() as _;
     Ok(Entry {
         path: normalized(pax.get("GNU.sparse.name").or(pax.get("path")).unwrap_or(&path)),
-        mode: kind.as_raw_mode() | header.mode()? & 0o7777,
+        mode: type_bits | header.mode()? & 0o7777,
         uid: id("uid", header.uid())?,
         gid: id("gid", header.gid())?,
         modified_seconds,
         modified_nanos,
-        device: makedev(major, minor),
+        device: makedev(major, minor) as _,
         link: if is_hard_link { normalized(link) } else { link.to_vec() },
         is_hard_link,
         attributes: pax.attributes()?,

@@ -14,8 +14,9 @@ use rustix::{
 
 use super::{Change, FILE_BYTES_MAX, Kind, digest};
 use crate::{
-    entry::kind,
+    entry::{kind, mode},
     error::invalid,
+    platform::sync_file_system,
     walk::{DEPTH_MAX, SAFELY, is_gone, open_folder},
 };
 
@@ -48,7 +49,7 @@ pub struct Access {
 
 impl Access {
     fn of(stat: &Stat) -> Access {
-        Access { uid: stat.st_uid, gid: stat.st_gid, mode: stat.st_mode & PERMISSIONS }
+        Access { uid: stat.st_uid, gid: stat.st_gid, mode: mode(stat) & PERMISSIONS }
     }
 
     fn set(self, file: &File) -> io::Result<()> {
@@ -56,7 +57,7 @@ impl Access {
             return Err(invalid("invalid owner"));
         }
         fs::fchown(file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))?;
-        Ok(fs::fchmod(file, Mode::from_raw_mode(self.mode))?)
+        Ok(fs::fchmod(file, Mode::from_raw_mode(self.mode as _))?)
     }
 }
 
@@ -101,7 +102,7 @@ impl Folder {
     }
 
     pub fn sync(&self) -> io::Result<()> {
-        Ok(fs::syncfs(&self.0)?)
+        sync_file_system(&self.0)
     }
 
     pub fn read(&self, path: &str) -> io::Result<Present> {

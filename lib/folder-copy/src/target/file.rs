@@ -1,11 +1,9 @@
 //! Writes the data of one file.
 
-use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt as _};
-
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use super::PAGE_BYTES;
-use crate::{entry::Entry, error::invalid};
+use crate::{entry::Entry, error::invalid, platform};
 
 /// Writing to the disk begins after this much data. A large backlog would delay the syncs of other
 /// programs.
@@ -31,13 +29,7 @@ impl OpenFile {
         }
         let backlog = offset.saturating_sub(self.writeback_from);
         if backlog >= WRITEBACK_BYTES && !self.entry.is_patch {
-            // This starts the writeback. It is only a hint, so a failure does no harm.
-            let _ = fadvise(
-                &self.file,
-                self.writeback_from,
-                NonZeroU64::new(backlog),
-                Advice::DontNeed,
-            );
+            platform::start_writeback(&self.file, self.writeback_from, backlog);
             self.writeback_from = offset;
         }
         if self.entry.is_sparse {
@@ -48,12 +40,7 @@ impl OpenFile {
     }
 
     pub fn punch_hole(&self, offset: u64, length: u64) -> io::Result<()> {
-        Ok(fallocate(
-            &self.file,
-            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-            offset,
-            length,
-        )?)
+        platform::punch_hole(&self.file, offset, length)
     }
 
     fn write_sparse(&self, mut offset: u64, mut data: &[u8]) -> io::Result<()> {

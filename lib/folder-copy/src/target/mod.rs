@@ -25,6 +25,7 @@ use crate::{
     blocks::read_padded,
     entry::{Entry, kind},
     error::{at, invalid},
+    platform::{create_special, sync_file_system},
     walk::{SAFELY, Size, is_gone},
 };
 
@@ -135,7 +136,7 @@ impl Target {
                 (None, _) => {}
             }
         }
-        Ok(fs::syncfs(self.paths.open_folder(b"")?)?)
+        sync_file_system(self.paths.open_folder(b"")?)
     }
 
     fn replace(&mut self, entry: &Entry) -> io::Result<Option<File>> {
@@ -182,7 +183,7 @@ impl Target {
                 set_metadata_at(parent, name, entry)?;
             }
             FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice => {
-                fs::mknodat(parent, name, entry.kind(), Mode::empty(), entry.device)?;
+                create_special(parent, name, entry.kind(), entry.device)?;
                 set_metadata_at(parent, name, entry)?;
             }
             _ => return Err(invalid("unexpected type of file")),
@@ -225,7 +226,7 @@ impl Target {
 fn set_metadata(file: BorrowedFd<'_>, entry: &Entry) -> io::Result<()> {
     fs::fchown(file, Some(Uid::from_raw(entry.uid)), Some(Gid::from_raw(entry.gid)))?;
     Attributes::Open(file).replace(&entry.attributes)?;
-    fs::fchmod(file, Mode::from_raw_mode(entry.mode))?;
+    fs::fchmod(file, Mode::from_raw_mode(entry.mode as _))?;
     Ok(fs::futimens(file, &times(entry))?)
 }
 
@@ -235,7 +236,7 @@ fn set_metadata_at(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> io::Re
     fs::chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
     Attributes::at(parent, name).replace(&entry.attributes)?;
     if entry.kind() != FileType::Symlink {
-        fs::chmodat(parent, name, Mode::from_raw_mode(entry.mode), AtFlags::empty())?;
+        fs::chmodat(parent, name, Mode::from_raw_mode(entry.mode as _), AtFlags::empty())?;
     }
     Ok(fs::utimensat(parent, name, &times(entry), AtFlags::SYMLINK_NOFOLLOW)?)
 }

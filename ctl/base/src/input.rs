@@ -12,18 +12,19 @@ use std::{
 use skep_input::{InvalidValue, TextError};
 use zeroize::Zeroizing;
 
-use crate::errors::Failure;
+use crate::errors::{Failure, one_line};
 
 /// More than any payload that a swarm takes (secrets 500 KiB, configs 1000 KiB): what is larger is
 /// a mistake, and is better refused here than read into memory.
-const PAYLOAD_BYTES_MAX: u64 = 4 << 20;
+pub const PAYLOAD_BYTES_MAX: u64 = 4 << 20;
 
-/// The content of `file`, byte for byte; `-` is the standard input.
+/// The data of a secret or a config, which cannot be empty.
 pub fn payload(file: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    bytes(file, PAYLOAD_BYTES_MAX)
+    let data = bytes(file, PAYLOAD_BYTES_MAX)?;
+    if data.is_empty() { Err(empty(file)) } else { Ok(data) }
 }
 
-/// Like [`payload`], with another limit.
+/// The content of `file`, byte for byte; `-` is the standard input.
 pub fn bytes(file: &str, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let failed = |source| Failure::Input { what: name_of(file), source };
     let mut bytes = Zeroizing::new(Vec::new());
@@ -56,9 +57,15 @@ pub fn settings(path: &Path) -> Result<Zeroizing<String>, Failure> {
 /// a digest of them.
 pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let file = path.to_string_lossy();
-    skep_input::read(open(&file)?)
+    let pem = skep_input::read(open(&file)?)
         .and_then(|bytes| skep_input::to_utf8(&bytes))
-        .map_err(|source| no_text(&name_of(&file), source))
+        .map_err(|source| no_text(&name_of(&file), source))?;
+    if pem.trim_ascii().is_empty() { Err(empty(&file)) } else { Ok(pem) }
+}
+
+/// The refusal of a file without content.
+pub fn empty(file: &str) -> Failure {
+    Failure::Invalid(format!("{} is empty", one_line(&name_of(file))))
 }
 
 fn open(file: &str) -> Result<Box<dyn Read>, Failure> {

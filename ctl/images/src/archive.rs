@@ -73,6 +73,9 @@ impl Archive {
             })?;
             file = copy;
         }
+        if file.metadata().is_ok_and(|found| found.len() == 0) {
+            return Err(Failure::Invalid("the archive is empty".into()));
+        }
         if file.read_exact_at(&mut mark, MAGIC.0).is_err() || mark != *MAGIC.1 {
             return Err(no_image());
         }

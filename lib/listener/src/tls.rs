@@ -37,6 +37,9 @@ pub enum TlsError {
     /// A file is not text.
     #[error("cannot read {}: {source}", path.display())]
     Text { path: PathBuf, source: skep_input::TextError },
+    /// A file without content.
+    #[error("{} is empty", .0.display())]
+    Empty(PathBuf),
     /// A file without a certificate.
     #[error("{} has no certificate in PEM form", .0.display())]
     NoCertificate(PathBuf),
@@ -112,6 +115,9 @@ pub fn acceptor_for(
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     let bytes = fs::read(path).map(Zeroizing::new);
     let bytes = bytes.map_err(|source| TlsError::Read { path: path.to_owned(), source })?;
+    if bytes.trim_ascii().is_empty() {
+        return Err(TlsError::Empty(path.to_owned()));
+    }
     let text = skep_input::to_utf8(&bytes);
     text.map_err(|source| TlsError::Text { path: path.to_owned(), source })
 }

@@ -16,6 +16,9 @@ pub enum BackupError {
     /// The file exists, and the caller did not say to replace it.
     #[error("the file exists; choose another name, or replace it with --force")]
     Exists,
+    /// The file has no bytes.
+    #[error("it is empty; use another backup")]
+    Empty,
     /// Another kind of file.
     #[error("not a backup of a swarm, or its first bytes are damaged")]
     NotABackup,

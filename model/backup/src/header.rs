@@ -81,7 +81,12 @@ pub fn read(input: &mut impl Read, passphrase: Option<&Passphrase>) -> Result<Ke
     let damaged = || BackupError::Damaged("the header".to_owned());
     let mut header = [0; HEADER_BYTES];
     let (start, rest) = header.split_at_mut(START_BYTES);
-    read_part(input, start, "the header")?;
+    let (first, others) = start.split_at_mut(1);
+    read_part(input, first, "the header").map_err(|error| match error {
+        BackupError::CutOff(_) => BackupError::Empty,
+        other => other,
+    })?;
+    read_part(input, others, "the header")?;
     if !start.starts_with(MAGIC) {
         return Err(BackupError::NotABackup);
     }

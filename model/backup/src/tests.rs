@@ -55,7 +55,13 @@ fn every_damaged_byte_and_every_cut_is_refused_by_name() {
                 }
             }
             let cut = read(&file[..place], passphrase.as_ref());
-            assert!(matches!(cut, Err(BackupError::CutOff(_))), "cut at {place}: {cut:?}");
+            assert!(
+                matches!(
+                    (place, &cut),
+                    (0, Err(BackupError::Empty)) | (1.., Err(BackupError::CutOff(_)))
+                ),
+                "cut at {place}: {cut:?}"
+            );
         }
         let longer = read(&[&file[..], b"\0"].concat(), passphrase.as_ref());
         assert!(matches!(longer, Err(BackupError::TrailingData)), "{longer:?}");

@@ -100,7 +100,7 @@ fn read(file: &str) -> Result<files::File, Failure> {
     let text = skep_input::decode(&input::bytes(file, FILE_BYTES_MAX)?).ok();
     let name = if file == "-" { "the input" } else { file };
     if text.as_ref().is_some_and(|text| text.trim().is_empty()) {
-        return Err(Failure::Invalid(format!("{} is empty", one_line(name))));
+        return Err(input::empty(file));
     }
     let text =
         text.filter(|text| text.contains("-----BEGIN") || text.trim_start().starts_with('{'));

@@ -51,7 +51,9 @@ impl Redeploy {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Redeploy { deployment, files, env_file, prune, with_registry_auth, rollout, stack } =
             self;
-        let read = |path: &str| input::payload(path).map(|data| Bytes::copy_from_slice(&data));
+        let read = |path: &str| {
+            input::bytes(path, input::PAYLOAD_BYTES_MAX).map(|data| Bytes::copy_from_slice(&data))
+        };
         let variables = env_file.as_deref().map(read).transpose()?;
         let files = files.into_iter().map(|path| read(&path).map(|data| (path, data)));
         let files = files.collect::<Result<_, _>>()?;

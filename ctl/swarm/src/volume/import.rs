@@ -199,6 +199,9 @@ impl Import {
 
 fn decompressed(mut input: Input) -> io::Result<Input> {
     let start = read_part(&mut input)?;
+    if start.is_empty() {
+        return Err(io::Error::other("it is empty"));
+    }
     if let Some((_, program)) =
         OTHER_COMPRESSIONS.iter().find(|(magic, _)| start.starts_with(magic))
     {

@@ -51,8 +51,11 @@
  * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number, sites: Site[]}} Health
  * @typedef {{name: string, path: string, level: string, text: string}} Site
  *
- * What tasks use, and what the nodes have; the latter is 0 for a user of some stacks. `disk` is the fullest one.
- * @typedef {{id: string, is_known: boolean, cpu: [number, number], memory: [number, number],
+ * What the machines and their tasks use, and what they have; `total` is 0 for a user of some stacks.
+ * @typedef {{used: number, by_tasks: number, total: number}} Amounts
+ *
+ * `disk` is the fullest one.
+ * @typedef {{id: string, is_known: boolean, cpu: Amounts, memory: Amounts,
  *   disk: {node: string, used: number, total: number} | null}} Load
  *
  * @typedef {{id: string, service: string, source: string, status: string, expires: number}} Certificate

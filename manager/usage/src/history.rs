@@ -82,7 +82,7 @@ impl History {
 fn sums<'t>(tables: &'t Tables, samples: &Samples) -> HashMap<&'t str, ResourceUsage> {
     let reporting = tables.all::<Node>().filter(|node| {
         skep_objects::node::runs_tasks(node, node.description.as_ref())
-            && samples.obstacle(node).is_none()
+            && samples.usage_obstacle(node).is_none()
     });
     let mut sums: HashMap<&str, ResourceUsage> =
         reporting.map(|node| (node.id.as_str(), Default::default())).collect();

@@ -196,9 +196,10 @@ impl Samples {
         self.of_node(node)?.machine.as_ref()
     }
 
-    /// What a task uses.
+    /// What a task uses. A node whose engine is silent only repeats its last samples.
     pub fn of_task(&self, tables: &Tables, task: &Task) -> Option<ResourceUsage> {
-        let tasks = &self.of_node(tables.get_text::<Node>(&task.node_id)?)?.tasks;
+        let report = self.of_node(tables.get_text::<Node>(&task.node_id)?)?;
+        let tasks = if report.engine_silent_seconds > 0 { &[][..] } else { &report.tasks };
         tasks[tasks.binary_search_by(|sample| sample.task_id.cmp(&task.id)).ok()?].usage
     }
 
@@ -208,10 +209,16 @@ impl Samples {
         u16::try_from(*report.exposed_ports.get(&task.id)?).ok()
     }
 
-    /// Whether a node repeats earlier samples, because it is idle or its engine does not answer.
+    /// Whether a node repeats earlier samples, because it is idle.
     pub fn is_outdated(&self, node: &Node) -> bool {
-        self.of_node(node)
-            .is_some_and(|report| report.samples_slowly || report.engine_silent_seconds > 0)
+        self.of_node(node).is_some_and(|report| report.samples_slowly)
+    }
+
+    /// Like [`obstacle`](Self::obstacle), also for a node whose samples do not count.
+    pub fn usage_obstacle(&self, node: &Node) -> Option<&str> {
+        let is_silent = self.of_node(node).is_some_and(|report| report.engine_silent_seconds > 0);
+        let silence = "its Docker Engine does not answer; run 'skep doctor'";
+        self.obstacle(node).or(is_silent.then_some(silence))
     }
 
     /// Why a node has no samples, and what to do.

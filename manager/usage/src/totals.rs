@@ -41,7 +41,7 @@ pub fn totals(
     let mut obstacles: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut outdated = BTreeSet::new();
     let mut note_obstacle = |node| {
-        if let Some(obstacle) = samples.obstacle(node) {
+        if let Some(obstacle) = samples.usage_obstacle(node) {
             obstacles.entry(obstacle).or_default().insert(names::hostname(node));
         } else if samples.is_outdated(node) {
             outdated.insert(names::hostname(node));
@@ -144,7 +144,8 @@ fn node_row(samples: &Samples, node: &Node) -> UsageRow {
         name: names::hostname(node).to_owned(),
         limit_nano_cpus,
         limit_memory_bytes,
-        usage: samples.obstacle(node).is_none().then(Default::default),
+        usage: samples.usage_obstacle(node).is_none().then(Default::default),
+        machine_load: samples.of_machine(node).and_then(|machine| machine.load),
         disk: samples.of_node(node).and_then(|report| {
             report.disk.iter().chain(&report.image_disk).min_by_key(|disk| disk.free_bytes).cloned()
         }),
@@ -181,7 +182,7 @@ fn amounts(resources: Option<&Resources>) -> [u64; 2] {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::skep::{ContainerAccess, NodeReport};
+    use skep_proto::skep::{ContainerAccess, NodeReport, TaskUsage};
     use skep_store::{Store, solo::lead_alone};
 
     use super::*;
@@ -192,16 +193,28 @@ mod tests {
         let (store, id) = (Store::system(), "n".repeat(25));
         let _solo = lead_alone(&store);
         store.update(|tx| tx.create(Node { id: id.clone(), ..Default::default() })).await.unwrap();
-        for (samples_slowly, engine_silent_seconds, is_current) in
-            [(false, 0, true), (true, 0, false), (false, 5, false)]
-        {
+        let task = Task { id: "t".repeat(25), node_id: id.clone(), ..Default::default() };
+        for (samples_slowly, engine_silent_seconds, warning, is_used) in [
+            (false, 0, None, true),
+            (true, 0, Some("is not current"), true),
+            (false, 5, Some("its Docker Engine does not answer"), false),
+        ] {
             let (reports, access) = (Reports::default(), ContainerAccess::All.into());
-            let report =
-                NodeReport { access, samples_slowly, engine_silent_seconds, ..Default::default() };
+            let tasks =
+                vec![TaskUsage { task_id: task.id.clone(), usage: Some(Default::default()) }];
+            let report = NodeReport {
+                access,
+                tasks,
+                samples_slowly,
+                engine_silent_seconds,
+                ..Default::default()
+            };
             reports.put(id.as_str().into(), report);
             let usage =
                 totals(&store.view(), &reports.samples(), UsageGroup::Node, &Selection::default());
-            assert_eq!(usage.warnings.concat().contains("is not current"), !is_current);
+            assert_eq!(usage.warnings.is_empty(), warning.is_none());
+            assert!(usage.warnings.concat().contains(warning.unwrap_or_default()));
+            assert_eq!(reports.samples().of_task(&store.view(), &task).is_some(), is_used);
         }
     }
 }

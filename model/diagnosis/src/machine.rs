@@ -41,8 +41,8 @@ fn read<T: Default>(path: &str, parse: fn(&str) -> T) -> T {
     fs::read_to_string(path).map(|text| parse(&text)).unwrap_or_default()
 }
 
-/// From lines such as `MemTotal:       24659976 kB`.
-fn memory(text: &str) -> DiagnosisMachine {
+/// Reads the memory from lines of `/proc/meminfo`, such as `MemTotal:       24659976 kB`.
+pub fn memory(text: &str) -> DiagnosisMachine {
     let bytes = |name: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         let number = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());

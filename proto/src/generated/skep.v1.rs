@@ -4657,6 +4657,19 @@ pub struct MachineReport {
     /// The largest first.
     #[prost(message, repeated, tag = "6")]
     pub large_logs: ::prost::alloc::vec::Vec<LargeLog>,
+    /// Not set in the first report, and with the access NONE.
+    #[prost(message, optional, tag = "7")]
+    pub load: ::core::option::Option<MachineLoad>,
+}
+/// What all programs of a machine use.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineLoad {
+    /// Since the previous report.
+    #[prost(uint64, tag = "1")]
+    pub nano_cpus: u64,
+    /// Without what the kernel can reclaim.
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LargeLog {
@@ -4888,6 +4901,9 @@ pub struct UsageRow {
     /// Only for a node.
     #[prost(message, optional, tag = "12")]
     pub disk: ::core::option::Option<DiskSpace>,
+    /// Only for a node. Older versions do not set it.
+    #[prost(message, optional, tag = "13")]
+    pub machine_load: ::core::option::Option<MachineLoad>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUsageHistoryRequest {
@@ -5529,7 +5545,7 @@ pub struct RebootedMachine {
     pub daemon_only: bool,
     #[prost(bool, tag = "4")]
     pub is_done: bool,
-    /// From its report, when its turn began.
+    /// From its report: when the round was planned, and again when its turn began.
     #[prost(fixed64, tag = "5")]
     pub boot_id: u64,
     #[prost(fixed64, tag = "6")]

@@ -14,12 +14,27 @@ use crate::user::grants;
 struct Row<'u> {
     /// Whether any node reports its usage.
     is_known: bool,
-    /// What tasks use, and what the nodes that report have. The latter is 0 for a user who may not
-    /// see the usage of nodes.
-    cpu: [u64; 2],
-    memory: [u64; 2],
+    cpu: Amounts,
+    memory: Amounts,
     /// The fullest disk. A sum would hide it.
     disk: Option<Disk<'u>>,
+}
+
+#[derive(Default, Serialize)]
+struct Amounts {
+    /// By all programs. A node of an older version reports only its tasks.
+    used: u64,
+    by_tasks: u64,
+    /// Of the nodes that report; 0 for a user who may not see the usage of nodes.
+    total: u64,
+}
+
+impl Amounts {
+    fn add(&mut self, by_machine: u64, by_tasks: u64, total: u64) {
+        self.used = self.used.saturating_add(by_machine.max(by_tasks));
+        self.by_tasks = self.by_tasks.saturating_add(by_tasks);
+        self.total = self.total.saturating_add(total);
+    }
 }
 
 #[derive(Serialize)]
@@ -52,16 +67,19 @@ fn row(groups: &[UsageRow], are_nodes: bool) -> Row<'_> {
         Some(Disk { node: &node.name, used, total: disk.total_bytes })
     });
     let disk = disks.max_by_key(|disk| u128::from(disk.used) * 1000 / u128::from(disk.total));
-    let mut row = Row { is_known: false, cpu: [0; 2], memory: [0; 2], disk };
-    let add = |sum: &mut [u64; 2], used: u64, limit: u64| {
-        let capacity = if are_nodes { limit } else { 0 };
-        *sum = [sum[0].saturating_add(used), sum[1].saturating_add(capacity)];
-    };
+    let mut row =
+        Row { is_known: false, cpu: Amounts::default(), memory: Amounts::default(), disk };
+    let capacity = |limit: u64| if are_nodes { limit } else { 0 };
     for group in groups {
         let Some(usage) = group.usage else { continue };
         row.is_known = true;
-        add(&mut row.cpu, usage.nano_cpus, group.limit_nano_cpus);
-        add(&mut row.memory, usage.memory_bytes, group.limit_memory_bytes);
+        let machine = group.machine_load.unwrap_or_default();
+        row.cpu.add(machine.nano_cpus, usage.nano_cpus, capacity(group.limit_nano_cpus));
+        row.memory.add(
+            machine.memory_bytes,
+            usage.memory_bytes,
+            capacity(group.limit_memory_bytes),
+        );
     }
     row
 }
@@ -69,7 +87,7 @@ fn row(groups: &[UsageRow], are_nodes: bool) -> Row<'_> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use skep_proto::skep::{DiskSpace, ResourceUsage};
+    use skep_proto::skep::{DiskSpace, MachineLoad, ResourceUsage};
 
     use super::*;
 
@@ -84,16 +102,18 @@ mod tests {
             ..Default::default()
         };
         let silent = UsageRow { usage: None, ..node("silent", 0, 0) };
-        let nodes = [node("large", 1000, 500), node("small", 10, 1), silent];
+        let machine_load = Some(MachineLoad { nano_cpus: 3, memory_bytes: 50 });
+        let nodes =
+            [UsageRow { machine_load, ..node("large", 1000, 500) }, node("small", 10, 1), silent];
         assert_eq!(
             json!(row(&nodes, true)),
             json!({
                 "is_known": true,
-                "cpu": [2, 8],
-                "memory": [20, 200],
+                "cpu": { "used": 4, "by_tasks": 2, "total": 8 },
+                "memory": { "used": 60, "by_tasks": 20, "total": 200 },
                 "disk": { "node": "small", "used": 9, "total": 10 },
             })
         );
-        assert_eq!(row(&nodes, false).cpu, [2, 0], "the limits of stacks are no capacity");
+        assert_eq!(row(&nodes, false).cpu.total, 0, "the limits of stacks are no capacity");
     }
 }

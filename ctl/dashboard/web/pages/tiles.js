@@ -62,16 +62,20 @@ function shareTile(name, href, [used, total], detail) {
   return tile(name, href, used && percent < 1 ? '< 1 %' : `${Math.round(percent)} %`, detail, bar);
 }
 
-/** A user of some stacks does not learn what the nodes have. @param {'CPU' | 'Memory'} name @param {[number, number]} amounts */
-function usageTile(name, amounts) {
-  const [used, total] = amounts.map((amount) => (name === 'CPU' ? cpus(amount) : bytes(amount)));
+/**
+ * A user of some stacks does not learn what the nodes have.
+ * @param {'CPU' | 'Memory'} name
+ * @param {import('../types.js').Amounts} amounts
+ */
+function usageTile(name, { used, by_tasks: byTasks, total }) {
+  const text = name === 'CPU' ? cpus : bytes;
   const unit = name === 'CPU' ? ' CPUs' : '';
-  if (!amounts[1]) return tile(`${name} in use`, path('tasks'), used + unit, 'by the tasks of your stacks');
+  if (!total) return tile(`${name} in use`, path('tasks'), text(byTasks) + unit, 'by the tasks of your stacks');
   return shareTile(
     `${name} in use`,
     path('nodes', '', { sort: `-${name} used` }),
-    amounts,
-    `tasks use ${used} of ${total}${unit}`,
+    [used, total],
+    `${text(used)} of ${text(total)}${unit}; tasks use ${text(byTasks)}`,
   );
 }
 

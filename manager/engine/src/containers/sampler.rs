@@ -25,7 +25,7 @@ use super::{
 use crate::{
     disks::{Folders, space},
     local_engine::unit,
-    machine::{Machine, large_logs},
+    machine::{Machine, large_logs, load::LoadMeter},
     pace::Pace,
     socket_mounts::TASK_LABEL,
     volumes::anonymous,
@@ -58,6 +58,7 @@ pub async fn run(
         silent_since: None,
         broken: Default::default(),
     };
+    let mut meter = LoadMeter::default();
     loop {
         let started = Instant::now();
         let problem = |problem: String| NodeReport { problem, ..Default::default() };
@@ -77,7 +78,8 @@ pub async fn run(
                 .unwrap_or_else(|error| problem(error.to_string()))
         };
         let large_logs = next.machine.unwrap_or_default().large_logs;
-        next.machine = Some(MachineReport { large_logs, ..machine.report().await });
+        let load = meter.read().filter(|_| access != ContainerAccess::None);
+        next.machine = Some(MachineReport { large_logs, load, ..machine.report().await });
         if !next.problem.is_empty() {
             pace.activate();
         }

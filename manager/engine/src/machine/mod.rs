@@ -2,6 +2,7 @@
 //! program that systemd runs before it stops Docker.
 
 pub mod large_logs;
+pub mod load;
 pub mod shutdown;
 
 use std::{fs, path::Path, process};
@@ -74,7 +75,7 @@ impl Machine {
         Ok(answer)
     }
 
-    /// The report, without the logs.
+    /// The report, without the logs and the load.
     pub async fn report(&self) -> MachineReport {
         let has_systemd = self.has_systemd().await;
         MachineReport {
@@ -83,7 +84,7 @@ impl Machine {
             has_systemd,
             needs_reboot: Path::new(REBOOT_REQUIRED).exists(),
             is_daemon_outdated: is_program_replaced(),
-            large_logs: Vec::new(),
+            ..MachineReport::default()
         }
     }
 

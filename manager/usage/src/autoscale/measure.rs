@@ -85,7 +85,7 @@ impl Meter<'_> {
             .collect();
         if used.is_empty() {
             let obstacle = running().find_map(|task| {
-                self.samples.obstacle(self.tables.get_text::<Node>(&task.node_id)?)
+                self.samples.usage_obstacle(self.tables.get_text::<Node>(&task.node_id)?)
             });
             return Err(match obstacle {
                 Some(obstacle) => NoData::NoUsage(obstacle.to_string()),

@@ -153,7 +153,8 @@ pub fn creation_time(task: &Task) -> SystemTime {
     system_time(task.meta.and_then(|meta| meta.created_at))
 }
 
-fn system_time(time: Option<Timestamp>) -> SystemTime {
+/// A stored time; the epoch if it is missing or invalid.
+pub fn system_time(time: Option<Timestamp>) -> SystemTime {
     time.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH)
 }
 

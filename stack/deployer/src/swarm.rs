@@ -1,10 +1,15 @@
 //! The objects of the swarm, as deployments read them.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use skep_objects::{
     one_off::purpose_of_service,
-    task::{is_on_lost_node, state},
+    slot_failures::{failure_times, is_recent_failure},
+    task::{is_alive, is_on_lost_node, state},
+    task_end::run_time,
 };
 use skep_proto::swarmkit::{Config, Node, Secret, Service, Task, TaskState};
 use skep_store::{By, Object, Tables};
@@ -36,6 +41,21 @@ impl<'s> Swarm<'s> {
             (TaskState::Starting as i32..=TaskState::Running as i32).contains(&state(task))
         };
         self.tasks(service).any(|task| runs(task) && !is_on_lost_node(self.tables, task))
+    }
+
+    /// Whether the service has tasks, and at `now` each has run for `duration` in a slot without a
+    /// recent failure.
+    pub(crate) fn has_run_for(
+        &self,
+        service: &Service,
+        duration: Duration,
+        now: SystemTime,
+    ) -> bool {
+        let has_failed =
+            |task: &Task| failure_times(task).iter().any(|time| is_recent_failure(*time, now));
+        let mut tasks = self.tasks(service).filter(|task| is_alive(task)).peekable();
+        tasks.peek().is_some()
+            && tasks.all(|task| run_time(task, now) >= duration && !has_failed(task))
     }
 
     fn tasks(&self, service: &Service) -> impl Iterator<Item = &'s Task> + use<'s> {

@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use skep_deployer::references::container;
+use skep_objects::task::is_alive;
 use skep_proto::{
     skep::{
         DependencyCondition::{Completed, Started},
         DeploymentRequest, StackFile,
     },
-    swarmkit::{Mount, Secret, container_spec::PullOptions, mount, service_spec::Mode},
+    swarmkit::{
+        Mount, Secret, Task, TaskState, TaskStatus, container_spec::PullOptions, mount,
+        service_spec::Mode,
+    },
 };
-use skep_store::Object as _;
+use skep_store::{Object as _, Tx};
 use tokio::time::{Instant, sleep};
 
 use super::world::*;
@@ -75,6 +79,35 @@ async fn a_deployment_that_cannot_succeed_ends_with_the_cause() {
         );
         assert!(seconds.contains(&started.elapsed().as_secs()), "{:?}: {error}", started.elapsed());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_service_is_watched_only_while_its_tasks_are_new_or_have_failed() {
+    let world = World::new().await;
+    let is_watched = async || {
+        let started = Instant::now();
+        world.succeed(&shop([service("a", "app:1")])).await;
+        started.elapsed() >= Duration::from_secs(5)
+    };
+    let end_task = async |state: TaskState, message: &str| {
+        let end = |tx: &mut Tx| {
+            let mut task = Task::clone(tx.all::<Task>().find(|task| is_alive(task)).unwrap());
+            let (state, timestamp) = (state.into(), Some(tx.now()));
+            task.status =
+                Some(TaskStatus { state, timestamp, err: message.into(), ..Default::default() });
+            tx.update(task)
+        };
+        world.store.update(end).await.unwrap();
+    };
+    assert!(is_watched().await);
+    sleep(Duration::from_secs(1)).await;
+    assert!(!is_watched().await);
+
+    end_task(TaskState::Shutdown, "").await;
+    assert!(is_watched().await, "a new task");
+    end_task(TaskState::Failed, "exit status 1").await;
+    sleep(Duration::from_secs(60)).await;
+    assert!(is_watched().await, "a slot with a recent failure");
 }
 
 #[tokio::test(start_paused = true)]

@@ -427,13 +427,14 @@ fn with_update_status(
         Convergence::Failed(format!("{state}{message}{cause}{note}"))
     };
     let converged = matches!(convergence, Convergence::Converged { .. });
+    let is_stopped = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 0);
     let convergence = match phase {
         UpdatePhase::Failed => failed("update paused"),
         UpdatePhase::RollbackFailed => failed("rollback paused"),
         UpdatePhase::RolledBack if operation == Operation::Update => failed("service rolled back"),
         // The managers have watched the tasks already.
         UpdatePhase::Completed | UpdatePhase::RolledBack => convergence,
-        UpdatePhase::None if converged && !is_job => {
+        UpdatePhase::None if converged && !is_job && !is_stopped => {
             Convergence::Converged { verify: monitor(spec.update.as_ref()) }
         }
         UpdatePhase::None => convergence,

@@ -133,7 +133,7 @@ fn a_replicated_service_has_converged_when_every_slot_runs_the_present_spec() {
     check(replicated(2), vec![running(1, NEW), running(2, NEW), stopping], &headline, "going");
     let third = running(3, NEW);
     check(replicated(2), vec![running(1, NEW), running(2, NEW), third], &two(3), "going");
-    check(replicated(0), vec![], "overall progress: 0 out of 0 tasks", good);
+    check(replicated(0), vec![], "overall progress: 0 out of 0 tasks", "converged, verify 0");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! One service of a rollout, and how far it is.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use skep_objects::service::is_job_spec;
 use skep_proto::{
@@ -128,7 +128,7 @@ impl Item {
 
     /// Brings its state up to date. Returns whether it has made progress. What happens after it has
     /// converged is not part of the deployment.
-    pub fn assess(&mut self, swarm: Swarm<'_>, now: Instant) -> bool {
+    pub fn assess(&mut self, swarm: Swarm<'_>, submitted_at: SystemTime, now: Instant) -> bool {
         if !self.is_underway() {
             return false;
         }
@@ -142,6 +142,13 @@ impl Item {
         let mut progress =
             swarm.progress(service, if is_kept { Operation::Rollback } else { Operation::Update });
         progress.convergence = self.convergence(swarm, service, &mut progress);
+        // The watch is for new tasks. These have passed it before the deployment.
+        if let Convergence::Converged { verify } = &mut progress.convergence
+            && is_kept
+            && swarm.has_run_for(service, *verify, submitted_at)
+        {
+            *verify = Duration::ZERO;
+        }
         let left = self.stability.left(&progress.convergence, now);
         let has_more_tasks = self.timeouts.observe(service, &progress, now);
         let failure = self.timeouts.failure(&progress, self.is_job(), now);

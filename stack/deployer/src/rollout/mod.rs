@@ -11,11 +11,11 @@ mod report;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use skep_input::duration::duration_text;
-use skep_objects::{cron::is_scheduled, service::is_job};
+use skep_objects::{cron::is_scheduled, service::is_job, task_end::system_time};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
@@ -50,6 +50,7 @@ pub struct Rollout {
     /// The services that it removes.
     pruned: Vec<Arc<Service>>,
     steps: Steps,
+    submitted_at: SystemTime,
     progress_at: Instant,
     /// Why a write was refused.
     refusal: Option<String>,
@@ -105,7 +106,8 @@ impl Rollout {
         let is_rollback = is_rollback(deployment);
         let steps =
             Steps::new(swarm.tables, &deployment.stack, is_rollback, deployment.submitted_at);
-        Ok(Rollout { items, pruned, steps, progress_at: now, refusal: None })
+        let submitted_at = system_time(deployment.submitted_at);
+        Ok(Rollout { items, pruned, steps, submitted_at, progress_at: now, refusal: None })
     }
 
     /// Ends the deployment at its next step, because managers have refused a write.
@@ -132,7 +134,7 @@ impl Rollout {
             if applied.is_some_and(|applied| applied.is_skipped) {
                 item.skip();
             }
-            if item.assess(swarm, now) {
+            if item.assess(swarm, self.submitted_at, now) {
                 self.progress_at = now;
             }
         }
@@ -297,7 +299,7 @@ impl Rollout {
             });
             // The swarm does not show a write of this step yet.
             if action == ChangeAction::Keep {
-                item.assess(swarm, now);
+                item.assess(swarm, self.submitted_at, now);
             }
         }
         Ok(())

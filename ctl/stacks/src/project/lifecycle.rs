@@ -11,13 +11,14 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     change::change,
+    task,
     wait::{Operation, WaitOptions},
 };
 use skep_deployer::{content::name, history::History};
-use skep_objects::service::is_job;
+use skep_objects::{service::is_job, task::is_alive, update_phase::UpdatePhase};
 use skep_proto::{
     skep::StackService,
-    swarmkit::{Service, ServiceSpec, service_spec::Mode},
+    swarmkit::{Service, ServiceSpec, list_tasks_request::Filters, service_spec::Mode},
 };
 
 use super::choice::{Chosen, ServiceChoice, key};
@@ -31,7 +32,7 @@ pub struct Stop {
     options: Options,
 }
 
-/// Start the services of a project that were stopped
+/// Start the services of a project that were stopped, or whose tasks have ended
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  skep start\n  skep start worker")]
 pub struct Start {
@@ -86,8 +87,9 @@ impl Restart {
 impl Options {
     async fn run(self, mut session: Session, verb: Verb) -> Result<(), Failure> {
         let Chosen { stack, services, is_named } = self.choice.find(&session.connection).await?;
-        let deployed = last_deployed(&session.connection, &stack).await;
-        let (mut waves, mut failures) = (BTreeMap::<isize, Vec<Service>>::new(), Vec::new());
+        let deployed = last_deployed(&session.connection, &stack).await?;
+        let mut waves = BTreeMap::<isize, Vec<Service>>::new();
+        let mut failures = Vec::new();
         for service in services {
             if let Some(why) = obstacle(&service, verb) {
                 if is_named || !is_job(&service) {
@@ -102,6 +104,10 @@ impl Options {
             let mut changed = Vec::new();
             for service in &wave {
                 let edit = async |current: &Service, spec: &mut ServiceSpec| {
+                    let has_ended =
+                        verb == Verb::Start && !has_tasks(&session.connection, current).await?;
+                    // Only an update starts tasks that their restart policy has given up.
+                    let verb = if has_ended { Verb::Restart } else { verb };
                     verb.apply(spec, former_replicas(current, &deployed));
                     Ok(())
                 };
@@ -139,6 +145,10 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
     let name = service.name();
     if is_job(service) {
         Some(format!("{name} is a job; see 'skep service run' and 'skep run'"))
+    } else if verb == Verb::Restart && UpdatePhase::of(service).is_canary_step() {
+        Some(format!(
+            "{name} has a canary, so its other tasks would stay; first run 'skep service promote {name}' or 'skep service abort {name}'"
+        ))
     } else {
         (verb == Verb::Stop && service.spec.as_ref().and_then(replicas).is_none()).then(|| {
             format!("{name} is global, and runs until it is removed: 'skep service rm {name}'")
@@ -146,13 +156,18 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
     }
 }
 
-/// The services of the last deployment; none if it cannot be read.
-async fn last_deployed(connection: &Connection, stack: &str) -> Vec<StackService> {
-    let tables = fallback::read::history(connection, stack).await.unwrap_or_default();
-    let records =
-        History::read(&tables, stack).map_or_else(|_| Vec::new(), |history| history.records);
+/// Whether a task of the service runs, or is about to.
+async fn has_tasks(connection: &Connection, service: &Service) -> Result<bool, Failure> {
+    let filters = Filters { service_ids: vec![service.id.clone()], ..Filters::default() };
+    Ok(task::list(connection, filters).await?.iter().any(is_alive))
+}
+
+/// The services of the last deployment; none if another tool has deployed the stack.
+async fn last_deployed(connection: &Connection, stack: &str) -> Result<Vec<StackService>, Failure> {
+    let tables = fallback::read::history(connection, stack).await?;
+    let records = History::read(&tables, stack)?.records;
     let content = records.first().and_then(|record| record.content(&tables));
-    content.map(|content| content.services.clone()).unwrap_or_default()
+    Ok(content.map(|content| content.services.clone()).unwrap_or_default())
 }
 
 /// The length of the longest chain of dependencies from a service.

@@ -14,6 +14,7 @@ use skep_proto::{
 };
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Pull};
+use tonic::Code;
 
 use super::{
     images::{Images, previous},
@@ -83,7 +84,7 @@ pub async fn review(
     let failed = if changes.is_empty() || is_asked_for {
         BTreeSet::new()
     } else {
-        failed_digests(connection).await
+        failed_digests(connection).await?
     };
     let with_data = changes.values().filter(|change| !change.with_data.is_empty());
     let compared =
@@ -134,15 +135,18 @@ pub async fn review(
     Ok(())
 }
 
-/// Empty if the leader does not answer, as a stock one or that of an earlier release.
-async fn failed_digests(connection: &Connection) -> BTreeSet<String> {
+/// Empty under a stock leader, or that of an earlier release.
+async fn failed_digests(connection: &Connection) -> Result<BTreeSet<String>, Failure> {
     let request = connection.request(ListImageUpdatesRequest {});
-    let reply = connection.maintenance().list_image_updates(request).await;
-    let updates = reply.map(|reply| reply.into_inner().updates).unwrap_or_default();
+    let updates = match connection.maintenance().list_image_updates(request).await {
+        Ok(reply) => reply.into_inner().updates,
+        Err(status) if status.code() == Code::Unimplemented => Vec::new(),
+        Err(status) => return Err(Failure::call("list the updates of images")(status)),
+    };
     let failed = updates
         .iter()
         .filter(|update| matches!(update.phase(), Phase::RolledBack | Phase::Stopped));
-    failed.filter_map(|update| Some(update.image.split_once('@')?.1.to_owned())).collect()
+    Ok(failed.filter_map(|update| Some(update.image.split_once('@')?.1.to_owned())).collect())
 }
 
 fn warn(text: &str) {

@@ -50,6 +50,42 @@ fn services_are_stopped_started_and_restarted_in_the_order_of_their_dependencies
 }
 
 #[test]
+fn start_runs_a_service_whose_task_has_ended_and_leaves_running_ones_alone() {
+    let daemon = Daemon::with_workers(1);
+    daemon.write(
+        "compose.yaml",
+        "name: shop
+services:
+  web: {image: app, deploy: {update_config: {monitor: 100ms}}}
+  once: {image: 'sim:run', command: run=100ms exit=1, restart: 'no'}",
+    );
+    succeeds(&daemon, "skep up -d -q");
+    let await_failures = |count: usize| {
+        let failures = "skep service ps --format '{{.CurrentState}}' shop_once | grep -c Failed";
+        let wait = format!("until [ $({failures}) = {count} ]; do sleep 0.1; done");
+        daemon.write("wait", &wait);
+        succeeds(&daemon, "timeout 60 sh wait");
+    };
+    await_failures(1);
+    let web = tasks(&daemon, "web");
+    succeeds(&daemon, "skep start -d");
+    await_failures(2);
+    assert_eq!(tasks(&daemon, "web"), web);
+}
+
+#[test]
+fn a_restart_that_would_reach_only_a_canary_is_refused() {
+    let daemon = Daemon::with_workers(1);
+    let labelled = PROJECT.replace("depends_on: [db]", "labels: {skep.canary: '1'}");
+    daemon.write("compose.yaml", &labelled);
+    succeeds(&daemon, "skep up -q && WEB=2 skep up -q");
+    let web = tasks(&daemon, "web");
+    let refused = text(&daemon.run("skep restart web"));
+    assert!(refused.contains("shop_web has a canary"), "{refused}");
+    assert_eq!(tasks(&daemon, "web"), web);
+}
+
+#[test]
 fn ps_and_logs_show_the_project() {
     let daemon = deployed();
     let rows = succeeds(&daemon, "skep ps --format '{{.Service}};{{.Status}};{{.Backup}}'");
@@ -94,4 +130,26 @@ fn the_output_of_a_crash_is_shown_while_the_deployment_runs() {
                  skep stack history --format '{{.Status}}' shop; kill $!; true";
     let status = succeeds(&daemon, watch);
     assert!(status.starts_with("started"), "{status}");
+}
+
+#[test]
+fn an_empty_file_or_pipe_is_refused_as_empty() {
+    let daemon = Daemon::with_workers(1);
+    daemon.write("nothing", "");
+    let root = succeeds(&daemon, "skep swarm ca");
+    for command in [
+        "secret create key nothing",
+        "config create settings -",
+        "certificate import -",
+        "swarm ca --rotate --ca-cert nothing --ca-key nothing",
+        "backup verify nothing",
+        "image push --name web --archive -",
+        "up -f nothing",
+        "dashboard --tls-cert nothing --tls-key nothing --password-file nothing",
+    ] {
+        let refused = daemon.run(&format!("skep {command} < nothing"));
+        let said = text(&refused);
+        assert!(!refused.status.success() && said.contains(" is empty"), "{command}: {said}");
+    }
+    assert_eq!(succeeds(&daemon, "skep swarm ca"), root);
 }

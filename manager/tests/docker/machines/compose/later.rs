@@ -94,3 +94,25 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     machine.sh_until("skep volume ls --kept", "shop_data-");
     assert!(machine.sh(&format!("{UP} --detach")).contains("skep volume restore --kept"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_shows_the_output_of_a_health_check_that_fails() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd(&[]);
+    machine.init();
+    machine.sh("mkdir shop");
+    let file = format!(
+        "services:
+  app:
+    image: {IMAGE}
+    command: sleep 9999
+    stop_signal: KILL
+    healthcheck: {{test: 'echo no database; exit 7', interval: 1s, start_interval: 1s}}
+    deploy: {{endpoint_mode: dnsrr}}"
+    );
+    fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    let said = machine.sh("cd shop && mkfifo said && { skep up --pull never > said 2>&1 & \
+                           grep -m 1 'health check exited' said; kill $!; true; }");
+    assert_eq!(said, "shop_app: the health check exited with 7: no database");
+}

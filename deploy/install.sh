@@ -40,6 +40,15 @@ install_client() {
   mv "$1/.skep.new" "$1/skep"
 }
 
+# `skep status --wait` would also wait for a swarm.
+wait_for_daemon() {
+  for _ in $(seq 60); do
+    if skep status > /dev/null 2>&1; then return; fi
+    sleep 1
+  done
+  fail "skepd does not answer; see 'journalctl -u skepd'"
+}
+
 install_all() {
   [ "$(id -u)" -eq 0 ] || fail "run this as root, or add --client"
   # An installation from the archive would hide the programs of the package.
@@ -56,7 +65,7 @@ install_all() {
   else
     fail "the release has no package for $architecture"
   fi
-  skep status --wait 1m > /dev/null || fail "skepd does not answer; see 'journalctl -u skepd'"
+  wait_for_daemon
   echo "Installed $(skep --version)."
 }
 

@@ -1,4 +1,4 @@
-//! One machine under the units: the upgrade from 0.4.0, and the life of an application.
+//! One machine under the units: the upgrade from 0.5.0, and the life of an application.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::{
     prepare, upload_packages,
 };
 
-const RELEASE: &str = "dbdec68";
+const RELEASE: &str = "77de5bd";
 const READY: &str = "one:Ready:Leader";
 const CONTAINERS: &str = "docker --context default ps -q | sort";
 const SHOP: &str = "curl -s -m 5 192.0.2.1:8080";
@@ -41,7 +41,11 @@ fn an_application_is_built_saved_and_restored() {
 }
 
 fn upgrade(guest: &Guest) {
-    guest.run("dpkg -i released.deb");
+    guest.upload(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/install.sh"),
+        "install.sh",
+    );
+    install(guest, "released");
     guest.wait_for("skep status --format '{{.LocalNodeState}}'", "inactive");
     guest.run("skep swarm init --dispatcher-heartbeat 60s; skep docker-context enable");
     guest.wait_for(NODES, READY);
@@ -52,10 +56,19 @@ fn upgrade(guest: &Guest) {
     // If this version changed one of these files too, dpkg would stop at a question.
     guest.run("echo '# edited' | tee -a /etc/default/skepd /etc/default/skep-dashboard");
     let containers = guest.run(CONTAINERS);
-    guest.run("dpkg -i skep.deb; systemctl restart skepd");
+    install(guest, "skep");
+    guest.run("systemctl restart skepd");
     guest.wait_for(NODES, READY);
     guest.wait_for("skep exec old cat /data/rows", "row");
     guest.expect(CONTAINERS, &containers);
+}
+
+/// Makes a release of a package, and installs that with the script.
+fn install(guest: &Guest, package: &str) {
+    guest.run(&format!(
+        "mkdir {package}; cd {package}; mv ../{package}.deb skep_1_amd64.deb
+         sha256sum *.deb > SHA256SUMS; sh ../install.sh file://$PWD"
+    ));
 }
 
 /// No registry has the image, and the engine must pull it from `skepd`.

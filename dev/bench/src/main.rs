@@ -29,6 +29,7 @@ mod stacks;
 mod statistics;
 mod target;
 mod train;
+mod up;
 mod users;
 mod volumes;
 mod waits;
@@ -78,6 +79,8 @@ enum Command {
     Backups(backups::Backups),
     /// Compare 'skep up' of a built image with a registry and 'docker stack deploy'; needs root
     Images(images::Images),
+    /// Compare 'skep up' of a small project with 'docker compose up'; needs root
+    Up(up::Up),
     /// Measure the CPU that the usage reports of simulated nodes cost each manager
     Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
@@ -107,6 +110,7 @@ async fn main() -> ExitCode {
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Backups(backups) => tokio::task::spawn_blocking(|| backups.run()).await?,
             Command::Images(images) => tokio::task::spawn_blocking(|| images.run()).await?,
+            Command::Up(up) => tokio::task::spawn_blocking(|| up.run()).await?,
             Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Train(train) => train.run().await,

@@ -240,7 +240,7 @@ pub struct DevOptions {
     /// Workers to start; they simulate their tasks.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=10_000))]
     pub workers: u16,
-    /// Start a sample application with a canary, a schedule, autoscaling and a failing service.
+    /// Deploy a sample Compose project, a canary and a failing service.
     #[arg(long)]
     pub demo: bool,
     /// Log format.

@@ -22,6 +22,7 @@ mod kept;
 mod names;
 mod objects;
 mod project;
+mod proxy;
 mod source;
 mod translation;
 mod tree;
@@ -34,6 +35,7 @@ pub use kept::{Edit, Edited};
 pub use names::{dns_label as service_name, is_path_volume};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
+pub use proxy::ProxyFile;
 pub use source::{
     ProjectName, Search, Selection, Source, cleaned, find_name, load, load_project, load_selection,
     load_uploaded, load_uploaded_project, project_name, read_env_file,

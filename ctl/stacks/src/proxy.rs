@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
-use serde_json::json;
 use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
@@ -17,23 +16,19 @@ use skep_ctl_services::certificate::{self, AccountOptions};
 use skep_input::{InvalidValue, duration::duration};
 use skep_objects::{
     auto_update::schedule_in,
-    https::{PROXY_FOLDER, router_names},
+    https::router_names,
     labels::{self, AUTO_UPDATE},
     ports,
-    proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, STACK},
+    proxy::{self, ProxySettings, SERVICE, STACK},
     service::networks,
 };
 use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol};
+use skep_stack::ProxyFile;
 
 use crate::{
     sequence::Sequence,
     stack::{RolloutOptions, StackOptions, files::Files},
 };
-
-const DEFAULT_IMAGE: &str = "traefik:v3.7";
-const ON_MANAGERS: &str = "node.role==manager";
-/// It rotates its files. With Docker's default, an access log grows until the disk is full.
-const ACCESS_LOG_DRIVER: &str = "local";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -190,7 +185,10 @@ fn has_additions(service: &Service) -> bool {
     let Some(container) = task.container() else { return true };
     let arguments = ProxySettings::of(spec).arguments();
     container.args.iter().any(|option| !arguments.contains(option))
-        || task.log_driver.as_ref().is_some_and(|driver| driver.name != ACCESS_LOG_DRIVER)
+        || task
+            .log_driver
+            .as_ref()
+            .is_some_and(|driver| driver.name != ProxyFile::ACCESS_LOG_DRIVER)
         || container.env.len() + container.configs.len() + container.secrets.len() > 0
         || networks(service).len() > 1
         || container.mounts.len() > 2
@@ -225,30 +223,15 @@ impl ProxyOptions {
         if constraints.is_empty() {
             constraints.extend(placement.iter().flat_map(|at| at.constraints.iter().cloned()));
         }
-        if constraints.is_empty() {
-            constraints.push(ON_MANAGERS.to_owned());
-        }
-
-        let settings = self.settings(current.map(ProxySettings::of).unwrap_or_default());
-        let arguments = settings.arguments().into_iter().map(|word| format!("      - {word}\n"));
-        let logging = format!("    logging: {{driver: {ACCESS_LOG_DRIVER}}}\n");
-        let quoted = |value: serde_json::Value| value.to_string().replace('$', "$$");
         let kept = current.and_then(|spec| labels::text(spec, AUTO_UPDATE));
-        let window =
-            self.auto_update.as_deref().or(kept).filter(|text| schedule_in(text).is_some());
-        let auto_update = window.map(|text| format!(", {AUTO_UPDATE}: {}", quoted(json!(text))));
-        format!(
-            include_str!("proxy.yaml.in"),
-            name = STACK,
-            auto_update = auto_update.unwrap_or_default(),
-            folder = PROXY_FOLDER,
-            image = quoted(json!(self.image.as_deref().or(image).unwrap_or(DEFAULT_IMAGE))),
-            arguments = String::from_iter(arguments),
-            bridge_label = BRIDGE_LABEL,
-            has_bridge = settings.has_ipv6_bridge,
-            logging = if settings.has_access_log { logging.as_str() } else { "" },
-            constraints = quoted(json!(constraints))
-        )
+        let window = self.auto_update.as_deref().or(kept);
+        let file = ProxyFile {
+            image: self.image.as_deref().or(image),
+            constraints: &constraints,
+            settings: self.settings(current.map(ProxySettings::of).unwrap_or_default()),
+            auto_update: window.filter(|text| schedule_in(text).is_some()),
+        };
+        file.text()
     }
 
     fn settings(&self, kept: ProxySettings) -> ProxySettings {

@@ -13,11 +13,8 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
-use skep_proto::skep::{
-    DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
-    deployment_request::Source,
-};
-use skep_stack::{ComposeProject, Condition, Dependency, Objects, Project, Translation};
+use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
+use skep_stack::{ComposeProject, Objects, Project, Translation};
 
 use crate::{
     project::{ComposeOptions, anonymous, merges::Merges, seed::seed, volumes},
@@ -141,34 +138,11 @@ impl Sequence {
     pub fn request(&self, stack: &str, files: &Project, objects: Objects) -> DeploymentRequest {
         DeploymentRequest {
             stack: stack.to_owned(),
-            source: Some(Source::File(file(objects))),
+            source: Some(Source::File(objects.into())),
             prune: self.prune,
             converts: self.convert,
             reused: files.reused_payloads(),
             ..DeploymentRequest::default()
         }
-    }
-}
-
-/// The objects as a request has them.
-fn file(objects: Objects) -> StackFile {
-    let Objects { networks, secrets, configs, services, .. } = objects;
-    let service = |service: skep_stack::Service| StackService {
-        after: service.after.into_iter().map(dependency).collect(),
-        spec: Some(service.spec),
-    };
-    StackFile { networks, services: services.into_iter().map(service).collect(), secrets, configs }
-}
-
-fn dependency(dependency: Dependency) -> ServiceDependency {
-    let condition = match dependency.condition {
-        Condition::Started => DependencyCondition::Started,
-        Condition::Healthy => DependencyCondition::Healthy,
-        Condition::Completed => DependencyCondition::Completed,
-    };
-    ServiceDependency {
-        service: dependency.service,
-        condition: condition.into(),
-        optional: !dependency.required,
     }
 }

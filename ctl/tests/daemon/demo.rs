@@ -21,16 +21,43 @@ fn await_output(daemon: &Daemon, command: &str, expected: &str) {
 }
 
 #[test]
-fn the_demo_shows_each_feature() {
+fn each_step_that_the_demo_prints_shows_what_it_promises() {
+    let daemon = Daemon::dev(1, &["--demo"]);
+    let lines = Vec::from_iter(daemon.said().iter().map(|line| line.trim()));
+    let export = lines.iter().find(|line| line.starts_with("export COMPOSE_FILE=")).unwrap();
+    let unchanged = daemon.run(&format!("{export}; skep up --dry-run"));
+    assert!(unchanged.status.success(), "'skep up' deploys something else: {}", text(&unchanged));
+    daemon.run(&format!("{export}; sed -i s/api:2.4/api:2.5/ $COMPOSE_FILE"));
+
+    let steps = [
+        ["skep ps", "https://shop.example.org"],
+        ["skep logs --tail 2", "shop_db.1 line"],
+        ["skep stack history shop", "\n2 "],
+        ["skep volume ls", "shop_data"],
+        ["skep service runs shop_report", "succeeded"],
+        ["skep stats", "MiB"],
+        ["skep up --dry-run", "api:2.4 -> example/api:2.5"],
+        ["skep up", "stack shop converged"],
+        ["skep stack rollback shop", "stack shop converged"],
+        ["skep service explain mailer", "137"],
+        ["skep service promote search", "service search converged"],
+    ];
+    let printed = lines.iter().filter_map(|line| Some(line.split_once("  ")?.0));
+    let expected = ["skep dashboard"].into_iter().chain(steps.map(|[command, _]| command));
+    assert_eq!(Vec::from_iter(printed), Vec::from_iter(expected));
+    for [command, expected] in steps {
+        await_output(&daemon, &format!("{export}; {command}"), expected);
+    }
+}
+
+#[test]
+fn simulated_nodes_report_usage_and_run_no_commands() {
     let daemon = Daemon::dev(1, &["--demo"]);
     for [command, expected] in [
-        ["skep service ls", "scheduled"],
-        ["skep service explain shop_mailer", "137"],
         ["skep stats --node manager-1", "MiB"],
         ["skep stats --node worker-1", "MiB"],
         ["skep exec shop_db true", "this node is simulated"],
-        ["skep service promote --detach shop_web && echo done", "shop_web\ndone"],
-        ["skep service diff --to 1 shop_web", "nginx:1.28 -> nginx:1.27"],
+        ["skep service diff --to 1 search", "search:1.1 -> example/search:1.0"],
         ["skep events --since 1h --until 0s --type task", "name=shop_db.1"],
         ["skep events --since 1h --until 0s --type autoscale", "name=shop_api"],
     ] {

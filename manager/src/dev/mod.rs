@@ -2,17 +2,19 @@
 //! normal daemons. The workers join as real ones do, and simulate their tasks. One of them is
 //! paired with each manager, as its engine.
 
+mod commands;
 mod demo;
+mod next_steps;
 mod usage;
 
 use std::{
-    ffi::OsStr,
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use anyhow::Context as _;
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_ca::{Clock, JoinToken};
 use skep_client::entrance::Entrance;
@@ -24,11 +26,8 @@ use skep_node::{
     node::NewClusterOptions,
     request_path::RequestPath,
 };
-use skep_proto::{
-    skep::{GetKeysResponse, PairRequest},
-    swarmkit::node_spec,
-};
-use tokio::task::JoinSet;
+use skep_proto::{skep::PairRequest, swarmkit::node_spec};
+use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -38,6 +37,8 @@ use crate::{
 
 /// Timeout for the start of each daemon.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The demo takes about 10 s.
+const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A temporary folder, deleted when it is dropped.
 struct Folder(PathBuf);
@@ -88,7 +89,9 @@ impl Daemons {
 }
 
 struct Swarm {
-    managers: Vec<Daemon>,
+    members: Vec<Member>,
+    addr: String,
+    worker_token: String,
     /// The engines of the managers, and the other workers.
     fleets: [Fleet; 2],
 }
@@ -99,15 +102,20 @@ pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::R
     let mut daemons = Daemons::default();
     // Dropping it stops the workers.
     let mut swarm = None;
-    let result = tokio::select! {
+    let mut result = tokio::select! {
         result = form(options, &folder.0, &mut daemons) => {
             result.map(|formed| swarm = Some(formed))
         }
         () = shutdown.cancelled() => Ok(()),
     };
-    if let Some(Swarm { managers, fleets }) = &swarm {
-        let workers = fleets.iter().flat_map(Fleet::workers);
-        shutdown.run_until_cancelled(usage::report(managers, workers)).await;
+    if let Some(swarm) = &swarm {
+        let managers = Vec::from_iter(swarm.members.iter().map(|member| member.daemon.clone()));
+        let workers = swarm.fleets.iter().flat_map(Fleet::workers);
+        tokio::select! {
+            Err(error) = introduce(swarm, options, &folder.0) => result = Err(error),
+            () = usage::report(&managers, workers) => {}
+            () = shutdown.cancelled() => {}
+        }
     }
     if result.is_ok() {
         println!("stopping");
@@ -115,6 +123,20 @@ pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::R
     drop(swarm);
     daemons.stop().await;
     result
+}
+
+/// Starts the demo if it was asked for, and prints the next steps.
+async fn introduce(swarm: &Swarm, options: &DevOptions, folder: &Path) -> anyhow::Result<()> {
+    let mut compose_file = None;
+    if options.demo {
+        println!("Deploying the sample project, which takes about 10 s.\n");
+        let daemon = swarm.members[0].daemon.clone();
+        let backend = RequestPath::from(daemon).backend(Entrance::ControlSocket);
+        let started = async { timeout(DEMO_TIMEOUT, demo::start(&backend, folder)).await? };
+        compose_file = Some(started.await.context("cannot deploy the sample project")?);
+    }
+    next_steps::print(swarm, usize::from(options.workers), compose_file.as_deref());
+    Ok(())
 }
 
 async fn form(options: &DevOptions, folder: &Path, daemons: &mut Daemons) -> anyhow::Result<Swarm> {
@@ -142,15 +164,8 @@ async fn form(options: &DevOptions, folder: &Path, daemons: &mut Daemons) -> any
     let workers = Fleet::join(fleet(), usize::from(options.workers)).await?;
     engines.wait_until_registered(START_TIMEOUT).await?;
     workers.wait_until_registered(START_TIMEOUT).await?;
-    if options.demo {
-        let backend = RequestPath::from(members[0].daemon.clone()).backend(Entrance::ControlSocket);
-        tokio::time::timeout(START_TIMEOUT, demo::start(backend)).await??;
-    }
-    print_next_steps(&members, options, &addr, &keys);
-    Ok(Swarm {
-        managers: members.into_iter().map(|member| member.daemon).collect(),
-        fleets: [engines, workers],
-    })
+    let worker_token = keys.worker_join_token.clone();
+    Ok(Swarm { members, addr, worker_token, fleets: [engines, workers] })
 }
 
 async fn joined(
@@ -201,69 +216,6 @@ async fn member(folder: &Path, name: &str, daemons: &mut Daemons) -> anyhow::Res
     tasks.spawn(docker_api::run(docker, daemon.clone(), stop.clone()));
     let mut state = daemon.watch_state();
     let inactive = state.wait_for(|state| matches!(state, State::Inactive { .. }));
-    tokio::time::timeout(START_TIMEOUT, inactive).await??;
+    timeout(START_TIMEOUT, inactive).await??;
     Ok(Member { daemon, control })
-}
-
-/// How `skep` is called here: by its name where a shell finds it, else by its path beside this
-/// program.
-fn command_line() -> String {
-    let program = std::env::current_exe().unwrap_or_default();
-    called(&program.with_file_name("skep"), &std::env::var_os("PATH").unwrap_or_default())
-}
-
-fn called(beside: &Path, search: &OsStr) -> String {
-    let found = std::env::split_paths(search).map(|folder| folder.join("skep"));
-    match found.into_iter().find(|program| program.is_file()) {
-        Some(program) if program == beside => "skep".to_owned(),
-        _ if beside.is_file() => beside.display().to_string(),
-        _ => "skep".to_owned(),
-    }
-}
-
-fn print_next_steps(members: &[Member], options: &DevOptions, addr: &str, keys: &GetKeysResponse) {
-    let workers = usize::from(options.workers);
-    let socket = members[0].control.display();
-    println!(
-        "A swarm of {count} nodes is up on loopback, {workers} of them simulated workers. In another \
-         terminal:\n\n    \
-         export SKEP_SOCKET={socket}\n    \
-         export SKEP_RESOLVE_IMAGE=never\n    \
-         {skep} node ls\n\n\
-         or with Docker's own client:\n\n    \
-         export DOCKER_HOST=unix://{docker}\n    \
-         docker node ls\n\n\
-         A Docker Engine joins it as a worker with:\n\n    \
-         docker swarm join --token {token} {addr}\n\n\
-         Control sockets:",
-        skep = command_line(),
-        docker = docker_api::default_socket(&members[0].control).display(),
-        count = members.len() + workers,
-        token = keys.worker_join_token,
-    );
-    for member in members {
-        println!("    {}", member.control.display());
-    }
-    if members.len() + workers > usage::NODES_MAX {
-        println!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
-    }
-    if options.demo {
-        print!("\n{}", demo::DESCRIPTION);
-    }
-    println!("\nCtrl-C stops it and deletes its folder.");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_next_step_fits_how_the_programs_were_installed() {
-        let folder = tempfile::tempdir().unwrap();
-        let beside = folder.path().join("skep");
-        assert_eq!(called(&beside, OsStr::new("/nowhere")), "skep");
-        fs::write(&beside, "").unwrap();
-        assert_eq!(called(&beside, OsStr::new("/nowhere")), beside.to_str().unwrap());
-        assert_eq!(called(&beside, folder.path().as_os_str()), "skep");
-    }
 }

@@ -1,6 +1,6 @@
 //! Simulated workers report made-up usage, so that `skep stats`, plots and autoscaling work.
 
-use std::{collections::HashMap, f64::consts::TAU, future::pending, sync::Arc, time::Duration};
+use std::{collections::HashMap, f64::consts::TAU, sync::Arc, time::Duration};
 
 use skep_agent::{
     fleet::Worker,
@@ -8,13 +8,9 @@ use skep_agent::{
     simulated::TaskInfo,
 };
 use skep_ca::{PeerName, connect};
-use skep_client::containers::FrameSender;
 use skep_node::daemon::{Daemon, State};
 use skep_proto::{
-    skep::{
-        ContainerFailure, NodeCommand, NodeReport, ResourceUsage, TaskUsage, container_frame::Kind,
-        node_links_client::NodeLinksClient,
-    },
+    skep::{NodeReport, ResourceUsage, TaskUsage},
     swarmkit::TaskState,
 };
 use tokio::{
@@ -22,7 +18,8 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use tonic::{Code, transport::Channel};
+
+use super::commands;
 
 /// Each reporting node takes another connection to every manager.
 pub const NODES_MAX: usize = 200;
@@ -36,7 +33,7 @@ pub async fn report(managers: &[Daemon], workers: impl Iterator<Item = &Worker>)
     for (index, worker) in workers.take(NODES_MAX).enumerate() {
         let (sender, reports) = watch::channel(NodeReport::default());
         let answer: link::Answer =
-            Arc::new(|command, _, channel| Box::pin(refuse(command, channel)));
+            Arc::new(|command, _, channel| Box::pin(commands::answer(command, channel)));
         let seed = rand::random();
         if let Some(State::Active(node)) = managers.get(index).map(Daemon::state) {
             let dial =
@@ -87,15 +84,4 @@ fn usage(cpus: f64) -> ResourceUsage {
         read_rate: 0,
         write_rate: scaled(5e4),
     }
-}
-
-async fn refuse(command: NodeCommand, channel: Channel) {
-    let (output, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
-    let _call = NodeLinksClient::new(channel).answer(frames).await;
-    let message = "this node is simulated, and has no containers, images or volumes".to_owned();
-    output
-        .send(Kind::Failure(ContainerFailure { code: Code::FailedPrecondition.into(), message }))
-        .await;
-    // The manager ends the call when it has read the answer.
-    pending().await
 }

@@ -13,6 +13,7 @@ mod networks;
 mod payloads;
 mod ports;
 mod references;
+mod request;
 mod resources;
 mod route;
 mod security;

@@ -11,9 +11,10 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use http::{Request, Response};
 use skep_proto::{
     skep::{
-        authentication_client::AuthenticationClient, containers_client::ContainersClient,
-        daemon_client::DaemonClient, deployments_client::DeploymentsClient,
-        networks_client::NetworksClient, workloads_client::WorkloadsClient,
+        authentication_client::AuthenticationClient, certificates_client::CertificatesClient,
+        containers_client::ContainersClient, daemon_client::DaemonClient,
+        deployments_client::DeploymentsClient, networks_client::NetworksClient,
+        workloads_client::WorkloadsClient,
     },
     swarmkit::{
         control_client::ControlClient, control_server::Control, logs_client::LogsClient,
@@ -140,6 +141,11 @@ impl Backend {
     /// Who the caller is.
     pub fn authentication(&self) -> AuthenticationClient<Services> {
         AuthenticationClient::new(self.services.clone())
+    }
+
+    /// The certificates of sites.
+    pub fn certificates(&self) -> CertificatesClient<Services> {
+        CertificatesClient::new(self.services.clone())
     }
 
     /// The containers of tasks.

@@ -1,0 +1,51 @@
+//! The Compose file of Skep's proxy.
+
+use serde_json::{Value, json};
+use skep_objects::{
+    https::PROXY_FOLDER,
+    labels::AUTO_UPDATE,
+    proxy::{BRIDGE_LABEL, ProxySettings, STACK},
+};
+
+const DEFAULT_IMAGE: &str = "traefik:v3.7";
+const ON_MANAGERS: &str = "node.role==manager";
+
+/// What can be chosen in the file.
+#[derive(Default)]
+pub struct ProxyFile<'f> {
+    pub image: Option<&'f str>,
+    /// Without any, the proxy runs on the managers.
+    pub constraints: &'f [String],
+    pub settings: ProxySettings,
+    /// The schedule for new images.
+    pub auto_update: Option<&'f str>,
+}
+
+impl ProxyFile<'_> {
+    /// It rotates its files. With Docker's default, an access log grows until the disk is full.
+    pub const ACCESS_LOG_DRIVER: &'static str = "local";
+
+    /// The file, for `stack deploy`.
+    pub fn text(&self) -> String {
+        let ProxyFile { image, constraints, settings, auto_update } = self;
+        let quoted = |value: Value| value.to_string().replace('$', "$$");
+        let constraints =
+            if constraints.is_empty() { json!([ON_MANAGERS]) } else { json!(constraints) };
+        let arguments = settings.arguments().into_iter().map(|word| format!("      - {word}\n"));
+        let logging = format!("    logging: {{driver: {}}}\n", Self::ACCESS_LOG_DRIVER);
+        let auto_update =
+            auto_update.map(|text| format!(", {AUTO_UPDATE}: {}", quoted(json!(text))));
+        format!(
+            include_str!("proxy.yaml.in"),
+            name = STACK,
+            auto_update = auto_update.unwrap_or_default(),
+            folder = PROXY_FOLDER,
+            image = quoted(json!(image.unwrap_or(DEFAULT_IMAGE))),
+            arguments = String::from_iter(arguments),
+            bridge_label = BRIDGE_LABEL,
+            has_bridge = settings.has_ipv6_bridge,
+            logging = if settings.has_access_log { logging.as_str() } else { "" },
+            constraints = quoted(constraints)
+        )
+    }
+}

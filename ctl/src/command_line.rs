@@ -29,11 +29,13 @@ pub fn command() -> clap::Command {
     help::with_groups(skep_input::without_empty_variables(Arguments::command()))
 }
 
-/// Replaces clap's guess for a command of Compose, or for an option of its `up`.
+/// Replaces clap's guess for a command of Compose, or for an option of its `up` or `ps`.
 fn with_tip(mut error: clap::Error, command: &str) -> clap::Error {
     let refused = match (error.kind(), error.get(ContextKind::InvalidArg)) {
         (ErrorKind::InvalidSubcommand, _) => command,
-        (ErrorKind::UnknownArgument, Some(ContextValue::String(option))) if command == "up" => {
+        (ErrorKind::UnknownArgument, Some(ContextValue::String(option)))
+            if ["up", "ps"].contains(&command) =>
+        {
             option
         }
         _ => "",

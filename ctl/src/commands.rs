@@ -111,7 +111,10 @@ enum Command {
     #[command(subcommand)]
     Secret(secret::Command),
     /// Manage configs
-    #[command(subcommand)]
+    #[command(
+        subcommand,
+        after_help = "To print a merged Compose file: skep stack config -c compose.yaml"
+    )]
     Config(config::Command),
     /// Manage networks
     #[command(subcommand)]

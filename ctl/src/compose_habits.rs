@@ -13,16 +13,27 @@ const PROJECT_OPTIONS: [(&str, &str); 7] = [
     ("--profile", "--profile"),
 ];
 
+const SCALE_TIP: &str = "set deploy.replicas in the file and run 'skep up'; until the next \
+                         deployment, 'skep service scale PROJECT_SERVICE=3' works too";
+
 /// Commands and options that `skep` does not have, and what to do instead.
-const TIPS: [(&str, &str); 9] = [
+const TIPS: [(&str, &str); 14] = [
     ("pull", "'skep image update' deploys new images, and so does 'skep up --pull always'"),
-    ("build", "'skep up' builds the images"),
+    (
+        "build",
+        "'skep up' builds the images; for a build without the cache, first run 'docker compose build --no-cache'",
+    ),
     ("push", "'skep up' sends built images to the managers"),
     ("ls", "'skep stack ls' lists the projects"),
     ("images", "'skep ps' shows the images"),
     ("top", "'skep stats' shows what the services use"),
     ("kill", "'skep stop' stops services"),
     ("rm", "'skep down' removes the project, and 'skep service rm' one service"),
+    ("scale", SCALE_TIP),
+    ("rollback", "'skep stack rollback PROJECT' returns to the last deployment that worked"),
+    ("watch", "'skep up' deploys changed files"),
+    ("--scale", SCALE_TIP),
+    ("--services", "'skep ps --format {{.Service}}' prints the names"),
     ("--force-recreate", "'skep restart' replaces the containers"),
 ];
 

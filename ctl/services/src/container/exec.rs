@@ -32,7 +32,7 @@ use super::{
     Chosen, described, find, find_all,
     prefixed::Prefixed,
     project,
-    stdio::{Printer, send_stdin},
+    stdio::{Printer, has_bytes, send_stdin},
     terminal::{self, RawMode},
     variables,
 };
@@ -117,6 +117,15 @@ impl Exec {
         let printed = printer.finish().await;
         drop(mode);
         printed?;
+        // Scripts rely on the input being left alone, but Compose would pass it.
+        if outcome.is_ok()
+            && !self.interactive
+            && !self.all
+            && !io::stdin().is_terminal()
+            && has_bytes()
+        {
+            eprintln!("Warning: the command did not get the piped input; to pass it, add -i or -T");
+        }
         match outcome? {
             0 => Ok(()),
             KILLED if !self.all => {

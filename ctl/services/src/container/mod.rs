@@ -52,7 +52,7 @@ async fn list(connection: &Connection, given: &str) -> Result<Vec<TaskContainer>
     match (found.containers.len(), found.service_id.is_empty()) {
         (0, true) => Err(Failure::NotFound { noun: "service", name: name.to_owned() }),
         (0, false) => Err(Failure::Invalid(format!(
-            "{given} has no running task; 'skep service ps {name}' shows the IDs of those that have ended"
+            "{given} has no running task; 'skep service ps {name}' shows whether one is starting, and the IDs of those that have ended"
         ))),
         (count @ 2.., true) => {
             Err(Failure::Ambiguous { noun: "task", name: given.to_owned(), count })

@@ -41,6 +41,11 @@ pub async fn send_stdin(sender: FrameSender) -> Failure {
     }
 }
 
+/// Whether standard input has bytes now.
+pub fn has_bytes() -> bool {
+    rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
+}
+
 /// Standard output and standard error, without line buffering.
 pub struct Printer {
     queue: mpsc::Sender<(Stream, Bytes)>,

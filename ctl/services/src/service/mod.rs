@@ -10,7 +10,7 @@ mod inspect;
 pub mod list;
 mod lists;
 pub mod logs;
-mod old_images;
+pub mod old_images;
 mod options;
 mod parse;
 mod ports;

@@ -13,11 +13,11 @@ use skep_proto::swarmkit::{Service, TaskSpec, TaskState, list_tasks_request::Fil
 
 /// The number of running tasks of one service for each such image.
 #[derive(Debug, Default)]
-pub(super) struct OldImages(BTreeMap<String, usize>);
+pub struct OldImages(BTreeMap<String, usize>);
 
 impl OldImages {
     /// By the ID of the service. It lists only the tasks of services that may have such images.
-    pub(super) async fn of(
+    pub async fn of(
         connection: &Connection,
         services: &[Service],
     ) -> Result<BTreeMap<String, OldImages>, Failure> {
@@ -47,12 +47,12 @@ impl OldImages {
     }
 
     /// The images, separated by commas.
-    pub(super) fn names(&self) -> String {
+    pub fn names(&self) -> String {
         Vec::from_iter(self.0.keys().map(String::as_str)).join(",")
     }
 
     /// A note for tables, such as `2 still run app:1`. `wanted` is the image of the spec.
-    pub(super) fn note(&self, wanted: &str, is_truncated: bool) -> String {
+    pub fn note(&self, wanted: &str, is_truncated: bool) -> String {
         let notes = self.0.iter().map(|(image, count)| {
             let verb = if *count == 1 { "runs" } else { "run" };
             let shown = if is_truncated { shortened(image, wanted) } else { image.clone() };

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     objects::Stored as _,
-    output::{Column, ListOptions, column},
+    output::{Column, Format, ListOptions, column},
     session::Session,
     stored::Shown as _,
 };
@@ -15,6 +15,7 @@ use skep_ctl_operations::{
     repository::{self, rows::age},
     task::{self, Names, without_digest},
 };
+use skep_ctl_services::service::old_images::OldImages;
 use skep_objects::{
     auto_update::has_data, backups::is_declined, containers::is_running, service::is_job,
 };
@@ -60,21 +61,29 @@ impl Ps {
         let connection = &session.connection;
         let Chosen { stack, services, .. } = self.choice.find(connection).await?;
         let service_ids = services.iter().map(|service| service.id.clone()).collect();
-        let (health, tasks, names) = tokio::try_join!(
+        let (health, tasks, names, old_images) = tokio::try_join!(
             health(connection),
             task::list(connection, Filters { service_ids, ..Filters::default() }),
             Names::all(connection),
+            OldImages::of(connection, &services),
         )?;
         // Without a repository, the call fails.
         let backups = repository::summary(connection).await.unwrap_or_default().statuses;
         let row = |service: &Service| {
             let health = health.iter().find(|health| health.service_id == service.id);
             let health = health.cloned().unwrap_or_default();
+            let wanted = image_of(service.task_spec());
+            let old = old_images.get(&service.id);
+            let mut image = without_digest(wanted).to_owned();
+            if let Some(old) = old.filter(|_| self.options.format == Format::Table) {
+                image += &format!(" ({})", old.note(wanted, true));
+            }
             json!({
                 "ID": service.id,
                 "Name": service.name(),
                 "Service": key(&stack, service.name()),
-                "Image": without_digest(image_of(service.task_spec())),
+                "Image": image,
+                "OldImages": old.map(OldImages::names).unwrap_or_default(),
                 "Status": status(service, &health),
                 "Nodes": nodes(service, &tasks, &names),
                 "Ports": service.row()["Ports"],
@@ -83,7 +92,11 @@ impl Ps {
             })
         };
         let rows: Vec<Value> = services.iter().map(row).collect();
-        session.output.list(COLUMNS, &rows, &self.options)
+        session.output.list(COLUMNS, &rows, &self.options)?;
+        if self.options.format == Format::Table && !self.options.quiet {
+            point_to_causes(&services, &health);
+        }
+        Ok(())
     }
 }
 
@@ -91,6 +104,18 @@ async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> 
     let request = connection.request(ListServiceHealthRequest::default());
     let reply = connection.diagnosis().list_service_health(request).await;
     Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner().services)
+}
+
+fn point_to_causes(services: &[Service], health: &[ServiceHealth]) {
+    for service in services {
+        let own = health.iter().find(|health| health.service_id == service.id);
+        if own.is_some_and(|health| health.level() == Level::Problem) {
+            let name = one_line(service.name());
+            eprintln!(
+                "Note: {name} has a problem; see 'skep service explain {name}' and 'skep doctor'"
+            );
+        }
+    }
 }
 
 fn status(service: &Service, health: &ServiceHealth) -> String {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use skep_ctl_base::{
-    console::{Uploads, uploads},
+    console::{Uploads, is_captured, uploads},
     errors::Failure,
     session::Session,
 };
@@ -106,9 +106,17 @@ impl Up {
         let rollout = rollout.leaving(project.inactive_services());
         let prune = selection.services.is_empty()
             && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
+        let needs_note = rollout.is_detached() && !rollout.is_quiet() && !is_captured();
         Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
             .run(&mut session, Input::Compose(Box::new(project), Box::new(options)))
-            .await
+            .await?;
+        // In Compose, `up -d` returns when the new containers run.
+        if needs_note {
+            eprintln!(
+                "Note: with -d, the deployment continues in the background; to wait for the containers and the result, leave out -d or add --wait"
+            );
+        }
+        Ok(())
     }
 }
 

@@ -137,6 +137,11 @@ impl RolloutOptions {
         self.wait.is_quiet()
     }
 
+    /// Whether the command ends while the deployment may still run.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.wait.is_detached() && !self.is_dry_run()
+    }
+
     pub(crate) fn is_dry_run(&self) -> bool {
         self.dry_run.is_asked()
     }

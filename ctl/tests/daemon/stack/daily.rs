@@ -102,6 +102,17 @@ fn ps_and_logs_show_the_project() {
 }
 
 #[test]
+fn after_a_failed_release_ps_shows_the_image_that_still_runs() {
+    let daemon = deployed();
+    daemon.write("compose.yaml", &PROJECT.replace("app:${WEB:-1}", "sim:fail"));
+    assert!(succeeds(&daemon, "skep up -d").contains("continues in the background"));
+    daemon.run("skep stack status --follow shop");
+    let shown = succeeds(&daemon, "skep ps");
+    assert!(shown.contains("sim:fail (2 still run app:1)"), "{shown}");
+    assert!(shown.contains("'skep service explain shop_web'"), "{shown}");
+}
+
+#[test]
 fn up_with_a_service_leaves_the_others_as_they_are() {
     let daemon = deployed();
     let dry_run = text(&daemon.run("WEB=2 skep up --dry-run"));

@@ -100,7 +100,7 @@ impl Run {
                 Outcome::Impossible(why) if self.interactive.is_some() => {
                     return Err(Failure::Invalid(format!("the command can get no input: {why}")));
                 }
-                Outcome::Impossible(why) if piped::has_bytes() => {
+                Outcome::Impossible(why) if super::stdio::has_bytes() => {
                     eprintln!("Warning: the command gets no input: {why}");
                 }
                 Outcome::Impossible(_) => {}

@@ -6,7 +6,6 @@ use std::io;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{FileType, fstat},
-    io::ioctl_fionread,
 };
 use serde_json::Value;
 use skep_client::containers::{self, IMAGE_COMMAND_QUERY};
@@ -20,7 +19,11 @@ use skep_proto::{
 };
 
 use super::job::{self, Job};
-use crate::container::{exec::Command, find, stdio::Printer};
+use crate::container::{
+    exec::Command,
+    find,
+    stdio::{Printer, has_bytes},
+};
 
 const WAITING_SHELL: [&str; 3] = ["/bin/sh", "-c", "trap exit TERM INT QUIT; read line"];
 
@@ -42,11 +45,6 @@ pub fn has_input() -> bool {
         Ok(FileType::Socket) => has_bytes(),
         _ => false,
     }
-}
-
-/// Whether standard input has bytes now.
-pub fn has_bytes() -> bool {
-    ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
 }
 
 /// The options of the task that waits.

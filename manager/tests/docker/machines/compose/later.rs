@@ -44,6 +44,7 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
         release.skep_program().display()
     ));
     inside("echo rows > /data/a");
+    assert!(machine.sh("skep exec shop_app true < shop/key").contains("add -i or -T"));
     let before = machine.sh(CONTAINERS);
 
     machine.stop_skepd();

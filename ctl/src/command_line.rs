@@ -29,18 +29,16 @@ pub fn command() -> clap::Command {
     help::with_groups(skep_input::without_empty_variables(Arguments::command()))
 }
 
-/// Replaces clap's guess for a command of Compose, or for an option of its `up` or `ps`.
+/// Replaces clap's guess for a command or an option of Compose.
 fn with_tip(mut error: clap::Error, command: &str) -> clap::Error {
     let refused = match (error.kind(), error.get(ContextKind::InvalidArg)) {
-        (ErrorKind::InvalidSubcommand, _) => command,
-        (ErrorKind::UnknownArgument, Some(ContextValue::String(option)))
-            if ["up", "ps"].contains(&command) =>
-        {
-            option
+        (ErrorKind::InvalidSubcommand, _) => command.to_owned(),
+        (ErrorKind::UnknownArgument, Some(ContextValue::String(option))) => {
+            format!("{command} {option}")
         }
-        _ => "",
+        _ => return error,
     };
-    if let Some(tip) = compose_habits::tip(refused) {
+    if let Some(tip) = compose_habits::tip(&refused) {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));

@@ -15,9 +15,10 @@ const PROJECT_OPTIONS: [(&str, &str); 7] = [
 
 const SCALE_TIP: &str = "set deploy.replicas in the file and run 'skep up'; until the next \
                          deployment, 'skep service scale PROJECT_SERVICE=3' works too";
+const FULL_NAME_TIP: &str = "write the service as PROJECT_SERVICE, such as shop_web";
 
 /// Commands and options that `skep` does not have, and what to do instead.
-const TIPS: [(&str, &str); 14] = [
+const TIPS: [(&str, &str); 18] = [
     ("pull", "'skep image update' deploys new images, and so does 'skep up --pull always'"),
     (
         "build",
@@ -32,9 +33,13 @@ const TIPS: [(&str, &str); 14] = [
     ("scale", SCALE_TIP),
     ("rollback", "'skep stack rollback PROJECT' returns to the last deployment that worked"),
     ("watch", "'skep up' deploys changed files"),
-    ("--scale", SCALE_TIP),
-    ("--services", "'skep ps --format {{.Service}}' prints the names"),
-    ("--force-recreate", "'skep restart' replaces the containers"),
+    ("up --scale", SCALE_TIP),
+    ("ps --services", "'skep ps --format {{.Service}}' prints the names"),
+    ("down -t", "stop_grace_period in the file sets the time in which a service must stop"),
+    ("cp --project-name", FULL_NAME_TIP),
+    ("port-forward --project-name", FULL_NAME_TIP),
+    ("port", "'skep ps' shows the published ports"),
+    ("up --force-recreate", "'skep restart' replaces the containers"),
 ];
 
 /// The command line as `skep` spells it. `words` begin with the program's name.
@@ -73,7 +78,7 @@ fn respell_wait(words: &mut Vec<OsString>) {
     }
 }
 
-/// What to type in place of a word that is refused.
+/// What to type in place of a command, or of a command with an option, that is refused.
 pub fn tip(word: &str) -> Option<&'static str> {
     TIPS.iter().find(|(known, _)| *known == word).map(|(_, tip)| *tip)
 }

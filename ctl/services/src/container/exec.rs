@@ -17,6 +17,7 @@ use skep_ctl_base::{
     console::Stream,
     errors::{Failure, one_line},
     name_arg::NameArg,
+    objects::Stored as _,
     session::Session,
 };
 use skep_proto::skep::{
@@ -31,7 +32,7 @@ use tonic::Status;
 use super::{
     Chosen, described, find, find_all,
     prefixed::Prefixed,
-    project,
+    project::ProjectChoice,
     stdio::{Printer, has_bytes, send_stdin},
     terminal::{self, RawMode},
     variables,
@@ -81,6 +82,8 @@ pub struct Exec {
     /// Working directory in the container
     #[arg(short, long, value_name = "PATH")]
     workdir: Option<String>,
+    #[command(flatten)]
+    project: ProjectChoice,
     /// SERVICE, SERVICE.SLOT, SERVICE.NODE or TASK; then the command and its arguments
     #[arg(required = true, num_args = 2.., trailing_var_arg = true, value_names = ["SERVICE[.SLOT]|TASK", "COMMAND"], add = NameArg::SERVICE_OR_TASK)]
     words: Vec<String>,
@@ -90,11 +93,16 @@ impl Exec {
     /// Runs the command, and ends with its exit code.
     pub async fn run(mut self, session: Session) -> Result<(), Failure> {
         self.interactive |= self.no_tty;
-        if !(self.all || self.interactive)
-            && terminal::is_attached()
-            && project::service(&session.connection, &self.words[0]).await?.is_some()
+        let may_use_terminal = !(self.all || self.interactive) && terminal::is_attached();
+        let key = self.words[0].split('.').next().unwrap_or_default().to_owned();
+        if (may_use_terminal || self.project.is_given())
+            && let Some(service) = self.project.service(&session.connection, &key).await?
         {
-            (self.interactive, self.tty) = (true, true);
+            self.interactive |= may_use_terminal;
+            self.tty |= may_use_terminal;
+            if self.project.is_given() {
+                self.words[0].replace_range(..key.len(), service.name());
+            }
         }
         let options = self.options()?;
         let (given, backend, printer) =

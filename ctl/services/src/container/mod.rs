@@ -20,7 +20,8 @@ use tonic::Status;
 
 pub(crate) use self::state::add_hints;
 pub use self::{
-    copy::Copy, exec::Exec, forward::PortForward, run::Run, state::health_check_failure,
+    copy::Copy, exec::Exec, forward::PortForward, project::ProjectChoice, run::Run,
+    state::health_check_failure,
 };
 use skep_ctl_base::{
     connect::Connection,

@@ -1,30 +1,21 @@
 //! The deployed services that a command in a project's folder means.
 
-use std::path::PathBuf;
-
 use skep_ctl_base::{
     connect::Connection,
-    console::is_captured,
     errors::{Failure, one_line},
-    input::variables,
     objects::Stored as _,
 };
+use skep_ctl_services::container::ProjectChoice;
 use skep_objects::one_off::purpose_of_service;
 use skep_proto::swarmkit::Service;
-use skep_stack::{Search, Source, project_name, service_name};
+use skep_stack::service_name;
 
 use crate::stack::list::services;
 
-const HEADING: &str = "Project";
-
 #[derive(Debug, clap::Args)]
 pub struct ServiceChoice {
-    /// Name of the project or stack [default: that of the Compose file in this folder]
-    #[arg(short, long, help_heading = HEADING, value_name = "NAME")]
-    project_name: Option<String>,
-    /// Compose file that gives the name
-    #[arg(long = "file", help_heading = HEADING, value_name = "FILE")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    project: ProjectChoice,
     /// Services, as the Compose file names them [default: all]
     #[arg(value_name = "SERVICE")]
     keys: Vec<String>,
@@ -40,7 +31,7 @@ pub struct Chosen {
 
 impl ServiceChoice {
     pub async fn find(&self, connection: &Connection) -> Result<Chosen, Failure> {
-        let stack = self.stack()?;
+        let stack = self.project.stack()?;
         let mut services = services(connection, &stack).await?;
         services.retain(|service| purpose_of_service(service).is_none());
         if services.is_empty() {
@@ -61,22 +52,6 @@ impl ServiceChoice {
         let is_named = !self.keys.is_empty();
         services.retain(|service| !is_named || self.keys.iter().any(|key| is_meant(service, key)));
         Ok(Chosen { stack, services, is_named })
-    }
-
-    fn stack(&self) -> Result<String, Failure> {
-        match &self.project_name {
-            Some(name) => Ok(name.clone()),
-            None if is_captured() => Err(Failure::Usage("name the project with -p".into())),
-            None => {
-                let source =
-                    Source { files: self.files.clone(), env: variables(), ..Source::default() };
-                project_name(&Search { source, ..Search::default() }).map_err(|error| {
-                    Failure::Invalid(format!(
-                        "{error}. Without a file, name the project with -p; see 'skep stack ls'"
-                    ))
-                })
-            }
-        }
     }
 }
 

@@ -80,6 +80,10 @@ impl Start {
 impl Restart {
     /// Restarts services after those that they depend on. A stopped one is started.
     pub async fn run(self, session: Session) -> Result<(), Failure> {
+        // In Compose, a restart is enough for a changed file of a bind mount.
+        if !self.options.wait.is_quiet() {
+            eprintln!("Note: a restart keeps the deployed files; 'skep up' deploys changed ones");
+        }
         self.options.run(session, Verb::Restart).await
     }
 }

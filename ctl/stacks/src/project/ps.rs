@@ -8,8 +8,8 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     objects::Stored as _,
     output::{Column, Format, ListOptions, column},
+    ports,
     session::Session,
-    stored::Shown as _,
 };
 use skep_ctl_operations::{
     repository::{self, rows::age},
@@ -24,7 +24,7 @@ use skep_proto::{
         BackupStatus, ListServiceHealthRequest, ServiceHealth, SiteHealth, backup_run::Kind,
         backup_status::Verdict, service_health::Level,
     },
-    swarmkit::{Service, Task, list_tasks_request::Filters},
+    swarmkit::{PortConfig, Service, Task, list_tasks_request::Filters},
 };
 use skep_resources::image_updates::image_of;
 
@@ -86,7 +86,7 @@ impl Ps {
                 "OldImages": old.map(OldImages::names).unwrap_or_default(),
                 "Status": status(service, &health),
                 "Nodes": nodes(service, &tasks, &names),
-                "Ports": service.row()["Ports"],
+                "Ports": ports::shown(published(service)),
                 "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
                 "Backup": backup(service, &backups),
             })
@@ -109,12 +109,15 @@ async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> 
 fn point_to_causes(services: &[Service], health: &[ServiceHealth]) {
     for service in services {
         let own = health.iter().find(|health| health.service_id == service.id);
-        if own.is_some_and(|health| health.level() == Level::Problem) {
-            let name = one_line(service.name());
-            eprintln!(
-                "Note: {name} has a problem; see 'skep service explain {name}' and 'skep doctor'"
-            );
-        }
+        let state = match own {
+            Some(health) if health.level() == Level::Problem => "has a problem",
+            Some(health) if health.running_tasks < health.desired_tasks && !is_job(service) => {
+                "lacks tasks"
+            }
+            _ => continue,
+        };
+        let name = one_line(service.name());
+        eprintln!("Note: {name} {state}; see 'skep service explain {name}' and 'skep doctor'");
     }
 }
 
@@ -125,6 +128,12 @@ fn status(service: &Service, health: &ServiceHealth) -> String {
     } else {
         format!("{summary} ({running_tasks}/{desired_tasks})")
     }
+}
+
+/// Also those in mode `host`, which `service ls` leaves out.
+fn published(service: &Service) -> impl Iterator<Item = &PortConfig> {
+    let ports = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    ports.filter(|port| port.published_port != 0)
 }
 
 fn nodes(service: &Service, tasks: &[Task], names: &Names) -> String {

@@ -113,6 +113,26 @@ fn after_a_failed_release_ps_shows_the_image_that_still_runs() {
 }
 
 #[test]
+fn the_options_of_a_second_copy_fit_each_command_and_never_reach_the_first() {
+    let daemon = deployed();
+    let file =
+        "services: {web: {image: 'app:2', ports: [{target: 80, published: 81, mode: host}]}}";
+    daemon.write("staging.yaml", file);
+    daemon.write("staging.env", "COMPOSE_PROJECT_NAME=staging");
+    let skep = "skep -f staging.yaml --env-file staging.env --profile tools";
+    succeeds(&daemon, &format!("{skep} up -q"));
+    assert_eq!(succeeds(&daemon, &format!("{skep} ps --format {{{{.Ports}}}}")), "*:81->80/tcp\n");
+    for (command, expected) in [
+        ("exec web.1 true", "staging_web.1"),
+        ("exec db true", "project staging has no deployed service db"),
+        ("run --rm db", "project staging has no deployed service db"),
+    ] {
+        let said = text(&daemon.run(&format!("{skep} {command}")));
+        assert!(said.contains(expected), "{command}: {said}");
+    }
+}
+
+#[test]
 fn up_with_a_service_leaves_the_others_as_they_are() {
     let daemon = deployed();
     let dry_run = text(&daemon.run("WEB=2 skep up --dry-run"));

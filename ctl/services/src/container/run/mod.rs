@@ -71,6 +71,8 @@ pub struct Run {
     /// Entrypoint in place of that of the service and the image; '' for none
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
+    #[command(flatten)]
+    project: project::ProjectChoice,
     /// The service; then the command and its arguments [default: those of the service]
     #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_names = ["SERVICE", "COMMAND"], add = NameArg::SERVICE)]
     words: Vec<String>,
@@ -80,7 +82,7 @@ impl Run {
     /// Runs the command, and ends with its exit code.
     pub async fn run(mut self, session: Session) -> Result<(), Failure> {
         let (connection, mut options) = (&session.connection, self.options()?);
-        let of_project = project::service(connection, &self.words[0]).await?;
+        let of_project = self.project.service(connection, &self.words[0]).await?;
         if of_project.is_some()
             && !self.no_tty
             && self.interactive.is_none()

@@ -80,6 +80,9 @@ pub struct LogOptions {
     /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
+    /// Whether the containers' standard error goes to standard output too.
+    #[arg(skip)]
+    merges_streams: bool,
 }
 
 impl Logs {
@@ -110,13 +113,15 @@ impl Logs {
 }
 
 impl LogOptions {
-    /// Prints the logs of several services. `name` stands for them in errors.
+    /// Prints the logs of several services on standard output, as Compose does. `name` stands for
+    /// them in errors.
     pub async fn show_services(
-        &self,
+        mut self,
         connection: &Connection,
         service_ids: Vec<String>,
         name: &str,
     ) -> Result<(), Failure> {
+        self.merges_streams = true;
         let selector = LogSelector { service_ids: service_ids.clone(), ..Default::default() };
         self.show(connection, selector, service_ids, name).await
     }
@@ -168,8 +173,8 @@ impl LogOptions {
                 None => String::new(),
             };
             let to = match message.stream() {
-                LogStreamKind::Stderr => &mut err,
-                LogStreamKind::Stdout | LogStreamKind::Unknown => &mut out,
+                LogStreamKind::Stderr if !self.merges_streams => &mut err,
+                _ => &mut out,
             };
             self.write(message, &label, to);
         }

@@ -107,7 +107,7 @@ async fn a_deployment_shows_the_output_of_a_health_check_that_fails() {
         "services:
   app:
     image: {IMAGE}
-    command: sleep 9999
+    command: [sh, -c, 'echo starting >&2; exec sleep 9999']
     stop_signal: KILL
     healthcheck: {{test: 'echo no database; exit 7', interval: 1s, start_interval: 1s}}
     deploy: {{endpoint_mode: dnsrr}}"
@@ -116,4 +116,5 @@ async fn a_deployment_shows_the_output_of_a_health_check_that_fails() {
     let said = machine.sh("cd shop && mkfifo said && { skep up --pull never > said 2>&1 & \
                            grep -m 1 'health check exited' said; kill $!; true; }");
     assert_eq!(said, "shop_app: the health check exited with 7: no database");
+    assert_eq!(machine.sh("cd shop && skep logs --raw 2> /dev/null"), "starting");
 }

@@ -45,6 +45,8 @@ fn upgrade(guest: &Guest) {
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/install.sh"),
         "install.sh",
     );
+    // The guest reaches no mirror.
+    guest.run("echo 'APT::Install-Recommends false;' > /etc/apt/apt.conf.d/offline");
     install(guest, "released");
     guest.wait_for("skep status --format '{{.LocalNodeState}}'", "inactive");
     guest.run("skep swarm init --dispatcher-heartbeat 60s; skep docker-context enable");

@@ -267,7 +267,8 @@ mod tests {
         let end = whole.iter().rposition(|byte| *byte != 0).unwrap();
         for length in (0..end).step_by(97) {
             let error = read(&whole[..length]).err().unwrap().to_string();
-            assert!(error.contains("cut") || error.contains("no complete"), "{length}: {error}");
+            let causes: &[&str] = if length == 0 { &["is empty"] } else { &["cut", "no complete"] };
+            assert!(causes.iter().any(|cause| error.contains(cause)), "{length}: {error}");
         }
         let mut changed = whole.clone();
         changed[whole.windows(5).position(|window| window == b"arm64").unwrap()] = b'b';

@@ -65,7 +65,8 @@ fn an_import_does_not_start_if_from_folder_was_ignored() {
     let daemon = start();
     answer(&daemon, "ImportVolume", VolumeOperations::default());
     answer(&daemon, "UploadVolume", UploadVolumeResponse { transfer_id: 7, is_checked: false });
-    let printed = daemon.skep(&["volume", "import", "--from-folder", "data", "db"]);
+    let printed =
+        daemon.skep_with_input(&["volume", "import", "--from-folder", "data", "db"], "tar");
     assert!(printed.ends_with("too old for --from-folder; upgrade it\nexit 1\n"), "{printed}");
 }
 

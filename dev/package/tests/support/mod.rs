@@ -1,7 +1,7 @@
 //! Builds packages for tests.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -11,10 +11,12 @@ use tempfile::TempDir;
 
 const PACKAGER: &str = env!("CARGO_BIN_EXE_skep-package");
 
-/// The packages, made of the programs that this test run has built.
+/// The packages, made of the programs in `SKEP_TEST_PROGRAMS`, or else of those that this test run
+/// has built.
 pub fn packages<const N: usize>(formats: [&str; N]) -> (TempDir, [PathBuf; N]) {
     let folder = tempfile::tempdir().unwrap();
-    let built = Path::new(PACKAGER).parent().unwrap();
+    let given = env::var_os("SKEP_TEST_PROGRAMS");
+    let built = given.as_ref().map_or(Path::new(PACKAGER).parent().unwrap(), Path::new);
     let programs = folder.path().join("programs");
     fs::create_dir(&programs).unwrap();
     for name in ["skepd", "skep"] {

@@ -60,7 +60,9 @@ fn tasks_get_their_time_in_each_reboot_and_a_round_reboots_every_machine() {
     manager.expect("docker --context default ps -q", &container);
 
     lab.step("reboot without a quorum");
-    manager.run("skep node promote two");
+    // Without a leader nobody notes the reboot, so only a sticky task is sure to return.
+    manager
+        .run("skep service update --detach --no-resolve-image --sticky db; skep node promote two");
     manager.wait_for(NODES, "one:Ready:Leader two:Ready:Reachable");
     worker.run("systemctl stop skepd.socket");
     manager.reboot();

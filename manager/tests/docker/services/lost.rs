@@ -11,8 +11,9 @@ use super::{
 };
 use crate::docker::support::{docker, node_of};
 
-/// A short interval, so that a node is soon marked as down.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// A short interval, so that a node is soon marked as down. Beside other tests, an engine that has
+/// just started can be silent for over 3 s, and must not count as down for that.
+const HEARTBEAT: Duration = Duration::from_secs(3);
 const LONG_HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// The workload: a service with two tasks per engine, and a global one.

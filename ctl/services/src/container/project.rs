@@ -37,6 +37,11 @@ pub struct ProjectChoice {
 }
 
 impl ProjectChoice {
+    /// For a command that spells the options differently.
+    pub fn new(project_name: Option<String>, files: Vec<PathBuf>) -> ProjectChoice {
+        ProjectChoice { project_name, files, ..ProjectChoice::default() }
+    }
+
     /// The name of the project's stack.
     pub fn stack(&self) -> Result<String, Failure> {
         match &self.project_name {
@@ -50,9 +55,9 @@ impl ProjectChoice {
                     ..search().source
                 };
                 project_name(&Search { source, ..Search::default() }).map_err(|error| {
-                    Failure::Invalid(format!(
+                    Failure::Invalid(one_line(&format!(
                         "{error}. Without a file, name the project with -p; see 'skep stack ls'"
-                    ))
+                    )))
                 })
             }
         }

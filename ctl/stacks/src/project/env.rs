@@ -7,14 +7,14 @@ use rand::distr::{Alphanumeric, SampleString as _};
 use serde_json::json;
 use skep_ctl_base::{
     connect::Connection,
-    console::is_captured,
     errors::{Failure, one_line},
     input,
     output::{Column, ListOptions, column, without_empty_last},
     session::Session,
 };
+use skep_ctl_services::container::ProjectChoice;
 use skep_proto::skep::{GetProjectResponse, SetVariablesRequest, SetVariablesResponse};
-use skep_stack::{Search, Source, project_name, read_env_file};
+use skep_stack::read_env_file;
 
 use super::{
     memory::{self, LOCAL_VARIABLES},
@@ -101,20 +101,7 @@ struct Project {
 
 impl Project {
     fn name(&self) -> Result<String, Failure> {
-        match &self.project_name {
-            Some(name) => Ok(name.clone()),
-            None if is_captured() => Err(Failure::Usage("name the project with -p".into())),
-            None => {
-                let source = Source {
-                    files: self.file.clone(),
-                    env: input::variables(),
-                    ..Source::default()
-                };
-                project_name(&Search { source, ..Search::default() }).map_err(|error| {
-                    Failure::Invalid(one_line(&format!("{error}, or name the project with -p")))
-                })
-            }
-        }
+        ProjectChoice::new(self.project_name.clone(), self.file.clone()).stack()
     }
 }
 

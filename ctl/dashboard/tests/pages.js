@@ -271,8 +271,31 @@ async function failedLoad(page) {
   assert.equal(await page.getByText('reload the page').count(), 0);
 }
 
+/** New tasks would move the button from under the pointer. @param {Page} page */
+async function clickDuringChange(page) {
+  const id = skep('service', 'create', '--detach', '--no-resolve-image', '--name=moving', 'app');
+  await visit(page, '/services/moving');
+  await page.locator('.heading .status', { hasText: '1/1' }).waitFor();
+  await page.getByRole('button', { name: /^Edit variables/ }).hover();
+  await page.mouse.down();
+  skep('service', 'scale', '--detach', 'moving=4');
+  await page.evaluate(async (service) => {
+    const { tasksOfService } = await import('/web/swarm.js');
+    const { drawNow, redraw } = await import('/web/frame.js');
+    while (tasksOfService(service).length < 4) await new Promise(requestAnimationFrame);
+    redraw();
+    drawNow();
+  }, id);
+  await page.mouse.up();
+  await page.getByRole('dialog').getByRole('button', { name: 'Cancel' }).click();
+  await page.locator('.heading .status', { hasText: '4/4' }).waitFor();
+  await visit(page, '/services');
+  skep('service', 'rm', 'moving');
+}
+
 await inBrowser(async (page, browser) => {
   await serviceLife(page);
+  await clickDuringChange(page);
   await usage(page);
   await markup(page);
   await links(page);

@@ -6,6 +6,7 @@ const REST = 3;
 
 let draw = () => {};
 let isWaiting = false;
+let isPressed = false;
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let later;
 let duration = 0;
@@ -19,6 +20,18 @@ export function drawWith(drawPage) {
   draw = drawPage;
 }
 
+/** Draws nothing while a button or a link is pressed. If it moved before the release, the click would be lost. */
+export function pauseDuringClicks() {
+  const release = () => {
+    if (isPressed) requestAnimationFrame(drawNow);
+    isPressed = false;
+  };
+  addEventListener('pointerdown', ({ button, target }) => {
+    if (button === 0 && target instanceof Element && target.closest('a, button:enabled, summary')) isPressed = true;
+  });
+  for (const name of ['pointerup', 'pointercancel', 'contextmenu', 'blur']) addEventListener(name, release);
+}
+
 /** Draws the page with the next frame. */
 export function redraw() {
   if (isWaiting) return;
@@ -28,7 +41,7 @@ export function redraw() {
 
 /** Draws at once what waits for the next frame. */
 export function drawNow() {
-  if (!isWaiting) return;
+  if (!isWaiting || isPressed) return;
   isWaiting = false;
   clearTimeout(later);
   later = undefined;

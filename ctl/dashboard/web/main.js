@@ -1,7 +1,7 @@
 // The beginning: signs in with the secret of the link, then shows pages and keeps them up to date.
 
 import { show } from './dom.js';
-import { drawWith, redraw } from './frame.js';
+import { drawWith, pauseDuringClicks, redraw } from './frame.js';
 import { listenToKeys } from './keys.js';
 import { connection, goLive } from './live.js';
 import { offeredPages, PAGES } from './pages.js';
@@ -49,6 +49,7 @@ function draw() {
 }
 
 drawWith(draw);
+pauseDuringClicks();
 // A canvas does not follow the theme by itself.
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redraw);
 followLinks();

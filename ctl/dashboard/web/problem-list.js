@@ -9,7 +9,7 @@ import { glyph } from './icons.js';
 /** @param {import('./remedies.js').Remedy} remedy */
 function remedyView({ name, href, action }) {
   if (action) return actionButton(action, true);
-  return href ? h('a.button.small', { href }, name) : h('code', null, name);
+  return href ? h('a.button.small', { key: name, href }, name) : h('code', null, name);
 }
 
 /** Sentences that are folded away. @param {string[]} texts */

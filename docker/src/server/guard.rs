@@ -9,7 +9,7 @@ use axum::{
 use futures::future::BoxFuture;
 use http::{Method, StatusCode, request::Parts};
 use parking_lot::Mutex;
-use skep_client::identity::Identity;
+use skep_client::{backend::StoreVersion, identity::Identity};
 use skep_proto::roles::Permission;
 use tonic::{Code, Status};
 
@@ -17,7 +17,9 @@ use super::{
     Context, Server,
     engine_call::{EngineCall, ReachedEngine, is_audited},
     error::ApiError,
-    permissions, stock_swarm,
+    permissions,
+    poll_cache::{self, PollCache},
+    stock_swarm,
 };
 
 /// Decides about the requests of a listener or a connection.
@@ -84,6 +86,7 @@ pub struct Admission {
 pub(super) struct Guarded {
     guard: Box<dyn Guard>,
     last: Mutex<Option<ClientServer>>,
+    polls: PollCache,
 }
 
 /// The server that was built for one client.
@@ -97,7 +100,11 @@ impl Server {
     #[must_use]
     pub fn with_guard(self, guard: impl Guard) -> Server {
         Server {
-            guarded: Some(Arc::new(Guarded { guard: Box::new(guard), last: Mutex::default() })),
+            guarded: Some(Arc::new(Guarded {
+                guard: Box::new(guard),
+                last: Mutex::default(),
+                polls: PollCache::default(),
+            })),
             ..self
         }
     }
@@ -126,6 +133,15 @@ impl Server {
             guarded.server_for(&client, &self.context)
         };
         let (mut request, guard) = (Request::from_parts(head, body), &*guarded.guard);
+        if client.identity == Identity::Discovery
+            && let Some(key) = poll_cache::Key::of(&request)
+            && let Some(replica) = server.context.backend.replica()
+            && replica.leader.is_ok()
+        {
+            let store: Arc<dyn StoreVersion> = replica.objects;
+            let handler = stock_swarm::route(&server.context, server.router, request);
+            return guarded.polls.answer(&store, key, handler).await;
+        }
         let Some(engine) =
             server.context.engine.as_ref().filter(|_| is_audited(&request) && guard.is_auditing())
         else {

@@ -30,6 +30,7 @@ mod parameters;
 mod path;
 mod payloads;
 pub mod permissions;
+mod poll_cache;
 mod pull;
 mod read_ahead;
 mod reply;

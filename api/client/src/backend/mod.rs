@@ -31,7 +31,7 @@ use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use direct::DirectCall;
 pub use pages::{FindObjects, FirstPage, Found, PAGE_OBJECTS_MAX, Paged, Pages};
-pub use replica::{LEADER_TIMEOUT, Replica};
+pub use replica::{LEADER_TIMEOUT, Replica, StoreVersion};
 pub use swarm::Swarm;
 
 use crate::{entrance::Entrance, identity::Identity};

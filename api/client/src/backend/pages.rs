@@ -10,7 +10,7 @@ use skep_proto::swarmkit::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Backend, Services, direct, swarm::is_final};
+use super::{Backend, Services, StoreVersion, direct, swarm::is_final};
 
 /// Maximum objects in a page. Copying and encoding them takes about a millisecond.
 pub const PAGE_OBJECTS_MAX: usize = 200;
@@ -20,7 +20,7 @@ const PAGE_DATA_BYTES: usize = 1 << 20;
 /// The store of a manager. Each method finds what the Control service would list, and fails unless
 /// a leader confirms promptly that the store has every acknowledged write.
 #[tonic::async_trait]
-pub trait FindObjects: Send + Sync {
+pub trait FindObjects: StoreVersion {
     async fn find_tasks(&self, request: ListTasksRequest) -> Result<Found<Task>, Status>;
     async fn find_services(&self, request: ListServicesRequest) -> Result<Found<Service>, Status>;
     async fn find_secrets(&self, request: ListSecretsRequest) -> Result<Found<Secret>, Status>;

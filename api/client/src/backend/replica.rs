@@ -11,12 +11,22 @@ use super::{Backend, FindObjects, Swarm};
 /// A leader with a quorum answers a small read within milliseconds.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How far the store of a manager has followed the log.
+#[tonic::async_trait]
+pub trait StoreVersion: Send + Sync {
+    /// A number that each write changes.
+    fn version(&self) -> u64;
+    /// Waits until the store has every acknowledged write. Fails unless a leader confirms that
+    /// promptly.
+    async fn catch_up(&self) -> Result<(), Status>;
+}
+
 /// The store of the manager in this process.
 pub struct Replica {
     /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as
     /// the manager runs.
     pub control: Arc<dyn Control>,
-    /// Finds objects that are up to date.
+    /// Finds objects that are up to date. This `Arc` stays the same too.
     pub objects: Arc<dyn FindObjects>,
     /// An error if the manager knows no leader.
     pub leader: Result<(), Status>,

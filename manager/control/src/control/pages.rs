@@ -4,7 +4,7 @@ use std::{collections::HashMap, convert::identity, sync::Arc};
 
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use skep_api::gateway::UntilSent;
-use skep_client::backend::{FindObjects, Found, LEADER_TIMEOUT, PAGE_OBJECTS_MAX};
+use skep_client::backend::{FindObjects, Found, LEADER_TIMEOUT, PAGE_OBJECTS_MAX, StoreVersion};
 use skep_objects::labels::STACK;
 use skep_proto::{
     interned::Interned,
@@ -29,14 +29,25 @@ use super::{
 impl ControlService {
     /// The service for reads of this manager's store, once that has every acknowledged write.
     async fn caught_up(&self) -> Result<ControlService, Status> {
-        match timeout(LEADER_TIMEOUT, self.shared.queries.read_barrier()).await {
-            Ok(Ok(())) => Ok(self.stale()),
-            _ => Err(Status::unavailable("no leader has confirmed this manager's state")),
-        }
+        self.catch_up().await.map(|()| self.stale())
     }
 
     async fn stored_tasks(&self, request: ListTasksRequest) -> Result<Vec<Arc<Task>>, Status> {
         Ok(task::find(&self.caught_up().await?, request, Arc::clone).await?.into_inner())
+    }
+}
+
+#[tonic::async_trait]
+impl StoreVersion for ControlService {
+    fn version(&self) -> u64 {
+        self.shared.store.view().version()
+    }
+
+    async fn catch_up(&self) -> Result<(), Status> {
+        match timeout(LEADER_TIMEOUT, self.shared.queries.read_barrier()).await {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(Status::unavailable("no leader has confirmed this manager's state")),
+        }
     }
 }
 

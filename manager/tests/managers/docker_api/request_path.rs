@@ -29,7 +29,8 @@ use skep_node::{
 };
 use skep_proto::swarmkit::{ListConfigsRequest, control_client::ControlClient};
 use skep_testkit::{
-    skepd_process::{SkepdCluster, SkepdOptions, free_loopback},
+    skepd_process::{SETTLE_LIMIT, SkepdCluster, SkepdOptions, free_loopback},
+    wait::until,
     writers::create_config,
 };
 use tempfile::TempDir;
@@ -237,6 +238,33 @@ async fn a_refusal_of_a_layer_stops_the_reads_and_writes_of_each_entrance() {
     }
     let stored = setup.member.control_client().list_configs(ListConfigsRequest::default()).await;
     assert_eq!(stored.unwrap().into_inner().configs, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_gets_its_own_answer_again_until_the_swarm_changes() {
+    let setup = Setup::start().await;
+    let create = async |name: &str| {
+        let container = r#"{"Image":"app","Env":["KEY=private"]}"#;
+        let spec = format!(r#"{{"Name":"{name}","TaskTemplate":{{"ContainerSpec":{container}}}}}"#);
+        let error = setup.ask_docker(&Entrance::DockerSocket, "POST /services/create", &spec).await;
+        assert_eq!(error, None);
+    };
+    let list = async |socket| {
+        let stream = UnixStream::connect(setup.socket(socket)).await.unwrap();
+        exchange(stream, "GET /services HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n")
+            .await
+    };
+    create("first").await;
+    let without_call = async || {
+        assert!(list("docker").await.contains("KEY=private"));
+        setup.calls.lock().clear();
+        let listed = list("docker-discovery").await;
+        if setup.calls.lock().is_empty() { Ok(listed) } else { Err("a call") }
+    };
+    let repeated = until("a cached answer", SETTLE_LIMIT, without_call).await.unwrap();
+    assert!(repeated.contains(r#""first""#) && !repeated.contains("private"), "{repeated}");
+    create("second").await;
+    assert!(list("docker-discovery").await.contains(r#""second""#));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,8 @@ use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};
 
 use crate::{
     docker::{self, LocalImage},
-    engine, no_temporary_file,
+    local_engine::LocalEngine,
+    no_temporary_file,
     platforms::{self, Platforms},
     send::{Sending, Source},
 };
@@ -78,9 +79,9 @@ impl Builds<'_> {
         let nodes = platforms::nodes(self.connection).await?;
         let needs = Vec::from_iter(self.services.iter().map(|it| (it, it.platforms(&nodes))));
         let mut tags = Vec::new();
-        // The answer of `is_local` is then ready when the first image is sent.
-        let (built, _) = tokio::join!(self.build_and_send(&needs, &mut tags), engine::is_local());
-        futures::future::join_all(tags.iter().map(|tag| docker::untag(tag))).await;
+        // The engine is then known when the build ends.
+        let (built, _) = tokio::join!(self.build_and_send(&needs, &mut tags), LocalEngine::get());
+        futures::future::join_all(tags.iter().map(|tag| untag(tag))).await;
         built
     }
 
@@ -98,7 +99,7 @@ impl Builds<'_> {
             tags.extend(tagged.iter().map(|(_, tag)| tag.clone()));
             self.build(platform, &tagged).await?;
             for (service, tag) in tagged {
-                images.entry(&service.key).or_default().push(docker::inspect(&tag).await?);
+                images.entry(&service.key).or_default().push(inspect(&tag).await?);
             }
         }
         let mut built = BTreeMap::new();
@@ -202,6 +203,20 @@ impl Service {
             platforms.insert(format!("linux/{}", own_architecture()));
         }
         platforms
+    }
+}
+
+async fn inspect(tag: &str) -> Result<LocalImage, Failure> {
+    match LocalEngine::get().await {
+        Some(engine) => engine.inspect(tag).await,
+        None => docker::inspect(tag).await,
+    }
+}
+
+async fn untag(tag: &str) {
+    match LocalEngine::get().await {
+        Some(engine) => engine.untag(tag).await,
+        None => docker::untag(tag).await,
     }
 }
 

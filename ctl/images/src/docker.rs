@@ -27,6 +27,12 @@ struct RootFs {
 }
 
 impl LocalImage {
+    pub fn parse(json: &str) -> Result<LocalImage, Failure> {
+        serde_json::from_str(json).map_err(|error| {
+            Failure::Invalid(format!("cannot read what docker says of the image: {error}"))
+        })
+    }
+
     /// The digests of its uncompressed layers.
     pub fn layers(&self) -> &[String] {
         &self.root.layers
@@ -72,9 +78,7 @@ pub fn cannot_run(error: std::io::Error) -> Failure {
 
 pub async fn inspect(name: &str) -> Result<LocalImage, Failure> {
     let printed = output(&["image", "inspect", "--format", "{{json .}}", "--", name]).await?;
-    serde_json::from_str(&printed).map_err(|error| {
-        Failure::Invalid(format!("cannot read what docker says of the image: {error}"))
-    })
+    LocalImage::parse(&printed)
 }
 
 /// Takes a name off an image. The layers stay for the next build.

@@ -5,14 +5,16 @@ use std::{collections::BTreeMap, convert::Infallible, net::Ipv4Addr, sync::Arc, 
 
 use skep_ctl_base::errors::Failure;
 use skep_oci::{Config, manifest};
-use tokio::{net::TcpListener, sync::OnceCell, time::sleep};
+use tokio::{net::TcpListener, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     archive::Archive,
     blocking,
     docker::{self, LocalImage},
-    invalid, no_temporary_file,
+    invalid,
+    local_engine::LocalEngine,
+    no_temporary_file,
     platforms::Platforms,
     receiver::{Receiver, State},
     send::send_archive,
@@ -35,8 +37,9 @@ pub async fn send_image(
     image: &LocalImage,
     platforms: &Platforms,
 ) -> Result<Vec<Vec<u8>>, Failure> {
-    if is_local().await
-        && let Some(configs) = push(uploader, image, platforms).await?
+    // A remote engine would push to whatever listens on its own loopback address.
+    if let Some(engine) = LocalEngine::get().await
+        && let Some(configs) = push(engine, uploader, image, platforms).await?
     {
         return Ok(configs);
     }
@@ -47,26 +50,16 @@ pub async fn send_image(
     send_archive(uploader, &blocking(|| Archive::open(file)).await?, platforms).await
 }
 
-/// A remote engine would push to whatever listens on its own loopback address. Docker is asked
-/// once, because `docker info` starts each of its plugins.
-pub async fn is_local() -> bool {
-    static IS_LOCAL: OnceCell<bool> = OnceCell::const_new();
-    *IS_LOCAL.get_or_init(runs_on_this_machine).await
-}
-
-async fn runs_on_this_machine() -> bool {
-    let host = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
-    let (host, name) = tokio::join!(docker::output(&host), engine_hostname());
-    host.is_ok_and(|host| host.starts_with("unix://"))
-        && name.is_some_and(|name| hostname::get().is_ok_and(|ours| ours == *name))
-}
-
-async fn engine_hostname() -> Option<String> {
-    docker::output(&["info", "--format", "{{.Name}}"]).await.ok()
+/// An image under a temporary name in the receiver's registry.
+struct Tagged<'e> {
+    engine: &'e LocalEngine,
+    repository: String,
+    tag: String,
 }
 
 /// `None` if the engine cannot push here.
 async fn push(
+    engine: &LocalEngine,
     uploader: &Uploader,
     image: &LocalImage,
     platforms: &Platforms,
@@ -92,10 +85,11 @@ async fn push(
     };
     let serving = skep_listener::serve_with(answer, listener, CancellationToken::new());
     let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
-    let name = format!("{}:{port}/skep:{}", Ipv4Addr::LOCALHOST, docker::unique());
-    docker::output(&["image", "tag", &image.id, &name]).await?;
-    let pushed = push_until_complete(&receiver, &name, image, platforms).await;
-    docker::untag(&name).await;
+    let repository = format!("{}:{port}/skep", Ipv4Addr::LOCALHOST);
+    let tagged = Tagged { engine, repository, tag: docker::unique() };
+    engine.tag(&image.id, &tagged.repository, &tagged.tag).await?;
+    let pushed = push_until_complete(&receiver, &tagged, image, platforms).await;
+    engine.untag(&format!("{}:{}", tagged.repository, tagged.tag)).await;
     pushed
 }
 
@@ -110,12 +104,12 @@ async fn listen() -> Option<(TcpListener, u16)> {
 
 async fn push_until_complete(
     receiver: &Receiver,
-    name: &str,
+    tagged: &Tagged<'_>,
     image: &LocalImage,
     platforms: &Platforms,
 ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
     for _ in 0..PUSHES_MAX {
-        if !push_once(receiver, name).await? {
+        if !push_once(receiver, tagged).await? {
             break;
         }
         let documents = receiver.state.lock().documents.clone();
@@ -158,7 +152,7 @@ async fn push_until_complete(
 }
 
 /// Returns whether the engine has done its part.
-async fn push_once(receiver: &Receiver, name: &str) -> Result<bool, Failure> {
+async fn push_once(receiver: &Receiver, tagged: &Tagged<'_>) -> Result<bool, Failure> {
     receiver.state.lock().received.clear();
     let unreached = async {
         sleep(CONNECT_TIMEOUT).await;
@@ -166,9 +160,8 @@ async fn push_once(receiver: &Receiver, name: &str) -> Result<bool, Failure> {
             receiver.failed.notified().await;
         }
     };
-    let arguments = ["image", "push", "--quiet", name];
     let has_pushed = tokio::select! {
-        pushed = docker::output(&arguments) => pushed.is_ok(),
+        has_pushed = tagged.engine.push(&tagged.repository, &tagged.tag) => has_pushed,
         () = unreached => false,
     };
     let State { failure, .. } = &mut *receiver.state.lock();

@@ -11,6 +11,7 @@ pub mod build;
 mod docker;
 mod engine;
 mod list;
+mod local_engine;
 mod platforms;
 mod push;
 mod receiver;

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, DirBuilder, File},
+    hash::Hasher as _,
     io::{self, Read as _, Write as _},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
@@ -20,6 +21,7 @@ use skep_oci::{
 use skep_proto::skep::Blob;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
+use twox_hash::XxHash3_64;
 
 use crate::error::{ImageError, Result};
 
@@ -64,12 +66,15 @@ pub struct Files {
     counted_bytes: Mutex<Option<u64>>,
     /// Held during a sweep, so that none ends a lease that another relies on.
     sweeping: Mutex<()>,
+    /// Of the files that this process has written. A checksum finds damage at a small part of the
+    /// digest's cost.
+    checksums: Mutex<BTreeMap<Key, u64>>,
 }
 
 impl Files {
     pub fn open(folder: PathBuf) -> Files {
-        let (leases, counted_bytes, sweeping) = Default::default();
-        let files = Files { folder, leases, counted_bytes, sweeping };
+        let (leases, counted_bytes, sweeping, checksums) = Default::default();
+        let files = Files { folder, leases, counted_bytes, sweeping, checksums };
         let _ = fs::remove_dir_all(files.temporary());
         files
     }
@@ -163,6 +168,7 @@ impl Files {
     }
 
     pub fn remove(&self, key: &Key) -> Result<()> {
+        self.checksums.lock().remove(key);
         match self.change(key, |path| fs::remove_file(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
@@ -172,7 +178,7 @@ impl Files {
     pub fn create(&self) -> Result<Writer> {
         create_folder(&self.temporary())?;
         let file = NamedTempFile::new_in(self.temporary())?;
-        Ok(Writer { file, hasher: Hasher::default(), size_bytes: 0 })
+        Ok(Writer { file, hasher: Hasher::default(), checksum: XxHash3_64::new(), size_bytes: 0 })
     }
 
     /// Gives the content its name. `expected` may be empty.
@@ -183,7 +189,7 @@ impl Files {
         expected: &str,
         now: Instant,
     ) -> Result<Blob> {
-        let Writer { file, hasher, size_bytes } = writer;
+        let Writer { file, hasher, checksum, size_bytes } = writer;
         let key = Key::new(stack, &hasher.finish())?;
         if !expected.is_empty() && key.digest != expected {
             return Err(ImageError::Damaged(expected.to_owned()));
@@ -193,6 +199,7 @@ impl Files {
         self.with_leases(now, |leases| {
             create_folder(path.parent().unwrap_or(&path))?;
             self.change(&key, |path| file.persist(path).map(drop).map_err(|error| error.error))?;
+            self.checksums.lock().insert(key.clone(), checksum.finish());
             leases.insert(key.path.clone(), now + LEASE);
             Ok(())
         })?;
@@ -209,8 +216,11 @@ impl Files {
             _ => error.into(),
         })?;
         let size_bytes = file.metadata()?.len();
-        let hasher = Some(Hasher::default());
-        Ok(Reader { key: key.clone(), file, hasher, size_bytes, position: 0 })
+        let check = match self.checksums.lock().get(key) {
+            Some(&expected) => Check::Checksum { found: Box::default(), expected },
+            None => Check::Digest(Box::default()),
+        };
+        Ok(Reader { key: key.clone(), file, check: Some(check), size_bytes, position: 0 })
     }
 
     /// The files of an earlier process get a lease, because its uploads may be continued.
@@ -232,6 +242,7 @@ impl Files {
 pub struct Writer {
     file: NamedTempFile,
     hasher: Hasher,
+    checksum: XxHash3_64,
     pub size_bytes: u64,
 }
 
@@ -239,6 +250,7 @@ impl Writer {
     pub fn write(&mut self, content: &[u8]) -> Result<()> {
         self.file.as_file_mut().write_all(content)?;
         self.hasher.update(content);
+        self.checksum.write(content);
         self.size_bytes += content.len() as u64;
         Ok(())
     }
@@ -248,29 +260,51 @@ impl Writer {
     }
 }
 
+/// How a reader verifies its file.
+enum Check {
+    Digest(Box<Hasher>),
+    Checksum { found: Box<XxHash3_64>, expected: u64 },
+}
+
+impl Check {
+    fn update(&mut self, content: &[u8]) {
+        match self {
+            Check::Digest(hasher) => hasher.update(content),
+            Check::Checksum { found, .. } => found.write(content),
+        }
+    }
+
+    fn passes(self, key: &Key) -> bool {
+        match self {
+            Check::Digest(hasher) => hasher.finish() == key.digest,
+            Check::Checksum { found, expected } => found.finish() == expected,
+        }
+    }
+}
+
 /// Reads a blob, and verifies it before it returns the last piece.
 pub struct Reader {
     pub key: Key,
     file: File,
     /// `None` after the last piece.
-    hasher: Option<Hasher>,
+    check: Option<Check>,
     pub size_bytes: u64,
     pub position: u64,
 }
 
 impl Reader {
     pub fn next(&mut self) -> Result<Option<Bytes>> {
-        let Some(mut hasher) = self.hasher.take() else { return Ok(None) };
+        let Some(mut check) = self.check.take() else { return Ok(None) };
         let damaged = || ImageError::Damaged(self.key.digest.clone());
         let mut content =
             vec![0; (self.size_bytes - self.position).min(PIECE_BYTES as u64) as usize];
         // A bad sector is damage too.
         self.file.read_exact(&mut content).map_err(|_| damaged())?;
-        hasher.update(&content);
+        check.update(&content);
         self.position += content.len() as u64;
         if self.position < self.size_bytes {
-            self.hasher = Some(hasher);
-        } else if hasher.finish() != self.key.digest {
+            self.check = Some(check);
+        } else if !check.passes(&self.key) {
             return Err(damaged());
         }
         Ok(Some(content.into()))

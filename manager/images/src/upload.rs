@@ -5,7 +5,9 @@ use std::{pin::pin, time::Duration};
 use futures::{Stream, StreamExt as _, stream};
 use skep_objects::swarm_images::quota_bytes;
 use skep_oci::piece;
-use skep_proto::skep::{Blob, BlobPiece, ListMissingBlobsRequest, UploadBlobRequest};
+use skep_proto::skep::{
+    Blob, BlobPiece, CheckBlobsRequest, ListMissingBlobsRequest, UploadBlobRequest,
+};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
@@ -21,6 +23,8 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(120);
 /// A file is synced in such steps, and the room checked. One large sync would delay those of the
 /// raft log.
 const STEP_BYTES: u64 = 16 << 20;
+/// The other managers copy a layer of this size at once. Smaller ones wait for their image.
+pub(crate) const EARLY_COPY_BYTES_MIN: u64 = 4 << 20;
 /// More than the layers of all platforms of an image.
 const ASKED_MAX: usize = 2048;
 
@@ -64,7 +68,24 @@ impl Images {
         let quota = quota_bytes(&self.store().view());
         let received = self.receive(&stack, &digest, pieces, Some(quota)).await;
         let visible = (!sees_all).then_some(stack.as_str());
-        received.map_err(|error| room::with_largest(error, &self.store().view(), visible))
+        let blob =
+            received.map_err(|error| room::with_largest(error, &self.store().view(), visible))?;
+        if blob.size_bytes >= EARLY_COPY_BYTES_MIN {
+            self.start_copies(&stack, &blob);
+        }
+        Ok(blob)
+    }
+
+    /// Lets the other managers fetch a layer while the client sends the next ones. `put` repeats a
+    /// copy that has failed, and reports the cause.
+    fn start_copies(&self, stack: &str, blob: &Blob) {
+        let members = self.members().into_iter();
+        for member in members.filter(|member| member.reachable && !self.is_own(member)) {
+            let blobs = vec![blob.clone()];
+            let request = CheckBlobsRequest { stack: stack.to_owned(), blobs, fetch: true };
+            let images = self.clone();
+            tokio::spawn(async move { images.check_at(&member, request).await });
+        }
     }
 
     /// Writes a blob. `digest` is empty if it is not known before.

@@ -7,7 +7,11 @@ use skep_proto::skep::{Blob, SwarmImage};
 use skep_testkit::small_disk::{FailingDisk, SmallDisk};
 
 use super::world::World;
-use crate::files::Files;
+use crate::{
+    fetch::is_intact,
+    files::{Files, Key},
+    upload::EARLY_COPY_BYTES_MIN,
+};
 
 #[tokio::test(start_paused = true)]
 async fn a_manager_that_cannot_keep_the_files_is_no_part_of_the_majority() {
@@ -47,6 +51,26 @@ async fn a_file_of_another_size_is_removed_only_if_it_is_damaged() {
         let lacking = world.managers[0].lacking("shop", blobs).await.unwrap();
         assert_eq!((!lacking.is_empty(), world.path(0, "layer").exists()), (is_lacking, stays));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_layer_is_copied_before_its_image_is_complete() {
+    let world = World::new().await;
+    world.upload(1, "shop", b"small").await;
+    world.upload(1, "shop", &vec![7; EARLY_COPY_BYTES_MIN as usize]).await;
+    world.until(|| world.file_counts() == [1, 2, 1]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_is_found_by_the_process_that_wrote_the_file_and_by_a_later_one() {
+    let world = World::new().await;
+    world.upload(0, "shop", b"layer").await;
+    let key = Key::new("shop", &digest::of(b"layer")).unwrap();
+    let writer = world.managers[0].files();
+    let later = Files::open(writer.folder.clone());
+    assert!(is_intact(writer, &key) && is_intact(&later, &key));
+    fs::write(writer.path(&key), "lAyer").unwrap();
+    assert!(!is_intact(writer, &key) && !is_intact(&later, &key));
 }
 
 #[tokio::test(start_paused = true)]

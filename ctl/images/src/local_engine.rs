@@ -1,0 +1,93 @@
+//! Calls the user's engine through its socket, if it runs on this machine. A call takes a few
+//! milliseconds, and a start of `docker` ten times as long.
+
+use reqwest::{Client, Method};
+use serde_json::Value;
+use skep_ctl_base::errors::{Failure, one_line};
+use tokio::sync::OnceCell;
+
+use crate::docker::{self, LocalImage};
+
+/// `{}` in Base64. Old engines refuse a push without a login.
+const NO_LOGIN: &str = "e30=";
+
+/// The names that its methods take are our own, and need no escaping.
+pub struct LocalEngine(Client);
+
+impl LocalEngine {
+    /// The engine of Docker's context, unless it is on another machine. Docker is asked only once.
+    pub async fn get() -> Option<&'static LocalEngine> {
+        static ENGINE: OnceCell<Option<LocalEngine>> = OnceCell::const_new();
+        ENGINE.get_or_init(LocalEngine::find).await.as_ref()
+    }
+
+    async fn find() -> Option<LocalEngine> {
+        let arguments = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
+        let host = docker::output(&arguments).await.ok()?;
+        let client = Client::builder().unix_socket(host.strip_prefix("unix://")?);
+        let engine = LocalEngine(client.no_proxy().tls_certs_only([]).build().ok()?);
+        // A socket may lead to a virtual machine, or through a tunnel.
+        let info = engine.call(Method::GET, "info").await.ok()?;
+        let info: Value = serde_json::from_str(&info).ok()?;
+        (hostname::get().ok()? == info["Name"].as_str()?).then_some(engine)
+    }
+
+    pub async fn inspect(&self, name: &str) -> Result<LocalImage, Failure> {
+        LocalImage::parse(&self.call(Method::GET, &format!("images/{name}/json")).await?)
+    }
+
+    pub async fn tag(&self, id: &str, repository: &str, tag: &str) -> Result<(), Failure> {
+        let path = format!("images/{id}/tag?repo={repository}&tag={tag}");
+        self.call(Method::POST, &path).await.map(drop)
+    }
+
+    /// Takes a name off an image. The layers stay for the next build.
+    pub async fn untag(&self, name: &str) {
+        let _ = self.call(Method::DELETE, &format!("images/{name}?noprune=1")).await;
+    }
+
+    /// Returns whether the push has succeeded. Dropping the future cancels it.
+    pub async fn push(&self, repository: &str, tag: &str) -> bool {
+        let path = format!("images/{repository}/push?tag={tag}");
+        self.call(Method::POST, &path).await.is_ok_and(|progress| !has_error(&progress))
+    }
+
+    async fn call(&self, method: Method, path: &str) -> Result<String, Failure> {
+        let failed = |why: &str| {
+            Failure::Invalid(format!(
+                "a request to the Docker Engine has failed: {}",
+                one_line(why)
+            ))
+        };
+        let unanswered = |_| failed("it does not answer; check that Docker runs");
+        let request = self.0.request(method, format!("http://docker/{path}"));
+        let response =
+            request.header("x-registry-auth", NO_LOGIN).send().await.map_err(unanswered)?;
+        let status = response.status();
+        let text = response.text().await.map_err(unanswered)?;
+        if status.is_success() {
+            return Ok(text);
+        }
+        let error: Value = serde_json::from_str(&text).unwrap_or_default();
+        Err(failed(error["message"].as_str().unwrap_or(status.as_str())))
+    }
+}
+
+/// A push that fails has the status 200, and an error among its messages.
+fn has_error(progress: &str) -> bool {
+    let mut messages = serde_json::Deserializer::from_str(progress).into_iter::<Value>();
+    !messages.all(|message| message.is_ok_and(|message| message.get("errorDetail").is_none()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_push_has_failed_if_its_progress_has_an_error_or_is_cut() {
+        let pushed = "{\"status\":\"Preparing\"}\r\n{\"status\":\"Pushed\"}\r\n";
+        assert!(!has_error(pushed));
+        assert!(has_error(&format!("{pushed}{{\"errorDetail\":{{\"message\":\"refused\"}}}}")));
+        assert!(has_error(&pushed[..30]));
+    }
+}

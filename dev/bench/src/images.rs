@@ -13,7 +13,7 @@ use skep_testkit::{
     wait::until_blocking,
 };
 
-use crate::{clusters::skepd_programs, machine::Machine, statistics::Summary};
+use crate::{clusters::named_skepd_programs, machine::Machine, statistics::Summary};
 
 const DOCKERFILE: &str = "FROM scratch
 COPY busybox /
@@ -34,9 +34,10 @@ const COMPOSE: &str = "services:
 /// Measure deployments of a built image.
 #[derive(Debug, clap::Args)]
 pub struct Images {
-    /// The skepd to start, with skep beside it [default: the one beside this program]
+    /// The skepd to start, with skep beside it; can be repeated [default: the one beside this
+    /// program]
     #[arg(long, value_name = "PROGRAM")]
-    skepd: Option<PathBuf>,
+    skepd: Vec<PathBuf>,
     /// Size of the image, which has the programs and libraries of this machine
     #[arg(long, default_value_t = 500)]
     megabytes: u64,
@@ -58,13 +59,16 @@ struct Deployment {
 impl Images {
     /// Prints medians and ranges.
     pub fn run(self) -> anyhow::Result<()> {
-        let skepd = skepd_programs(self.skepd.as_slice())?.remove(0).canonicalize()?;
-        let (mut ours, mut stock) = (Vec::new(), Vec::new());
-        for _ in 0..self.rounds {
-            ours.push(self.measure(&skepd, true)?);
-            stock.push(self.measure(&skepd, false)?);
+        let mut tools = vec![("docker push and stack deploy".to_owned(), None, Vec::new())];
+        for (name, skepd) in named_skepd_programs(&self.skepd)? {
+            tools.push((name, Some(skepd.canonicalize()?), Vec::new()));
         }
-        for (name, rounds) in [("skep up", ours), ("docker push and stack deploy", stock)] {
+        for _ in 0..self.rounds {
+            for (_, skepd, rounds) in &mut tools {
+                rounds.push(self.measure(skepd.as_deref())?);
+            }
+        }
+        for (name, _, rounds) in tools {
             println!("{name}");
             let first = Vec::from_iter(rounds.iter().map(|round| &round[0]));
             let later = Vec::from_iter(rounds.iter().flat_map(|round| &round[1..]));
@@ -77,15 +81,17 @@ impl Images {
         Ok(())
     }
 
-    fn measure(&self, skepd: &Path, is_skep: bool) -> anyhow::Result<Vec<Deployment>> {
+    /// One round; without `skepd`, that of the registry.
+    fn measure(&self, skepd: Option<&Path>) -> anyhow::Result<Vec<Deployment>> {
         let insecure: &[&str] = &["--insecure-registry", "10.0.0.0/8"];
         let hosts = DockerHosts::start_with(&[insecure; 4])?;
-        let all = Vec::from_iter(
-            hosts.hosts().iter().map(|it| Machine(it, skepd.parent().unwrap_or(skepd))),
-        );
+        let programs = skepd.and_then(Path::parent).unwrap_or(Path::new("/usr/bin"));
+        let all = Vec::from_iter(hosts.hosts().iter().map(|host| Machine(host, programs)));
         let (managers, client) = (&all[..3], all[3]);
-        let (_processes, command) =
-            if is_skep { start_skep(skepd, managers)? } else { start_stock(managers)? };
+        let (_processes, command) = match skepd {
+            Some(skepd) => start_skep(skepd, managers)?,
+            None => start_stock(managers)?,
+        };
         client.0.install_buildx()?;
         let project = client.0.lib_dir().join("shop");
         fs::create_dir(&project)?;
@@ -97,7 +103,7 @@ impl Images {
         ))?;
         let deploy = |release| deploy(client, managers, &command, release);
         let deployments = (0..=self.changes).map(deploy).collect();
-        if is_skep {
+        if skepd.is_some() {
             let peaks: anyhow::Result<Vec<_>> =
                 managers.iter().map(|it| it.memory("VmHWM")).collect();
             println!("peak memory of the managers: {}", peaks?.join(", "));

@@ -34,7 +34,7 @@ pub struct Idle {
     /// Do not measure stock Docker
     #[arg(long)]
     no_docker: bool,
-    /// Do not measure the first skepd with HTTPS, backups and notifications too, which needs
+    /// Do not measure each skepd with HTTPS, backups and notifications too, which needs
     /// traefik, pebble, pebble-challtestsrv and restic
     #[arg(long)]
     no_features: bool,
@@ -86,11 +86,11 @@ impl Idle {
     fn start(&self) -> anyhow::Result<Vec<(Swarm, Measured)>> {
         let mut targets = Vec::new();
         for (name, program) in named_skepd_programs(&self.skepd)? {
-            targets.push((name, Some(program.canonicalize()?), false));
-        }
-        if !self.no_features {
-            let (name, program, _) = targets[0].clone();
-            targets.insert(1, (format!("{name} with features"), program, true));
+            let program = Some(program.canonicalize()?);
+            targets.push((name.clone(), program.clone(), false));
+            if !self.no_features {
+                targets.push((format!("{name} with features"), program, true));
+            }
         }
         targets.extend((!self.no_docker).then(|| ("docker".to_owned(), None, false)));
         let mut started = Vec::new();

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
-use skep_proto::ids::{TaskId, VolumeId};
+use skep_proto::{
+    ids::{TaskId, VolumeId},
+    swarmkit::Task,
+};
+use skep_store::Tables;
 use tokio::sync::Notify;
 
-use super::rate::WaitingQueues;
+use super::{rate::WaitingQueues, unanswered::is_new};
 
 /// How a task has changed. Of two changes, the greater one is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +44,13 @@ impl Dirty {
             *entry = task_change.max(*entry);
         }
         self.volumes.extend(other.volumes);
+    }
+
+    /// Whether the message for these changes may have a new task. A volume may release a held one.
+    pub fn may_start_task(&self, tables: &Tables) -> bool {
+        let ids = self.tasks.keys().chain(self.deferred.keys());
+        let mut tasks = ids.filter_map(|id| tables.get::<Task>(id));
+        self.everything || !self.volumes.is_empty() || tasks.any(|task| is_new(task))
     }
 
     /// Whether there is nothing to send, apart from deferred tasks.
@@ -98,6 +109,11 @@ impl AssignmentQueue {
     /// Whether another stream replaced this one.
     pub fn is_replaced(&self) -> bool {
         self.state.lock().replaced
+    }
+
+    /// See [`Dirty::may_start_task`].
+    pub fn may_start_task(&self, tables: &Tables) -> bool {
+        self.state.lock().dirty.may_start_task(tables)
     }
 
     /// Takes the changes.

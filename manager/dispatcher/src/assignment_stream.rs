@@ -38,6 +38,8 @@ struct AssignmentStream {
     left: Dirty,
     /// When the last message was sent, as a time of the leadership; `None` before the first.
     sent: Option<Duration>,
+    /// Whether it holds a permit of [`super::unanswered`] for its next message.
+    has_permit: bool,
 }
 
 impl Drop for AssignmentStream {
@@ -50,7 +52,15 @@ impl AssignmentStream {
     fn new(leadership: Arc<Leadership>, session: Arc<Session>) -> AssignmentStream {
         let (signal, queue) =
             (session.signal(), session.open_queue(leadership.message_rate.waiting()));
-        AssignmentStream { leadership, session, signal, queue, left: Dirty::default(), sent: None }
+        AssignmentStream {
+            leadership,
+            session,
+            signal,
+            queue,
+            left: Dirty::default(),
+            sent: None,
+            has_permit: false,
+        }
     }
 
     /// Waits until there is something to send: everything at first, then changes. An error ends the
@@ -65,7 +75,9 @@ impl AssignmentStream {
             self.gather(sent).await?;
         }
         self.wait_for_slot().await?;
-        self.wait_for_permit().await?;
+        if self.may_start_task() {
+            self.wait_for_permit().await?;
+        }
         self.go_on()?;
         let mut dirty = self.queue.take();
         dirty.add(std::mem::take(&mut self.left));
@@ -117,14 +129,37 @@ impl AssignmentStream {
     /// This must be the last wait before a message, because a permit that is held is replaced.
     async fn wait_for_permit(&mut self) -> Result<(), Status> {
         // Boxed, because all streams would otherwise have room for it all the time.
-        until_end(&mut self.signal, Box::pin(self.leadership.unanswered.permit())).await
+        until_end(&mut self.signal, Box::pin(self.leadership.unanswered.permit())).await?;
+        self.has_permit = true;
+        Ok(())
+    }
+
+    /// Uses or returns the permit of a message, if it had one.
+    fn settle_permit(&mut self, causes_report: bool) {
+        if !std::mem::take(&mut self.has_permit) {
+            return;
+        }
+        if causes_report {
+            self.leadership.unanswered.sent(self.session.node, self.leadership.now());
+        } else {
+            self.leadership.unanswered.release();
+        }
+    }
+
+    fn may_start_task(&self) -> bool {
+        let view = self.leadership.store.view();
+        self.left.may_start_task(&view) || self.queue.may_start_task(&view)
     }
 
     /// Gathers changes, for longer while many other nodes have some too.
     async fn gather(&mut self, last_message: Duration) -> Result<(), Status> {
         let first_change = self.leadership.now();
         loop {
-            let until = self.leadership.message_rate.gather_until(first_change, last_message);
+            let rate = &self.leadership.message_rate;
+            let mut until = rate.gather_until(first_change, last_message);
+            if until <= self.leadership.now() && self.may_start_task() {
+                until = rate.await_scheduler_until(first_change);
+            }
             if until <= self.leadership.now() {
                 return Ok(());
             }
@@ -199,12 +234,7 @@ fn messages<T: Send + 'static, S: Send + 'static>(
             };
             let message = compose(&mut sent, &view, &mut dirty, first);
             assigned.left = dirty;
-            let leadership = &assigned.leadership;
-            if message.as_ref().is_some_and(causes_report) {
-                leadership.unanswered.sent(assigned.session.node, leadership.now());
-            } else {
-                leadership.unanswered.release();
-            }
+            assigned.settle_permit(message.as_ref().is_some_and(causes_report));
             if let Some(message) = message {
                 assigned.sent = Some(assigned.leadership.now());
                 return Some((Ok(message), Some((assigned, sent))));

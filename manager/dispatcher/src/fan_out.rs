@@ -8,7 +8,7 @@ use skep_objects::{node::runs_tasks, task::state};
 use skep_proto::swarmkit::{Node, Task, TaskState};
 use skep_store::{Action, Event, Kind, Selector};
 
-use super::{assignment_queue::TaskChange, leadership::Leadership};
+use super::{assignment_queue::TaskChange, leadership::Leadership, unanswered::is_new};
 
 /// Distributes changes of the store.
 pub(super) async fn store_changes(leadership: &Leadership) {
@@ -20,12 +20,19 @@ pub(super) async fn store_changes(leadership: &Leadership) {
         drop(view);
         // The watcher lagged: start again from a view.
         while let Ok(commit) = watcher.next().await {
+            if commit.events.iter().any(is_assignment) {
+                leadership.message_rate.assigned(leadership.now());
+            }
             for event in &commit.events {
                 dispatch_event(leadership, event);
             }
         }
         tracing::warn!("event watcher lagged; resyncing all sessions");
     }
+}
+
+fn is_assignment(event: &Event) -> bool {
+    matches!(event, Event::Task(change) if change.new.as_deref().is_some_and(is_new))
 }
 
 /// Distributes changes of the raft group's membership.

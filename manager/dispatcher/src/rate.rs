@@ -16,7 +16,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::timing::time_for;
+use super::{timing::time_for, unanswered::UNANSWERED_MAX};
 
 /// Maximum number of assignment messages a second, over all sessions. Each costs the leader about
 /// 40 µs, and as much again for the status report that follows, so a burst takes at most a third of
@@ -31,11 +31,17 @@ const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// Time without a message after which the next changes begin a burst.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
+/// The scheduler counts as busy for this part of the gathering time after an assignment.
+const SCHEDULER_IDLE_DIVISOR: u32 = 8;
+/// While it is busy, new tasks are gathered for at most this multiple of the gathering time.
+const SCHEDULER_WAIT_FACTOR: u32 = 4;
+
 /// The rate over all sessions. All times are of the same clock.
 #[derive(Debug, Default)]
 pub(super) struct MessageRate {
     waiting: WaitingQueues,
     slots: Mutex<Slots>,
+    last_assignment: Mutex<Duration>,
 }
 
 impl MessageRate {
@@ -55,6 +61,23 @@ impl MessageRate {
         }
         let gathered = first_change + time_for(others, MESSAGES_PER_SECOND);
         gathered.max(last_message + MESSAGE_INTERVAL_MIN)
+    }
+
+    /// Notes that the scheduler has assigned tasks.
+    pub fn assigned(&self, now: Duration) {
+        *self.last_assignment.lock() = now;
+    }
+
+    /// Until when a node's new tasks wait for more of them. In a large start, the scheduler needs
+    /// longer than the gathering time, and each node would get several messages. Ask again then.
+    pub fn await_scheduler_until(&self, first_change: Duration) -> Duration {
+        let waiting = self.waiting.count();
+        if waiting <= UNANSWERED_MAX {
+            return first_change;
+        }
+        let gathering = time_for(waiting, MESSAGES_PER_SECOND);
+        let idle_at = *self.last_assignment.lock() + gathering / SCHEDULER_IDLE_DIVISOR;
+        idle_at.min(first_change + gathering * SCHEDULER_WAIT_FACTOR)
     }
 
     /// The time for the next message, which must then be sent.
@@ -140,6 +163,18 @@ mod tests {
         }
         (1..waiting).for_each(|_| rate.waiting().remove());
         assert_eq!(rate.gather_until(ms(5_000), ms(4_999)), ms(5_004), "a message was just sent");
+    }
+
+    #[test]
+    fn in_a_large_start_new_tasks_wait_for_the_scheduler_but_not_for_ever() {
+        for (nodes, last_assignment, until) in
+            [(1_000, 6_000, 5_000), (4_000, 6_000, 6_125), (4_000, 8_990, 9_000)]
+        {
+            let rate = MessageRate::default();
+            (0..nodes).for_each(|_| rate.waiting().add());
+            rate.assigned(ms(last_assignment));
+            assert_eq!(rate.await_scheduler_until(ms(5_000)), ms(until), "{nodes}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use skep_objects::task::state;
 use skep_proto::{
     ids::NodeId,
     swarmkit::{
-        AssignmentsMessage, TaskState, assignment::Item, assignment_change::AssignmentAction,
+        AssignmentsMessage, Task, TaskState, assignment::Item, assignment_change::AssignmentAction,
     },
 };
 use tokio::sync::Semaphore;
@@ -87,7 +87,12 @@ pub fn has_new_task(message: &AssignmentsMessage) -> bool {
     let updates =
         message.changes.iter().filter(|change| change.action() == AssignmentAction::Update);
     let mut items = updates.filter_map(|change| change.assignment.as_ref()?.item.as_ref());
-    items.any(|item| matches!(item, Item::Task(task) if state(task) == TaskState::Assigned as i32))
+    items.any(|item| matches!(item, Item::Task(task) if is_new(task)))
+}
+
+/// Whether the task has a node, which has not reported on it yet.
+pub fn is_new(task: &Task) -> bool {
+    state(task) == TaskState::Assigned as i32
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What waits while thousands of nodes register.
 
+use futures::Stream;
 use skep_proto::swarmkit::{AssignmentsRequest, UpdateTaskStatusRequest};
 use tokio::time::Instant;
 
@@ -54,9 +55,8 @@ async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
     assert_ne!(running.stored("one").0, State::Ready);
 }
 
-#[tokio::test(start_paused = true)]
-async fn new_tasks_are_sent_only_as_fast_as_nodes_report() {
-    let running = large_swarm().await;
+/// Gives each node a new task. Each message comes as the IDs of its node and its session.
+async fn start_everywhere(running: &Running) -> impl Stream<Item = (String, String)> + Unpin {
     let mut streams = Vec::new();
     for number in 0..NODES {
         let node = format!("w{number}");
@@ -67,7 +67,33 @@ async fn new_tasks_are_sent_only_as_fast_as_nodes_report() {
         let stream = running.dispatcher.assignments(request).await.unwrap().into_inner();
         streams.push(stream.map(move |_| (node.clone(), session_id.clone())));
     }
-    let mut messages = futures::stream::select_all(streams);
+    futures::stream::select_all(streams)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_does_not_wait_for_the_reports_of_other_nodes() {
+    let running = large_swarm().await;
+    running.store.update(|tx| tx.create(task("old", "one", TaskState::Running))).await.unwrap();
+    let session_id = running.session("one").await.unwrap().next().await.unwrap().session_id;
+    let request = from("one", AssignmentsRequest { session_id });
+    let mut stream = running.dispatcher.assignments(request).await.unwrap().into_inner();
+    stream.next().await.unwrap().unwrap();
+    let mut others = start_everywhere(&running).await;
+    let sent = others.by_ref().take_until(Box::pin(sleep(ANSWER_TIMEOUT * 3 / 4))).count().await;
+    assert_eq!(sent, UNANSWERED_MAX);
+
+    let id = "old".parse().unwrap();
+    let stop = |task: &mut Task| task.desired_state = TaskState::Shutdown.into();
+    running.store.update(|tx| tx.modify::<Task>(&id, stop)).await.unwrap();
+    let start = Instant::now();
+    stream.next().await.unwrap().unwrap();
+    assert!(start.elapsed() < ANSWER_TIMEOUT / 8, "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_tasks_are_sent_only_as_fast_as_nodes_report() {
+    let running = large_swarm().await;
+    let mut messages = start_everywhere(&running).await;
     let mut received = async |time| -> Vec<_> {
         messages.by_ref().take_until(Box::pin(sleep(time))).collect().await
     };

@@ -13,7 +13,11 @@ use skep_testkit::{
     wait::until_blocking,
 };
 
-use crate::{clusters::named_skepd_programs, machine::Machine, statistics::Summary};
+use crate::{
+    clusters::named_skepd_programs,
+    machine::{Machine, programs_of},
+    statistics::Summary,
+};
 
 const DOCKERFILE: &str = "FROM scratch
 COPY busybox /
@@ -85,7 +89,7 @@ impl Images {
     fn measure(&self, skepd: Option<&Path>) -> anyhow::Result<Vec<Deployment>> {
         let insecure: &[&str] = &["--insecure-registry", "10.0.0.0/8"];
         let hosts = DockerHosts::start_with(&[insecure; 4])?;
-        let programs = skepd.and_then(Path::parent).unwrap_or(Path::new("/usr/bin"));
+        let programs = programs_of(skepd);
         let all = Vec::from_iter(hosts.hosts().iter().map(|host| Machine(host, programs)));
         let (managers, client) = (&all[..3], all[3]);
         let (_processes, command) = match skepd {

@@ -56,7 +56,7 @@ impl Machine<'_> {
 
     /// What a line prints.
     pub fn sh(&self, line: &str) -> anyhow::Result<String> {
-        let line = format!("PATH=\"$0:$PATH\"; cd /var/lib; {line}");
+        let line = format!("PATH=\"${{0:+$0:}}$PATH\"; cd /var/lib; {line}");
         Ok(run(self.0.command("bash").args(["-o", "pipefail", "-c", &line]).arg(self.1))?
             .trim()
             .to_owned())
@@ -74,4 +74,9 @@ impl Machine<'_> {
             "awk '/{field}/ {{ printf \"%.1f MiB\", $2 / 1024 }}' /proc/$(pgrep -x skepd)/status"
         ))
     }
+}
+
+/// The folder of Skep's programs for a [`Machine`]. A peer's is empty, and leaves `PATH` alone.
+pub fn programs_of(skepd: Option<&Path>) -> &Path {
+    skepd.and_then(Path::parent).unwrap_or(Path::new(""))
 }

@@ -11,7 +11,7 @@ use skep_testkit::{docker_hosts::DockerHosts, skepd_process::SETTLE_LIMIT, wait:
 
 use crate::{
     clusters::named_skepd_programs,
-    machine::{IMAGE, Machine},
+    machine::{IMAGE, Machine, programs_of},
     statistics::Summary,
 };
 
@@ -112,7 +112,7 @@ impl Up {
 fn measure(skepd: Option<&Path>) -> anyhow::Result<Vec<Times>> {
     let hosts = DockerHosts::start(1)?;
     let host = &hosts.hosts()[0];
-    let machine = Machine(host, skepd.and_then(Path::parent).unwrap_or(Path::new("/usr/bin")));
+    let machine = Machine(host, programs_of(skepd));
     host.install_buildx()?;
     host.import_busybox(IMAGE)?;
     let _daemons = skepd.map(|skepd| machine.form_swarm(skepd, &[])).transpose()?;

@@ -1,6 +1,6 @@
 //! A swarm with seven tasks, whose engines have their default settings.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::ensure;
 use skep_testkit::{
@@ -10,7 +10,7 @@ use skep_testkit::{
 };
 
 use super::{features, reading::Reading};
-use crate::machine::{IMAGE, Machine, SERVICE_LABEL};
+use crate::machine::{IMAGE, Machine, SERVICE_LABEL, programs_of};
 
 /// The replicas of each service.
 const REPLICAS: [usize; 3] = [3, 3, 1];
@@ -25,7 +25,7 @@ impl Swarm {
     /// Without `skepd`, the engines are the managers.
     pub fn start(count: u8, skepd: Option<PathBuf>, has_features: bool) -> anyhow::Result<Swarm> {
         let hosts = DockerHosts::start_untuned(count)?;
-        let programs = skepd.as_deref().and_then(Path::parent).unwrap_or(Path::new("/usr/bin"));
+        let programs = programs_of(skepd.as_deref());
         let machines = Vec::from_iter(hosts.hosts().iter().map(|host| Machine(host, programs)));
         for host in hosts.hosts() {
             host.import_busybox(IMAGE)?;

@@ -206,6 +206,7 @@ pub struct Nodes {
     free: Vec<NodeIndex>,
     by_id: HashMap<NodeId, NodeIndex>,
     revisions: u32,
+    generation: u64,
 }
 
 impl Nodes {
@@ -222,6 +223,12 @@ impl Nodes {
     /// Every node with its index.
     pub fn iter(&self) -> impl Iterator<Item = (NodeIndex, &NodeInfo)> {
         (0..).zip(&self.slots).filter_map(|(index, slot)| Some((index, slot.as_ref()?)))
+    }
+
+    /// Changes whenever a node may have become a better choice for some task. Taking resources
+    /// does not change it.
+    pub fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// One more than the greatest index.
@@ -242,6 +249,7 @@ impl Nodes {
         object: Arc<Node>,
         usages: impl Fn(&TaskId) -> Option<&'a TaskUsage>,
     ) -> NodeIndex {
+        self.generation += 1;
         // Skip 0, which means no object.
         self.revisions = self.revisions.checked_add(1).unwrap_or(1);
         let revision = self.revisions;
@@ -319,6 +327,7 @@ impl Nodes {
         };
         info.release(task, usage, usages);
         self.volumes.release(task);
+        self.generation += 1;
     }
 
     /// Updates the number of wanted tasks.
@@ -328,5 +337,6 @@ impl Nodes {
         };
         info.active =
             if active { info.active.saturating_add(1) } else { info.active.saturating_sub(1) };
+        self.generation += 1;
     }
 }

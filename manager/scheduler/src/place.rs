@@ -2,7 +2,8 @@
 //!
 //! The cost follows the changes. A group without a suitable node is checked again only against
 //! changed nodes, and is scheduled again only if one of them fits. A group costs one evaluation of
-//! every node; each of its tasks then costs one look-up of the best node.
+//! every node; each of its tasks then costs one look-up of the best node. While nodes only fill up,
+//! as in a large start, a group keeps its ranking from one turn to the next.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -127,7 +128,18 @@ impl SchedulerState {
         placement.place_planned(group);
         let failing = self.failures.any(key);
         let failures = |index| if failing { self.failures.count(key, index, now) } else { 0 };
-        let mut tree = placement.rank_nodes(group, failures);
+        // In all other cases, the choice of a node depends on more than the node itself.
+        let can_keep_ranking = !failing
+            && predecessors.is_none()
+            && spec.requirements.preferences.is_empty()
+            && spec.requirements.cluster_volumes.is_empty();
+        let generation = placement.nodes.generation();
+        let kept = group.ranking.take().filter(|(of, _)| can_keep_ranking && *of == generation);
+        let is_kept = kept.is_some();
+        let mut tree = kept.map_or_else(|| placement.rank_nodes(group, failures), |(_, tree)| tree);
+        if is_kept {
+            tree.update_best(|index| placement.present_rank(group, index));
+        }
         let mut unplaced = Vec::new();
         while placement.room > 0
             && (tree.best().is_some() || predecessors.is_some())
@@ -154,9 +166,15 @@ impl SchedulerState {
             } else {
                 unplaced.push(queued);
             }
+            if is_kept {
+                tree.update_best(|index| placement.present_rank(group, index));
+            }
         }
         group.queue.extend(unplaced);
-        let stuck = tree.best().is_none() && (placement.room > 0 || predecessors.is_none());
+        let is_full = tree.best().is_none();
+        // The status text of waiting tasks needs the verdict of every node, and so another turn.
+        let stuck = is_full && !is_kept && (placement.room > 0 || predecessors.is_none());
+        group.ranking = (can_keep_ranking && !is_full).then_some((generation, tree));
         let counts = placement.counts;
         if let Some(service) = spec.service
             && !counts.is_empty()
@@ -338,6 +356,13 @@ impl Placement<'_> {
             tree.add(path, staying, rank);
         }
         tree.build()
+    }
+
+    /// The rank of a node for a group without failures and predecessors, if the node is suitable.
+    fn present_rank(&self, group: &mut TaskGroup, index: NodeIndex) -> Option<Rank> {
+        let (node, of_service) = (self.nodes.get(index)?, count(&self.counts, index));
+        let verdict = group.check_node(index, node, of_service, &self.nodes.volumes);
+        verdict.is_none().then(|| Rank::new(0, of_service, node.active(), index))
     }
 
     /// Assigns a task to a suitable node, in the room of its predecessor if that is

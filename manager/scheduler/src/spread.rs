@@ -70,6 +70,20 @@ impl Tree {
         }
     }
 
+    /// Finds the best node again after nodes have got other tasks. No node may have become better.
+    /// `rank_of` gives the present rank of a node, if it is still suitable. Only for a leaf,
+    /// because branches also count tasks.
+    pub fn update_best(&mut self, mut rank_of: impl FnMut(NodeIndex) -> Option<Rank>) {
+        let Tree::Leaf(heap) = self else { return };
+        while let Some(mut top) = heap.peek_mut() {
+            match rank_of(top.0.index) {
+                Some(rank) if rank == top.0 => return,
+                Some(rank) => top.0 = rank,
+                None => drop(PeekMut::pop(top)),
+            }
+        }
+    }
+
     /// Records that the best node got a task. `has_room`: it can take another one.
     pub fn placed(&mut self, has_room: bool) {
         match self {

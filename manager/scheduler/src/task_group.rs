@@ -12,6 +12,7 @@ use super::{
     filter::{self, Failures, FilterVerdict},
     nodes::{NodeIndex, NodeInfo, Nodes},
     requirements::GroupSpec,
+    spread::Tree,
     volumes::Volumes,
 };
 
@@ -33,6 +34,8 @@ pub struct TaskGroup {
     pub text: Arc<str>,
     /// When the text changed last.
     pub text_changed: SystemTime,
+    /// The suitable nodes of the last turn, and the generation of the nodes at that time.
+    pub ranking: Option<(u64, Tree)>,
     /// The result of the static filters for each node, with the revision of the node object.
     static_failures: Vec<(u32, FilterVerdict)>,
     /// The last result for each node; the outer `None` means that there is no node.
@@ -51,6 +54,7 @@ impl TaskGroup {
             without_status: VecDeque::new(),
             text: Arc::from(""),
             text_changed: SystemTime::UNIX_EPOCH,
+            ranking: None,
             static_failures: Vec::new(),
             verdicts: Vec::new(),
             failures: Failures::default(),
@@ -106,6 +110,7 @@ impl TaskGroup {
 
     /// Drops all results.
     pub fn forget_nodes(&mut self) {
+        self.ranking = None;
         self.static_failures = Vec::new();
         self.forget_verdicts();
     }

@@ -81,6 +81,41 @@ proptest! {
         prop_assert_eq!(got.values().sum::<usize>() as u64, tasks.min(room as u64));
     }
 
+    /// Two schedulers get the same changes. One ranks all nodes again after each change.
+    #[test]
+    fn a_kept_ranking_gives_the_decisions_of_a_new_one(
+        steps in prop::collection::vec((0u8..16, 0usize..4, 1usize..4), 1..60),
+    ) {
+        let nodes = ["n0", "n1", "n2", "n3"];
+        let new_task = |service: usize, slot: usize| match service {
+            0 => task(&format!("plain.{slot}")),
+            1 => reserving(task(&format!("large.{slot}")), CPU, 0, Vec::new()),
+            2 => with_placement(task(&format!("few.{slot}")), |rules| rules.max_replicas = 3),
+            _ => reserving(task(&format!("small.{slot}")), CPU / 2, 0, Vec::new()),
+        };
+        let mut both = [(); 2].map(|()| Cluster::of(nodes.map(node)));
+        let mut tasks: Vec<Task> = Vec::new();
+        for (number, (what, which, count)) in steps.into_iter().enumerate() {
+            let earlier = tasks.get(number * count % tasks.len().max(1)).cloned();
+            let added = Vec::from_iter((1..=count).map(|next| new_task(which, tasks.len() + next)));
+            tasks.extend(added.clone());
+            for cluster in &mut both {
+                match (what, earlier.clone()) {
+                    (0, _) => cluster.put_node(paused(node(nodes[which]))),
+                    (1, _) => cluster.put_node(node(nodes[which])),
+                    (2, _) => cluster.state.remove_node(nodes[which].parse().unwrap()),
+                    (3, Some(task)) => cluster.put(on(task, "", TaskState::Shutdown)),
+                    (4, Some(task)) => cluster.put(wanted(task, TaskState::Shutdown)),
+                    _ => {}
+                }
+                added.iter().for_each(|task| cluster.put(task.clone()));
+            }
+            let [kept, new] = &mut both;
+            new.state.groups.values_mut().for_each(|group| group.ranking = None);
+            prop_assert_eq!(kept.lines(), new.lines());
+        }
+    }
+
     /// What is kept step by step is what would be read anew from the same tasks.
     #[test]
     fn keeping_up_and_reading_anew_agree(

@@ -1,8 +1,9 @@
 //! Repeats the answers to a proxy's polls until the store changes.
 //!
 //! Every few seconds, Traefik asks for all services, for the tasks of each, and for the node of
-//! each task. With this cache, such a poll costs one read barrier. Only clients of the discovery
-//! socket use it, because they all have the same rights.
+//! each task. It also asks for the version, for which the engine starts two programs. With this
+//! cache, such a poll costs one read barrier. Only clients of the discovery socket use it, because
+//! they all have the same rights.
 
 use std::{
     collections::HashMap,
@@ -37,8 +38,9 @@ pub struct Key(String);
 impl Key {
     pub fn of(request: &Request) -> Option<Key> {
         let path = request.uri().path();
-        let is_polled =
-            matches!(path, "/services" | "/tasks" | "/networks") || path.starts_with("/nodes/");
+        // An engine of another version describes its node again, which changes the store.
+        let is_polled = matches!(path, "/services" | "/tasks" | "/networks" | "/version")
+            || path.starts_with("/nodes/");
         let version = request.extensions().get::<ApiVersion>()?;
         (is_polled && request.method() == Method::GET)
             .then(|| Key(format!("{version} {}", request.uri())))

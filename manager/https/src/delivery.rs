@@ -8,6 +8,7 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use futures::StreamExt as _;
 use prost::Message as _;
 use skep_objects::{
     containers::{container_id, is_running, reporter},
@@ -36,6 +37,9 @@ use crate::{
 
 /// Short, because a node that is back gets new routes only at the next retry.
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
+/// After a new file, the interval between commands doubles from this. A late write of the last
+/// leader is then soon replaced.
+const REPEAT_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Enough for the largest file on a slow line.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clock may be set while the loop waits for the next expiry.
@@ -116,22 +120,35 @@ async fn deliver_plans(
 ) {
     let mut workers = Workers::new(Activity::ProxyUpdates, BACKOFF);
     let mut challenges = proxies.challenges.subscribe();
+    let mut ended_links = proxies.nodes.ended_links();
+    let worker_plans = plans.clone();
+    let wake = |workers: &mut Workers<_, _>, id: &String, node: &ProxyNode| {
+        workers.wake(id.clone(), |_| Delivery {
+            proxies: proxies.clone(),
+            plans: worker_plans.clone(),
+            reservations: reservations.clone(),
+            id: id.clone(),
+            hostname: node.hostname.clone(),
+            repeat_interval: REPEAT_INTERVAL_MIN,
+        });
+    };
     loop {
         tokio::select! {
             Ok(()) = plans.changed() => {}
             Ok(()) = challenges.changed() => {}
+            // A daemon that restarts forgets the challenges. The pass is repeated until it is back.
+            Some(id) = ended_links.next() => {
+                if let Some((id, node)) = plans.borrow().nodes.get_key_value(&*id) {
+                    wake(&mut workers, id, node);
+                }
+                continue;
+            }
             _ = workers.next_ended() => continue,
         }
         let plan = plans.borrow_and_update().clone();
         workers.retain(|id| plan.nodes.contains_key(id));
         for (id, node) in &plan.nodes {
-            workers.wake(id.clone(), |_| Delivery {
-                proxies: proxies.clone(),
-                plans: plans.clone(),
-                reservations: reservations.clone(),
-                id: id.clone(),
-                hostname: node.hostname.clone(),
-            });
+            wake(&mut workers, id, node);
         }
     }
 }
@@ -195,6 +212,8 @@ struct Delivery {
     reservations: Arc<Reservations>,
     id: String,
     hostname: String,
+    /// The time from the last command to its repetition.
+    repeat_interval: Duration,
 }
 
 impl Worker for Delivery {
@@ -225,13 +244,18 @@ impl Worker for Delivery {
             challenges,
             problem: problem.clone(),
         };
-        proxies.delivered.send_if_modified(|all| {
+        let has_changed = proxies.delivered.send_if_modified(|all| {
             all.get_mut(id).is_some_and(|last| std::mem::replace(last, outcome) != *last)
         });
-        match problem {
-            Some(problem) => Err(Failure::new("cannot update a proxy", problem)),
-            None => Ok(Next::At(Instant::now() + proxies.repeat_interval)),
+        if let Some(problem) = problem {
+            return Err(Failure::new("cannot update a proxy", problem));
         }
+        self.repeat_interval = if has_changed {
+            REPEAT_INTERVAL_MIN
+        } else {
+            proxies.repeat_interval.min(2 * self.repeat_interval)
+        };
+        Ok(Next::At(Instant::now() + self.repeat_interval))
     }
 }
 

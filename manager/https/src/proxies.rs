@@ -3,6 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use skep_objects::{
     containers::{is_running, reporter},
     names::hostname,
@@ -27,8 +31,8 @@ use crate::{
     traefik,
 };
 
-/// A daemon that has restarted answers challenges again within this time.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// A daemon without a command for 30 s assumes that there is no leader, and stops checking sites.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The CA may ask any proxy. A node that is away for longer than this delays no order.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A proxy that works has a new file much sooner.
@@ -44,6 +48,12 @@ pub trait Nodes: Send + Sync {
         command: ProxyCommand,
         file: Bytes,
     ) -> std::result::Result<(), Status>;
+
+    /// The ID of each daemon whose link ends from now on, such as by a restart. It may skip some
+    /// when very many end together.
+    fn ended_links(&self) -> BoxStream<'static, Arc<str>> {
+        stream::pending().boxed()
+    }
 
     /// The port of a task, if its node says that the container exposes exactly one.
     async fn exposed_port(&self, _tables: &Tables, _task: &Task) -> Option<u16> {
@@ -83,7 +93,7 @@ fn unconfirmed(
 
 pub struct Proxies {
     pub nodes: Arc<dyn Nodes>,
-    /// How often a node gets its command although nothing has changed.
+    /// The longest time after which a node gets its command although nothing has changed.
     pub repeat_interval: Duration,
     pub challenges: watch::Sender<Challenges>,
     /// By the ID of the daemon.

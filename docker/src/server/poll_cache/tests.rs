@@ -4,6 +4,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::*;
+use crate::server::version::NEWEST;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -133,4 +134,16 @@ async fn a_full_cache_takes_no_further_answer() {
     proxy.ask("/tasks", &half).await;
     assert_eq!(proxy.ask("/services", "new").await.len(), half.len());
     assert_eq!(proxy.ask("/tasks", "new").await.len(), "new".len());
+}
+
+#[test]
+fn all_requests_of_traefiks_poll_are_cached_but_not_the_list_of_nodes() {
+    let is_cached = |path| {
+        let request = Request::get(path).extension(NEWEST).body(Body::empty());
+        Key::of(&request.unwrap()).is_some()
+    };
+    for path in ["/services", "/version", "/networks?filters=x", "/tasks?filters=x", "/nodes/id"] {
+        assert!(is_cached(path), "{path}");
+    }
+    assert!(!is_cached("/nodes"));
 }

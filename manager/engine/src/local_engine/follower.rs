@@ -248,3 +248,45 @@ pub async fn engine_info(engine: &Engine) -> Result<EngineInfo, Problem> {
     let info = engine.ask(engine::get("/info")).await?;
     Ok(serde_json::from_value(info).map_err(|error| engine.failed(&error.to_string()))?)
 }
+
+/// Whether the engine is a manager; `None` if it was stopped or does not answer.
+pub async fn is_manager(engine: &Engine) -> Option<bool> {
+    if unit::is_stopped(engine.socket()).await {
+        return None;
+    }
+    // For `/info` the engine starts two programs. Since version 23, a ping has its role too.
+    if engine.ping().await?.get("swarm").is_some_and(|state| state == "active/worker") {
+        return Some(false);
+    }
+    Some(engine_info(engine).await.ok()?.swarm.control_available)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::IntoFuture as _;
+
+    use axum::{Json, Router, routing::get};
+    use serde_json::json;
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_engine_whose_ping_says_worker_is_not_asked_for_its_info() {
+        for (header, is_asked) in [
+            (("swarm", "active/worker"), false),
+            (("swarm", "active/manager"), true),
+            (("api-version", "1.41"), true),
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            let engine = Engine::new(&folder.path().join("socket"));
+            let info = async || Json(json!({ "Swarm": { "ControlAvailable": true } }));
+            let router = Router::new()
+                .route("/_ping", get(move || async move { ([header], "OK") }))
+                .route("/info", get(info));
+            let listener = UnixListener::bind(engine.socket()).unwrap();
+            tokio::spawn(axum::serve(listener, router).into_future());
+            assert_eq!(is_manager(&engine).await, Some(is_asked), "{header:?}");
+        }
+    }
+}

@@ -215,8 +215,7 @@ impl LocalEngine for PairedEngine {
     }
 
     async fn is_manager(&self) -> Option<bool> {
-        let info = follower::engine_info(&Engine::new(&self.config.socket)).await;
-        info.ok().map(|info| info.swarm.control_available)
+        follower::is_manager(&Engine::new(&self.config.socket)).await
     }
 
     fn set_options(&self, options: EngineJoinOptions) {

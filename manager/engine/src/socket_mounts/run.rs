@@ -36,7 +36,8 @@ use crate::{local_engine::unit, pace};
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
-const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Longer than the minute between the reports for notifications, each of which makes a pass.
+const INTERVAL_MAX: Duration = Duration::from_secs(90);
 /// The longest interval while no container mounts a socket. Only a start can change that.
 const UNUSED_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Limits the passes while many containers start.

@@ -4,10 +4,12 @@ use std::{
     collections::BTreeMap,
     net::Ipv4Addr,
     ops::Range,
+    sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
+use futures::{StreamExt as _, channel::mpsc, stream::BoxStream};
 use parking_lot::{Mutex, MutexGuard};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
 use skep_ca::Clock;
@@ -59,6 +61,10 @@ pub struct State {
     pub windows: BTreeMap<String, Range<i64>>,
     /// The last command and the file of each daemon.
     pub daemons: BTreeMap<String, (ProxyCommand, Bytes)>,
+    /// The commands to all daemons, without probes.
+    pub commands: usize,
+    /// Tells the leader of a link that has ended.
+    pub ended_links: Option<mpsc::UnboundedSender<Arc<str>>>,
 }
 
 impl State {
@@ -207,6 +213,7 @@ impl Nodes for Outside {
         } else if !command.probe_address.is_empty() {
             return Ok(());
         }
+        state.commands += 1;
         let (last, stored) = state.daemons.entry(id.into()).or_default();
         if !file.is_empty() {
             *stored = file;
@@ -215,5 +222,11 @@ impl Nodes for Outside {
         }
         *last = command;
         Ok(())
+    }
+
+    fn ended_links(&self) -> BoxStream<'static, Arc<str>> {
+        let (sender, ended) = mpsc::unbounded();
+        self.state.lock().ended_links = Some(sender);
+        ended.boxed()
     }
 }

@@ -4,6 +4,7 @@ mod adoption;
 mod ca;
 mod cloudflare;
 mod dashboards;
+mod delivery;
 mod dns;
 mod imports;
 mod limits;

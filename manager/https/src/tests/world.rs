@@ -105,7 +105,7 @@ impl World {
 
     pub fn https(&self) -> Https {
         let outside = &self.outside;
-        // These daemons never restart, and a month has a million repetitions.
+        // A month would have 260,000 repetitions.
         let proxies =
             Proxies { repeat_interval: Duration::from_secs(3600), ..Proxies::new(outside.clone()) };
         Https {

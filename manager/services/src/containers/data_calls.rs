@@ -1,9 +1,12 @@
 //! Sends commands about volumes, proxies and restarts over a node's link.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use skep_proto::{
     skep::{
         ContainerCall, MachineCommand, NodeCommand, ProxyCommand, VolumeCommand,
@@ -13,7 +16,10 @@ use skep_proto::{
 };
 use skep_store::Tables;
 use skep_volumes::{Data, Nodes};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::broadcast::error::RecvError,
+    time::{Instant, sleep, timeout},
+};
 use tonic::Status;
 
 use super::links::Links;
@@ -56,6 +62,19 @@ impl skep_https::Nodes for Links {
         let mut answer =
             self.call_with_data(daemon_id, command, stream::iter(frames).map(Ok).boxed()).await?;
         answer.try_next().await.map(drop)
+    }
+
+    fn ended_links(&self) -> BoxStream<'static, Arc<str>> {
+        let ends = stream::unfold(self.subscribe_to_ends(), |mut ends| async {
+            loop {
+                match ends.recv().await {
+                    Ok(daemon_id) => return Some((daemon_id, ends)),
+                    Err(RecvError::Lagged(_)) => {}
+                    Err(RecvError::Closed) => return None,
+                }
+            }
+        });
+        ends.boxed()
     }
 
     async fn exposed_port(&self, tables: &Tables, task: &Task) -> Option<u16> {

@@ -20,7 +20,7 @@ use skep_proto::skep::{
 };
 use skep_usage::Reports;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{broadcast, mpsc, oneshot},
     time::timeout,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -31,6 +31,8 @@ use tonic::{Request, Response, Status, Streaming};
 const CALLS_MAX: usize = 1_024;
 /// How long a node may take to answer a command; that includes a new connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A subscriber that is behind by more ended links than this skips the oldest.
+const ENDED_QUEUE_MAX: usize = 1_024;
 
 /// The ID of all commands without an answer. Each replaces the previous one, so none needs an end.
 const ONE_WAY_ID: u64 = u64::MAX;
@@ -49,6 +51,8 @@ struct Inner {
     links: Mutex<HashMap<Arc<str>, Link>>,
     /// By the ID of the call.
     waiting: Mutex<HashMap<u64, Waiting>>,
+    /// The ID of each node whose link ends or is replaced.
+    ended: broadcast::Sender<Arc<str>>,
 }
 
 struct Link {
@@ -105,7 +109,12 @@ impl Links {
             last_id: AtomicU64::new(0),
             links: Mutex::default(),
             waiting: Mutex::default(),
+            ended: broadcast::Sender::new(ENDED_QUEUE_MAX),
         }))
+    }
+
+    pub(super) fn subscribe_to_ends(&self) -> broadcast::Receiver<Arc<str>> {
+        self.0.ended.subscribe()
     }
 
     /// The numbers of linked nodes and of open calls.
@@ -184,6 +193,8 @@ impl Drop for Linked {
             links.remove(&self.node_id);
             self.links.0.reports.remove(&self.node_id);
         }
+        // It fails without a subscriber, as on a follower.
+        let _ = self.links.0.ended.send(self.node_id.clone());
     }
 }
 

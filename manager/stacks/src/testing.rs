@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use parking_lot::Mutex;
@@ -14,7 +14,10 @@ use skep_deployer::{
     history::{History, is_unfinished},
     references::{by_name, container},
 };
-use skep_objects::task::{is_on_lost_node, state};
+use skep_objects::{
+    task::{is_on_lost_node, state},
+    task_end,
+};
 use skep_orchestrator::MetricQuery;
 use skep_proto::{
     leaving::is_leaving,
@@ -35,6 +38,8 @@ use crate::Deployer;
 /// The images that workers treat specially. Any other runs until it is stopped.
 pub const EXITS: &str = "exits";
 pub const CRASHES: &str = "crashes";
+/// Its tasks crash a little later than the default monitor time.
+pub const CRASHES_LATER: &str = "crashes-later";
 pub const MISSING: &str = "missing";
 /// Its tasks do not stop until a test ends them.
 pub const HANGS: &str = "hangs";
@@ -272,7 +277,9 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
             let changes: Vec<_> = tx
                 .all::<Task>()
                 .filter(|task| !is_on_lost_node(tx, task) && !is_leaving(task))
-                .filter_map(|task| next_state(task).map(|next| (Task::clone(task), next)))
+                .filter_map(|task| {
+                    next_state(task, clock.now()).map(|next| (Task::clone(task), next))
+                })
                 .collect();
             for (mut task, next) in changes {
                 if next == TaskState::Running {
@@ -286,12 +293,16 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
                     TaskState::Rejected => "no such image",
                     _ => "",
                 };
+                let before = task.clone();
                 task.status = Some(TaskStatus {
                     state: next.into(),
                     timestamp: Some(tx.now()),
                     err: err.into(),
                     ..Default::default()
                 });
+                if next == TaskState::Failed {
+                    task_end::record(&before, &mut task, false);
+                }
                 tx.update(task)?;
             }
             Ok::<_, StoreError>(())
@@ -300,15 +311,17 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
     }
 }
 
-fn next_state(task: &Task) -> Option<TaskState> {
+fn next_state(task: &Task, time: SystemTime) -> Option<TaskState> {
     let Some(Runtime::Container(container)) = &task.spec.as_ref()?.runtime else { return None };
     let now = TaskState::try_from(state(task)).unwrap();
+    let is_old = task_end::run_time(task, time) >= Duration::from_secs(8);
     let next = match (now, task.desired_state()) {
         (now, _) if now < TaskState::Assigned || now > TaskState::Running => return None,
         (TaskState::Running, _) if container.image == HANGS => return None,
         (_, desired) if desired > TaskState::Complete => TaskState::Shutdown,
         (TaskState::Running, _) if container.image.starts_with(EXITS) => TaskState::Complete,
         (TaskState::Running, _) if container.image == CRASHES => TaskState::Failed,
+        (TaskState::Running, _) if container.image == CRASHES_LATER && is_old => TaskState::Failed,
         _ if container.image == MISSING => TaskState::Rejected,
         (_, desired) => desired.clamp(TaskState::Ready, TaskState::Running),
     };

@@ -111,6 +111,17 @@ async fn an_unchanged_service_is_watched_only_while_its_tasks_are_new_or_have_fa
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_that_has_crashed_after_the_monitor_time_fails_when_it_is_deployed_again() {
+    let world = World::new().await;
+    world.succeed(&shop([service("a", "app:1")])).await;
+    let release = shop([service("a", CRASHES_LATER)]);
+    world.succeed(&release).await;
+    sleep(Duration::from_secs(20)).await;
+    let error = world.deploy(&release).await.error;
+    assert!(error.starts_with("service a: its tasks keep failing"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_that_runs_has_no_deadline() {
     let world = World::new().await;
     let progress_deadline = Duration::from_secs(5).try_into().ok();

@@ -1,5 +1,6 @@
 //! Assesses how far a service has converged.
 
+mod crashes;
 mod stability;
 mod timeouts;
 
@@ -184,6 +185,7 @@ fn by_slot<K: Ord>(
     let (mut started, mut failures, mut completed, mut kept_old) = (0, 0, 0, 0);
     let mut last_trouble = String::new();
     let mut has_stopped_server = false;
+    let mut verify = Duration::ZERO;
     for (label, tasks) in slots.values() {
         // After a change of the constraints, a new task counts before the one that it replaces.
         let current = tasks
@@ -196,8 +198,10 @@ fn by_slot<K: Ord>(
         alive += u64::from(there);
         running += u64::from(runs);
         started += u64::from(current.is_some_and(|task| state_of(task) >= TaskState::Starting));
-        if !runs {
-            let of_spec = tasks.iter().filter(|task| is_current(task, service, spec));
+        let of_spec = tasks.iter().copied().filter(|task| is_current(task, service, spec));
+        if let Some(task) = current.filter(|_| runs) {
+            verify = verify.max(crashes::watch_time(service, task, of_spec));
+        } else {
             let inherited = current.map_or(0, |task| failure_times(task).len());
             failures = failures.max(inherited).max(of_spec.filter(|task| has_failed(task)).count());
         }
@@ -254,7 +258,7 @@ fn by_slot<K: Ord>(
         headline.push_str(&format!(", {stopping} still stopping"));
         Convergence::Pending
     } else if running == want && alive == want {
-        Convergence::Converged { verify: Duration::ZERO }
+        Convergence::Converged { verify }
     } else if kept_old > 0 && UpdatePhase::of(service).has_ended() {
         // With the failure action `continue`, an update also ends if its new tasks have failed.
         Convergence::Stuck(format!(
@@ -426,7 +430,6 @@ fn with_update_status(
         let state = if message.starts_with(what) { String::new() } else { format!("{what}: ") };
         Convergence::Failed(format!("{state}{message}{cause}{note}"))
     };
-    let converged = matches!(convergence, Convergence::Converged { .. });
     let is_stopped = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 0);
     let convergence = match phase {
         UpdatePhase::Failed => failed("update paused"),
@@ -434,10 +437,12 @@ fn with_update_status(
         UpdatePhase::RolledBack if operation == Operation::Update => failed("service rolled back"),
         // The managers have watched the tasks already.
         UpdatePhase::Completed | UpdatePhase::RolledBack => convergence,
-        UpdatePhase::None if converged && !is_job && !is_stopped => {
-            Convergence::Converged { verify: monitor(spec.update.as_ref()) }
-        }
-        UpdatePhase::None => convergence,
+        UpdatePhase::None => match convergence {
+            Convergence::Converged { verify } if !is_job && !is_stopped => {
+                Convergence::Converged { verify: verify.max(monitor(spec.update.as_ref())) }
+            }
+            convergence => convergence,
+        },
         _ => Convergence::Pending,
     };
     Progress { headline, convergence, ..counted }

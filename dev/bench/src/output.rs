@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::Context as _;
-use comfy_table::{Table, presets};
+use comfy_table::{Row, Table, presets};
 use serde::Serialize;
 
 /// Writes a file.
@@ -17,9 +17,6 @@ pub fn write_json(path: Option<&Path>, results: &impl Serialize) -> anyhow::Resu
 }
 
 /// A table without lines.
-pub fn table<const N: usize>(
-    headings: [&str; N],
-    rows: impl IntoIterator<Item = [String; N]>,
-) -> String {
+pub fn table(headings: impl Into<Row>, rows: impl IntoIterator<Item: Into<Row>>) -> String {
     Table::new().load_style(presets::NOTHING).set_header(headings).add_rows(rows).trim_fmt()
 }

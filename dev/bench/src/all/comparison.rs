@@ -72,7 +72,7 @@ fn wait(measured: &Value, event: &str) -> Option<f64> {
 
 /// The names of Skep's versions in results. Any other target is the peer.
 pub struct Targets {
-    /// `failover` always names it by its path.
+    /// A part names it by its path if it has several programs. `failover` always does.
     pub new: [String; 2],
     pub earlier: Option<String>,
 }

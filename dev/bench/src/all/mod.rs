@@ -20,32 +20,41 @@ use crate::{clusters::skepd_program, output::write};
 /// In the words of a part, the place of Nomad's program.
 const NOMAD: &str = "NOMAD";
 
-/// The parts that compare versions and peers, by the names that rows use.
+/// The parts of the first table, by the names that its rows use. They compare versions and peers.
 const COMPARED: [(&str, &str); 6] = [
     (
         "http",
         "writes --self-cluster 3 --http --nomad-cluster 3 --nomad NOMAD --writers 1,64 --window 2s",
     ),
     ("grpc", "writes --self-cluster 3 --docker-cluster 3 --writers 1,64 --window 2s"),
-    ("scale", "scale --target both --nodes 100 --tasks 10000 --rounds 5"),
-    ("failover", "failover --nomad NOMAD"),
+    ("scale", "scale --target both --nodes 100 --tasks 10000 --rounds 3"),
+    ("failover", "failover --nomad NOMAD --rounds 10"),
     ("lists", "lists --window 5s"),
-    ("waits", "waits"),
+    ("waits", "waits --rounds 2"),
+];
+
+/// The other parts that compare versions.
+const ALSO_COMPARED: [(&str, &str); 4] = [
+    ("up", "up"),
+    ("images", "images --changes 1"),
+    ("idle", "idle --machines 3 --warm-up 2m --duration 3m"),
+    ("large", "scale --nodes 10000 --tasks 100000 --rounds 3"),
 ];
 
 /// The parts that measure only the new version.
-const OTHERS: [(&str, &str); 11] = [
-    ("handover", "failover --graceful"),
-    ("unplug", "failover --unplug --rounds 5"),
-    ("docker-api", "docker-api --rounds 3 --window 1s"),
-    ("users", "writes --self-cluster 3 --users 1000 --writers 1,64 --rounds 3 --window 1s"),
-    ("stacks", "stacks"),
-    ("large", "scale --nodes 100,10000 --tasks 100000"),
+const OTHERS: [(&str, &str); 12] = [
+    ("largest", "scale --nodes 30000 --tasks 300000"),
     ("large-failover", "scale --nodes 10000 --tasks 100000 --kill-leader"),
     ("large-idle", "scale --nodes 10000 --idle 20"),
-    ("idle", "idle --no-features"),
-    ("exec", "exec"),
+    ("handover", "failover --graceful --rounds 10"),
+    ("unplug", "failover --unplug --rounds 5"),
+    ("volumes", "volumes --mebibytes 1024 --files 50000"),
+    ("backups", "backups --mebibytes 1024 --rounds 3"),
+    ("users", "writes --self-cluster 3 --users 1000 --writers 1,64 --rounds 3 --window 1s"),
+    ("stacks", "stacks"),
+    ("exec", "exec --mebibytes 256"),
     ("samples", "samples"),
+    ("docker-api", "docker-api --window 2s"),
 ];
 
 /// Run all measurements.
@@ -69,18 +78,15 @@ impl All {
         fs::create_dir_all(&self.out)?;
         let new = skepd_program(None)?;
         let (mut details, mut failed) = (String::new(), Vec::new());
-        for (name, words) in COMPARED.into_iter().chain(OTHERS) {
+        for (name, words) in COMPARED.into_iter().chain(ALSO_COMPARED).chain(OTHERS) {
             match self.run_part(name, words, &new).await {
                 Ok(printed) => details += &format!("\n`skep-bench {words}`\n\n```\n{printed}```\n"),
                 Err(error) => failed.push(format!("{words}: {error:#}")),
             }
         }
-        let name = |program: &Path| {
-            if self.earlier.is_some() { program.display().to_string() } else { "skep".into() }
-        };
         let targets = Targets {
-            new: [name(&new), new.display().to_string()],
-            earlier: self.earlier.as_deref().map(name),
+            new: ["skep".into(), new.display().to_string()],
+            earlier: self.earlier.as_ref().map(|program| program.display().to_string()),
         };
         let compare = |row: &'static comparison::Row| {
             let results: Value = serde_json::from_slice(
@@ -109,10 +115,13 @@ impl All {
         command.args(
             words.split(' ').map(|word| if word == NOMAD { &self.nomad } else { Path::new(word) }),
         );
-        if COMPARED.iter().any(|(compared, _)| *compared == name) {
+        let is_among = |parts: &[(&str, &str)]| parts.iter().any(|(part, _)| *part == name);
+        if !is_among(&OTHERS) {
             for program in [new].into_iter().chain(self.earlier.as_deref()) {
                 command.arg("--skepd").arg(program);
             }
+        }
+        if is_among(&COMPARED) {
             command.arg("--json").arg(result.with_extension("json"));
         }
         let part = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();

@@ -11,6 +11,8 @@ use skep_objects::{
 };
 use skep_proto::swarmkit::{Service, Task};
 
+use super::has_failed;
+
 /// A crash after a longer run says little about the next task, which nobody would wait for.
 const SHORT_RUN_MAX: Duration = Duration::from_secs(30);
 
@@ -21,7 +23,9 @@ pub fn watch_time<'t>(
     running: &Task,
     of_spec: impl Iterator<Item = &'t Task>,
 ) -> Duration {
-    let crashed = of_spec.filter(|task| has_crashed(task)).max_by_key(|task| created_at(task));
+    // A short run that ends with code 0 may be the way in which the service works.
+    let crashed = of_spec.filter(|task| has_failed(task) && has_crashed(task));
+    let crashed = crashed.max_by_key(|task| created_at(task));
     let run = crashed.map(|task| run_time(task, status_time(task)));
     let needed = 2 * run.filter(|run| *run <= SHORT_RUN_MAX).unwrap_or_default();
     let written_at = system_time(service.meta.and_then(|meta| meta.updated_at));
@@ -52,6 +56,7 @@ mod tests {
             (TaskState::Failed, 8, 116, 0),
             (TaskState::Failed, 30, 0, 60),
             (TaskState::Failed, 31, 0, 0),
+            (TaskState::Complete, 8, 0, 0),
             (TaskState::Shutdown, 8, 0, 0),
         ] {
             let mut ended = task(end, run);

@@ -9,6 +9,7 @@ mod disk;
 mod engine;
 mod image;
 mod process;
+mod stalled;
 mod suspended;
 
 use std::{
@@ -25,6 +26,7 @@ pub use containers::Container;
 pub use disk::Disk;
 pub use engine::DockerHost;
 pub use process::HostProcess;
+pub use stalled::StalledApi;
 pub use suspended::Suspended;
 
 use crate::{

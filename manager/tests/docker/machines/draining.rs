@@ -196,18 +196,15 @@ mod timed {
         manager.start_skepd(&[]);
         manager.init();
         block_in_place(|| {
-            // The engine is frozen for over 10 s. With the default interval, its node can be down
-            // by then, and the proxy would be replaced.
-            manager.skep(&["swarm", "update", "--dispatcher-heartbeat=15s"]).unwrap();
             let on_worker = ["--constraint-add=node.role==worker"];
             let site = Site::deploy(manager, worker, Machine::docker, &on_worker);
             wait_for_containers(manager, 0);
             let (_, failed) = site.under_load(|| {
                 site.wait_for_poll("hosts");
-                manager.host().freeze();
+                let stalled = manager.host().stall_api().unwrap();
                 manager.skep(&["service", "scale", "--detach", "shop_web=1"]).unwrap();
                 wait_for_containers(worker, 1);
-                manager.host().thaw();
+                assert!(stalled.end().unwrap() > 0, "no request has waited for the engine");
                 site.wait_for_poll("hostname");
             });
             site.assert_none(&failed);

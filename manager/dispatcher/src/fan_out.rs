@@ -20,8 +20,10 @@ pub(super) async fn store_changes(leadership: &Leadership) {
         drop(view);
         // The watcher lagged: start again from a view.
         while let Ok(commit) = watcher.next().await {
-            if commit.events.iter().any(is_assignment) {
-                leadership.message_rate.assigned(leadership.now());
+            let tasks = commit.events.iter().filter(|event| is_assignment(event)).count();
+            if tasks > 0 {
+                let sessions = leadership.sessions.len();
+                leadership.message_rate.assigned(tasks, sessions, leadership.now());
             }
             for event in &commit.events {
                 dispatch_event(leadership, event);

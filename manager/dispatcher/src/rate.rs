@@ -35,13 +35,15 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const SCHEDULER_IDLE_DIVISOR: u32 = 8;
 /// While it is busy, new tasks are gathered for at most this multiple of the gathering time.
 const SCHEDULER_WAIT_FACTOR: u32 = 4;
+/// The period in which the scheduler's assignments are counted.
+const ASSIGNMENT_WINDOW: Duration = Duration::from_secs(1);
 
 /// The rate over all sessions. All times are of the same clock.
 #[derive(Debug, Default)]
 pub(super) struct MessageRate {
     waiting: WaitingQueues,
     slots: Mutex<Slots>,
-    last_assignment: Mutex<Duration>,
+    assignments: Mutex<RecentAssignments>,
 }
 
 impl MessageRate {
@@ -63,20 +65,22 @@ impl MessageRate {
         gathered.max(last_message + MESSAGE_INTERVAL_MIN)
     }
 
-    /// Notes that the scheduler has assigned tasks.
-    pub fn assigned(&self, now: Duration) {
-        *self.last_assignment.lock() = now;
+    /// Notes that the scheduler has assigned tasks, in a swarm with this many sessions.
+    pub fn assigned(&self, tasks: usize, sessions: usize, now: Duration) {
+        self.assignments.lock().add(tasks, sessions, now);
     }
 
     /// Until when a node's new tasks wait for more of them. In a large start, the scheduler needs
     /// longer than the gathering time, and each node would get several messages. Ask again then.
     pub fn await_scheduler_until(&self, first_change: Duration) -> Duration {
-        let waiting = self.waiting.count();
-        if waiting <= UNANSWERED_MAX {
+        let assignments = self.assignments.lock();
+        // A scheduler that is slower than the messages never lets many nodes wait.
+        let nodes = self.waiting.count().max(assignments.nodes());
+        if nodes <= UNANSWERED_MAX {
             return first_change;
         }
-        let gathering = time_for(waiting, MESSAGES_PER_SECOND);
-        let idle_at = *self.last_assignment.lock() + gathering / SCHEDULER_IDLE_DIVISOR;
+        let gathering = time_for(nodes, MESSAGES_PER_SECOND);
+        let idle_at = assignments.last_at + gathering / SCHEDULER_IDLE_DIVISOR;
         idle_at.min(first_change + gathering * SCHEDULER_WAIT_FACTOR)
     }
 
@@ -104,6 +108,32 @@ impl WaitingQueues {
     /// Their number.
     pub fn count(&self) -> usize {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Estimates how many nodes got a task in the window before the last assignment.
+#[derive(Debug, Default)]
+struct RecentAssignments {
+    last_at: Duration,
+    /// The number of the window of that time.
+    window: u128,
+    in_window: usize,
+    in_previous_window: usize,
+}
+
+impl RecentAssignments {
+    fn add(&mut self, tasks: usize, sessions: usize, now: Duration) {
+        let window = now.as_millis() / ASSIGNMENT_WINDOW.as_millis();
+        if window != self.window {
+            self.in_previous_window = if window == self.window + 1 { self.in_window } else { 0 };
+            (self.window, self.in_window) = (window, 0);
+        }
+        self.in_window = (self.in_window + tasks).min(sessions);
+        self.last_at = now;
+    }
+
+    fn nodes(&self) -> usize {
+        self.in_window.max(self.in_previous_window)
     }
 }
 
@@ -172,8 +202,26 @@ mod tests {
         {
             let rate = MessageRate::default();
             (0..nodes).for_each(|_| rate.waiting().add());
-            rate.assigned(ms(last_assignment));
+            rate.assigned(1, nodes, ms(last_assignment));
             assert_eq!(rate.await_scheduler_until(ms(5_000)), ms(until), "{nodes}");
+        }
+    }
+
+    #[test]
+    fn a_large_start_is_gathered_also_if_the_messages_keep_up_with_the_scheduler() {
+        for (tasks_per_second, sessions, wait_ms) in
+            [(3_200, 10_000, 100), (3_200, 1_000, 0), (1_000, 10_000, 0)]
+        {
+            let rate = MessageRate::default();
+            rate.waiting().add();
+            for tenth in 0..=50 {
+                rate.assigned(tasks_per_second / 10, sessions, ms(100 * tenth));
+            }
+            let until = rate.await_scheduler_until(ms(5_000));
+            assert_eq!(until, ms(5_000 + wait_ms), "{tasks_per_second} on {sessions}");
+
+            rate.assigned(1, sessions, ms(7_000));
+            assert_eq!(rate.await_scheduler_until(ms(7_000)), ms(7_000), "after the start");
         }
     }
 

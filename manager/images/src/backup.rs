@@ -131,7 +131,7 @@ impl Images {
                 Err(error) => vec![Err(failed(error))],
             })
         });
-        match self.receive(stack, digest, pieces, None).await {
+        match self.receive(stack, digest, pieces).await {
             Err(error @ (ImageError::NoRoom(_) | ImageError::Disk(_))) => Err(error),
             received => Ok(received.is_ok()),
         }

@@ -26,6 +26,7 @@ impl Images {
             let (key, now) = (key.clone(), Instant::now());
             self.on_disk(move |files| files.lease(&key, now))
         };
+        self.0.following.ended(&key).await;
         if let Some(size) = lease().await? {
             return Ok(size);
         }
@@ -33,15 +34,25 @@ impl Images {
         if let Some(size) = lease().await? {
             return Ok(size);
         }
+        let request = CopyBlobRequest { stack: stack.into(), digest: digest.into(), follow: false };
+        self.copy(request, &mut last_source).await
+    }
+
+    /// Copies a blob from the first manager that has it, and notes its address. Returns the size.
+    pub(crate) async fn copy(
+        &self,
+        request: CopyBlobRequest,
+        last_source: &mut String,
+    ) -> Result<u64> {
+        let CopyBlobRequest { stack, digest, .. } = &request;
         let mut sources = self.members();
         sources.retain(|member| !self.is_own(member));
         sources.sort_by_key(|member| (!member.reachable, member.addr != *last_source));
         for MemberState { addr, .. } in sources {
-            let request = CopyBlobRequest { stack: stack.to_owned(), digest: digest.to_owned() };
-            let copy = timeout(ANSWER_TIMEOUT, self.0.config.peers.copy(&addr, request));
+            let copy = timeout(ANSWER_TIMEOUT, self.0.config.peers.copy(&addr, request.clone()));
             let Ok(Ok(pieces)) = copy.await else { continue };
             let pieces = pieces.map_err(|status| ImageError::Interrupted(status.to_string()));
-            match self.receive(stack, digest, pieces, None).await {
+            match self.receive(stack, digest, pieces).await {
                 Ok(blob) => {
                     *last_source = addr;
                     return Ok(blob.size_bytes);
@@ -74,7 +85,13 @@ impl Images {
 
     /// Answers `CheckBlobs`.
     pub(crate) async fn check(&self, request: CheckBlobsRequest) -> Result<MissingBlobs> {
-        let CheckBlobsRequest { stack, blobs, fetch } = request;
+        let CheckBlobsRequest { stack, blobs, fetch, follow } = request;
+        if follow {
+            for Blob { digest, .. } in blobs {
+                self.follow(&stack, &digest).await?;
+            }
+            return Ok(MissingBlobs::default());
+        }
         let digests = self.lacking(&stack, blobs.clone()).await?;
         if !fetch {
             if !digests.is_empty() {

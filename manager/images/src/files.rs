@@ -255,6 +255,11 @@ impl Writer {
         Ok(())
     }
 
+    /// The file, to read what has been written.
+    pub fn reopen(&self) -> Result<File> {
+        Ok(self.file.reopen()?)
+    }
+
     pub fn sync(&self) -> Result<()> {
         Ok(self.file.as_file().sync_data()?)
     }

@@ -112,7 +112,7 @@ impl Images {
     async fn lacking_at(&self, member: &MemberState, images: &[SwarmImage]) -> Result<Lacking> {
         let mut lacking = Lacking::new();
         for (stack, blobs) in blobs_by_stack(images) {
-            let request = CheckBlobsRequest { stack: stack.clone(), blobs, fetch: false };
+            let request = CheckBlobsRequest { stack: stack.clone(), blobs, ..Default::default() };
             lacking
                 .insert(stack, self.check_at(member, request).await?.digests.into_iter().collect());
         }

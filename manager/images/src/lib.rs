@@ -13,6 +13,7 @@ pub mod backup;
 mod error;
 mod fetch;
 mod files;
+mod following;
 mod leader;
 pub mod named;
 mod peers;
@@ -22,6 +23,7 @@ mod removal;
 mod room;
 #[cfg(test)]
 mod tests;
+mod transfers;
 mod upkeep;
 mod upload;
 
@@ -33,11 +35,11 @@ use skep_raft_group::{MemberState, RaftGroup};
 use skep_store::Store;
 use tokio::sync::{Mutex, Notify, RwLock, Semaphore};
 
-use self::files::Files;
 pub use self::{
     error::ImageError,
     peers::{Peers, Pieces},
 };
+use self::{files::Files, following::Arrived, transfers::Transfers};
 
 /// Uploads that one manager takes at a time. Others wait.
 const UPLOADS_MAX: usize = 16;
@@ -66,6 +68,10 @@ struct Inner {
     config: ImagesConfig,
     files: Files,
     uploads: Semaphore,
+    /// The uploads whose digest is known.
+    uploading: Transfers<Arrived>,
+    /// The copies of blobs that other managers are still receiving.
+    following: Transfers<()>,
     /// The address of the manager that had the last blob. Held during a fetch, so that no blob is
     /// fetched twice.
     last_source: Mutex<String>,
@@ -83,6 +89,8 @@ impl Images {
             files: Files::open(config.folder.clone()),
             config,
             uploads: Semaphore::new(UPLOADS_MAX),
+            uploading: Transfers::default(),
+            following: Transfers::default(),
             last_source: Mutex::default(),
             removals: RwLock::default(),
             files_changed: Notify::new(),

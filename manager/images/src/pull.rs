@@ -99,8 +99,12 @@ impl ImageFiles for Images {
         &self,
         request: Request<CopyBlobRequest>,
     ) -> std::result::Result<Response<Pieces>, Status> {
-        let CopyBlobRequest { stack, digest } = request.into_inner();
-        Ok(Response::new(self.read(Key::new(&stack, &digest)?, 0, true).await?))
+        let CopyBlobRequest { stack, digest, follow } = request.into_inner();
+        let key = Key::new(&stack, &digest)?;
+        if follow && let Some(pieces) = self.arriving(&key) {
+            return Ok(Response::new(pieces));
+        }
+        Ok(Response::new(self.read(key, 0, true).await?))
     }
 
     async fn check_blobs(

@@ -97,7 +97,7 @@ impl Images {
 
     async fn store_document(&self, stack: &str, text: Vec<u8>) -> Result<Blob> {
         let digest = digest::of(&text);
-        self.receive(stack, &digest, stream::iter([Ok(piece::plain(text.into()))]), None).await
+        self.receive(stack, &digest, stream::iter([Ok(piece::plain(text.into()))])).await
     }
 
     /// Returns the IDs of a majority that has all blobs. The others continue to fetch them.
@@ -107,7 +107,8 @@ impl Images {
         let needed = voters.len() / 2 + 1;
         let mut answers = FuturesUnordered::from_iter(voters.into_iter().map(|member| {
             let blobs = blobs(image).cloned().collect();
-            let request = CheckBlobsRequest { stack: image.stack.clone(), blobs, fetch: true };
+            let request =
+                CheckBlobsRequest { stack: image.stack.clone(), blobs, fetch: true, follow: false };
             let images = self.clone();
             tokio::spawn(async move { (images.check_at(&member, request).await, member) })
         }));

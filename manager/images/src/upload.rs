@@ -14,7 +14,8 @@ use tonic::Status;
 use crate::{
     Images,
     error::{ImageError, Result},
-    files::{Key, check_stack},
+    files::{Key, Writer, check_stack},
+    following::Arrived,
     room,
 };
 
@@ -23,7 +24,8 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(120);
 /// A file is synced in such steps, and the room checked. One large sync would delay those of the
 /// raft log.
 const STEP_BYTES: u64 = 16 << 20;
-/// The other managers copy a layer of this size at once. Smaller ones wait for their image.
+/// The other managers begin to copy a layer when it has this size. Smaller ones wait for their
+/// image.
 pub(crate) const EARLY_COPY_BYTES_MIN: u64 = 4 << 20;
 /// More than the layers of all platforms of an image.
 const ASKED_MAX: usize = 2048;
@@ -66,44 +68,90 @@ impl Images {
             .take_while(|message| std::future::ready(!message.as_ref().is_ok_and(|m| m.is_end)))
             .map(|message| message.map(|message| message.piece.unwrap_or_default()));
         let quota = quota_bytes(&self.store().view());
-        let received = self.receive(&stack, &digest, pieces, Some(quota)).await;
+        let received = self.receive_upload(&stack, &digest, pieces, quota).await;
         let visible = (!sees_all).then_some(stack.as_str());
         let blob =
             received.map_err(|error| room::with_largest(error, &self.store().view(), visible))?;
         if blob.size_bytes >= EARLY_COPY_BYTES_MIN {
-            self.start_copies(&stack, &blob);
+            self.start_copies(&stack, blob.clone(), false);
         }
         Ok(blob)
     }
 
-    /// Lets the other managers fetch a layer while the client sends the next ones. `put` repeats a
-    /// copy that has failed, and reports the cause.
-    fn start_copies(&self, stack: &str, blob: &Blob) {
+    /// Writes the blob of a client. If its digest is known, the other managers copy it meanwhile.
+    async fn receive_upload(
+        &self,
+        stack: &str,
+        digest: &str,
+        pieces: impl Stream<Item = Result<BlobPiece>> + Send,
+        quota_bytes: u64,
+    ) -> Result<Blob> {
+        let writer = self.create(Some(quota_bytes)).await?;
+        let arrived = Arrived::new(writer.reopen()?);
+        let transfer =
+            Key::new(stack, digest).ok().and_then(|key| self.0.uploading.begin(key, arrived));
+        let written = |piece, size_bytes| {
+            let mut are_copies_due = false;
+            if let Some(transfer) = &transfer {
+                transfer.state.send_modify(|it| are_copies_due = it.add(piece, size_bytes));
+            }
+            if are_copies_due {
+                self.start_copies(stack, Blob { digest: digest.to_owned(), size_bytes }, true);
+            }
+        };
+        let blob = self.write(writer, stack, digest, pieces, Some(quota_bytes), written).await?;
+        if let Some(transfer) = transfer {
+            transfer.state.send_modify(|arrived| arrived.is_complete = true);
+        }
+        Ok(blob)
+    }
+
+    /// Lets the other managers fetch a complete layer, or follow its upload. `put` repeats a copy
+    /// that has failed, and reports the cause.
+    fn start_copies(&self, stack: &str, blob: Blob, follow: bool) {
         let members = self.members().into_iter();
         for member in members.filter(|member| member.reachable && !self.is_own(member)) {
             let blobs = vec![blob.clone()];
-            let request = CheckBlobsRequest { stack: stack.to_owned(), blobs, fetch: true };
+            let request =
+                CheckBlobsRequest { stack: stack.to_owned(), blobs, fetch: !follow, follow };
             let images = self.clone();
             tokio::spawn(async move { images.check_at(&member, request).await });
         }
     }
 
-    /// Writes a blob. `digest` is empty if it is not known before.
+    /// Writes a blob for which the quota does not count.
     pub(crate) async fn receive(
         &self,
         stack: &str,
         digest: &str,
         pieces: impl Stream<Item = Result<BlobPiece>> + Send,
-        quota_bytes: Option<u64>,
     ) -> Result<Blob> {
+        self.write(self.create(None).await?, stack, digest, pieces, None, |_, _| ()).await
+    }
+
+    async fn create(&self, quota_bytes: Option<u64>) -> Result<Writer> {
         let create = self.on_disk(move |files| {
             let writer = files.create()?;
             room::check(files, quota_bytes).map(|()| writer)
         });
-        let (mut writer, mut pieces) = (create.await?, pin!(pieces));
+        create.await
+    }
+
+    /// `digest` is empty if it is not known before. `written` gets each piece, and the new size.
+    async fn write(
+        &self,
+        mut writer: Writer,
+        stack: &str,
+        digest: &str,
+        pieces: impl Stream<Item = Result<BlobPiece>> + Send,
+        quota_bytes: Option<u64>,
+        written: impl Fn(BlobPiece, u64) + Send,
+    ) -> Result<Blob> {
+        let mut pieces = pin!(pieces);
         let stalled = |_| ImageError::Interrupted("the sender of a blob has stalled".into());
         while let Some(piece) = timeout(PIECE_TIMEOUT, pieces.next()).await.map_err(stalled)? {
             let piece = piece?;
+            let received = piece.clone();
             let write = self.on_disk(move |files| {
                 let steps = writer.size_bytes / STEP_BYTES;
                 writer.write(&piece::content(piece)?)?;
@@ -114,6 +162,7 @@ impl Images {
                 Ok(writer)
             });
             writer = write.await?;
+            written(received, writer.size_bytes);
         }
         let (stack, digest, now) = (stack.to_owned(), digest.to_owned(), Instant::now());
         let finish = self.on_disk(move |files| {

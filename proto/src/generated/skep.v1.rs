@@ -10997,6 +10997,9 @@ pub struct CopyBlobRequest {
     pub stack: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub digest: ::prost::alloc::string::String,
+    /// If the blob is still being uploaded, send it as it arrives.
+    #[prost(bool, tag = "3")]
+    pub follow: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckBlobsRequest {
@@ -11007,6 +11010,9 @@ pub struct CheckBlobsRequest {
     /// First fetch the missing ones from the other managers, and keep all until their image is stored.
     #[prost(bool, tag = "3")]
     pub fetch: bool,
+    /// Do not check the blobs. The caller is still receiving them, and they can be copied meanwhile.
+    #[prost(bool, tag = "4")]
+    pub follow: bool,
 }
 crate::grpc::impl_wire!(ListMissingBlobsRequest);
 crate::grpc::impl_wire!(MissingBlobs);

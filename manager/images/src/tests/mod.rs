@@ -2,6 +2,7 @@
 
 mod backups;
 mod copies;
+mod following;
 mod removal;
 mod requests;
 mod world;

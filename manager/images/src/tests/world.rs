@@ -41,6 +41,7 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 struct Network {
     managers: OnceLock<Vec<Weak<Inner>>>,
     down: Mutex<Vec<&'static str>>,
+    copies: Mutex<usize>,
 }
 
 impl Network {
@@ -59,6 +60,7 @@ impl Peers for Network {
         addr: &str,
         request: CopyBlobRequest,
     ) -> std::result::Result<Pieces, Status> {
+        *self.copies.lock() += 1;
         Ok(self.at(addr)?.copy_blob(Request::new(request)).await?.into_inner())
     }
 
@@ -134,6 +136,11 @@ impl World {
 
     pub fn set_down(&self, nodes: &[&'static str]) {
         *self.network.down.lock() = nodes.to_vec();
+    }
+
+    /// How often a manager has asked another one for a blob.
+    pub fn copies(&self) -> usize {
+        *self.network.copies.lock()
     }
 
     pub fn run(&self) -> JoinSet<()> {

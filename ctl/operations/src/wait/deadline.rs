@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_deployer::convergence::{PROGRESS_DEADLINE, Progress, Timeouts, configured_pause};
+use skep_deployer::convergence::{PROGRESS_DEADLINE, Progress, Timeouts};
 use skep_input::duration::duration_text;
 use skep_objects::{service::is_job, settings::ServiceSettings};
 use skep_proto::swarmkit::Service;
@@ -40,7 +40,8 @@ impl Deadline {
         let spec = service.spec.as_ref()?;
         let deadline =
             ServiceSettings::of(spec).progress_deadline.get().unwrap_or(PROGRESS_DEADLINE);
-        let limit = deadline.saturating_add(configured_pause(spec)).saturating_add(MANAGERS_DELAY);
+        let limit =
+            deadline.saturating_add(progress.allowed_pause(spec)).saturating_add(MANAGERS_DELAY);
         if deadline.is_zero() || now - self.progress_at < limit {
             return None;
         }

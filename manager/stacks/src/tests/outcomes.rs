@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_deployer::references::container;
-use skep_objects::task::is_alive;
+use skep_objects::{task::is_alive, task_end};
 use skep_proto::{
     skep::{
         DependencyCondition::{Completed, Started},
@@ -119,6 +119,26 @@ async fn a_release_that_has_crashed_after_the_monitor_time_fails_when_it_is_depl
     sleep(Duration::from_secs(20)).await;
     let error = world.deploy(&release).await.error;
     assert!(error.starts_with("service a: its tasks keep failing"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longer_watch_after_a_crash_does_not_count_for_the_progress_deadline() {
+    let world = World::new().await;
+    let release = shop([service("a", "app:1")]);
+    world.succeed(&release).await;
+    sleep(Duration::from_secs(20)).await;
+    let crash = |tx: &mut Tx| {
+        let running = Task::clone(tx.all::<Task>().find(|task| is_alive(task)).unwrap());
+        let (state, timestamp) = (TaskState::Failed.into(), Some(tx.now()));
+        let status = Some(TaskStatus { state, timestamp, ..Default::default() });
+        let mut failed = Task { status, ..running.clone() };
+        task_end::record(&running, &mut failed, false);
+        tx.update(failed)
+    };
+    world.store.update(crash).await.unwrap();
+    let (started, progress_deadline) = (Instant::now(), Duration::from_secs(10).try_into().ok());
+    world.succeed(&DeploymentRequest { progress_deadline, ..release }).await;
+    assert!(started.elapsed() >= Duration::from_secs(50), "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -93,6 +93,15 @@ impl Progress {
         self.running > 0 && self.failures == 0
     }
 
+    /// How long the service may make no progress by design, which a deadline does not count.
+    pub fn allowed_pause(&self, spec: &ServiceSpec) -> Duration {
+        match self.convergence {
+            // After a crash, the watch is longer than the spec says.
+            Convergence::Converged { verify } => configured_pause(spec).max(verify),
+            _ => configured_pause(spec),
+        }
+    }
+
     /// The error of the first task that is failing or unschedulable; empty if there is none.
     pub fn trouble(&self) -> &str {
         let mut troubles = self.slots.iter().map(|slot| slot.trouble.as_str());

@@ -113,10 +113,11 @@ impl Item {
 
     /// How long it may make no progress by design, which the deadline does not count.
     pub fn allowed_pause(&self) -> Duration {
-        match &self.busy_volume {
-            Some(volume) => volume.grace_period,
-            None if self.is_underway() => configured_pause(&self.spec),
-            None => Duration::ZERO,
+        match (&self.busy_volume, &self.progress) {
+            (Some(volume), _) => volume.grace_period,
+            _ if !self.is_underway() => Duration::ZERO,
+            (None, Some(progress)) => progress.allowed_pause(&self.spec),
+            (None, None) => configured_pause(&self.spec),
         }
     }
 

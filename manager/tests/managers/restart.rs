@@ -42,6 +42,17 @@ async fn all_data_survives_a_kill_of_all_managers() {
 }
 
 #[tokio::test]
+async fn a_call_waits_for_a_manager_that_is_starting() {
+    let mut cluster = cluster(1).await;
+    let manager = &mut cluster.managers[0];
+    for number in 0..3 {
+        manager.kill();
+        manager.restart().await.unwrap();
+        create(manager, &format!("config-{number}")).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_manager_that_was_away_for_long_catches_up_by_snapshot() {
     let first = start("manager-1").await;
     let settings = InitRequest { snapshot_interval: SNAPSHOT_INTERVAL, ..Default::default() };

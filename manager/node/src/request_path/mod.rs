@@ -22,6 +22,7 @@ use std::{
     convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use http::{
@@ -34,10 +35,13 @@ use skep_client::{
     identity::Identity,
 };
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceBuilder, util::BoxCloneSyncService};
+use tower::{Layer, Service, ServiceBuilder, ServiceExt as _, util::BoxCloneSyncService};
 
 pub use self::switch::Switch;
-use crate::daemon::Daemon;
+use crate::daemon::{Daemon, State};
+
+/// How long a call waits for a daemon that is starting or joining. A small swarm needs under 1 s.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
@@ -97,7 +101,16 @@ impl Service<Request<Body>> for RequestPath {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.service.call(request)
+        if !matches!(self.daemon.state(), State::Pending) || switch::is_always_answered(&request) {
+            return self.service.call(request);
+        }
+        // Wait before the layers, because they check and audit nothing while there is no manager.
+        let (mut state, service) = (self.daemon.watch_state(), self.service.clone());
+        Box::pin(async move {
+            let started = state.wait_for(|state| !matches!(state, State::Pending));
+            let _ = tokio::time::timeout(PENDING_TIMEOUT, started).await;
+            service.oneshot(request).await
+        })
     }
 }
 

@@ -63,6 +63,20 @@ impl Switch {
     }
 }
 
+fn service_of(request: &Request<Body>) -> Option<&str> {
+    request.uri().path().trim_start_matches('/').split('/').next()
+}
+
+/// Whether the daemon answers this request in every state.
+pub(super) fn is_always_answered(request: &Request<Body>) -> bool {
+    let services = [
+        DaemonServer::<DaemonService>::NAME,
+        RestoreServer::<RestoreService>::NAME,
+        DiagnosisServer::<DiagnosisService>::NAME,
+    ];
+    service_of(request).is_some_and(|service| services.contains(&service))
+}
+
 impl Service<Request<Body>> for Switch {
     type Response = Response<Body>;
     type Error = Infallible;
@@ -73,7 +87,7 @@ impl Service<Request<Body>> for Switch {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let service = request.uri().path().trim_start_matches('/').split('/').next();
+        let service = service_of(&request);
         if service == Some(DaemonServer::<DaemonService>::NAME) {
             return self.0.lifecycle.clone().oneshot(request).boxed();
         }

@@ -47,6 +47,10 @@ impl Key {
     }
 }
 
+/// Marks a response that must not be repeated.
+#[derive(Clone, Copy)]
+pub struct NotCached;
+
 #[derive(Default)]
 pub struct PollCache(Mutex<Option<Answers>>);
 
@@ -95,7 +99,8 @@ impl PollCache {
         let version = store.version();
         let response = handler.await;
         let fits = response.size_hint().exact().is_some_and(|size| size <= BYTES_MAX as u64);
-        if response.status() != StatusCode::OK || !fits {
+        let is_marked = response.extensions().get::<NotCached>().is_some();
+        if response.status() != StatusCode::OK || is_marked || !fits {
             return response;
         }
         match to_bytes(response.into_body(), BYTES_MAX).await {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
+    Extension,
     extract::State,
     response::{IntoResponse as _, Response},
 };
@@ -12,6 +13,7 @@ use skep_proto::skep::DaemonState;
 
 use super::{
     Context,
+    poll_cache::NotCached,
     reply::Json,
     state,
     version::{ApiVersion, NEWEST, OLDEST},
@@ -48,7 +50,7 @@ pub async fn ping(State(context): State<Arc<Context>>) -> Response {
 }
 
 /// `docker version`. Clients negotiate with it, so it also answers while the engine is down.
-pub async fn version(State(context): State<Arc<Context>>) -> Json<Value> {
+pub async fn version(State(context): State<Arc<Context>>) -> Response {
     if let Some(engine) = &context.engine
         && let Some(version) = engine.version().await
     {
@@ -60,11 +62,11 @@ pub async fn version(State(context): State<Arc<Context>>) -> Json<Value> {
             .flatten()
             .filter_map(|c| c.get_mut("Details"))
             .for_each(set_accepted_range);
-        return Json(version);
+        return Json(version).into_response();
     }
     let own = env!("CARGO_PKG_VERSION");
     let api = (NEWEST.to_string(), OLDEST.to_string());
-    Json(json!({
+    let version = Json(json!({
         "Platform": { "Name": "Skep" },
         "Components": [{
             "Name": "Engine",
@@ -76,7 +78,9 @@ pub async fn version(State(context): State<Arc<Context>>) -> Json<Value> {
         "MinAPIVersion": api.1,
         "Os": "linux",
         "Arch": architecture(),
-    }))
+    }));
+    // An engine that comes up may not change the store.
+    (context.engine.as_ref().map(|_| Extension(NotCached)), version).into_response()
 }
 
 /// Replaces the engine's range of API versions with the range that the pair accepts.

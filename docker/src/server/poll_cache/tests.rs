@@ -127,6 +127,13 @@ async fn an_error_is_not_repeated() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_marked_answer_is_not_repeated() {
+    let proxy = Proxy::default();
+    proxy.ask_with("/version", || (axum::Extension(NotCached), "old").into_response()).await;
+    assert_eq!(proxy.ask("/version", "new").await, "new");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_cache_takes_no_further_answer() {
     let proxy = Proxy::default();
     let half = "x".repeat(BYTES_MAX / 2);

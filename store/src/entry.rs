@@ -15,7 +15,7 @@ use skep_proto::swarmkit::{
 };
 
 use crate::{
-    Action, Change, EntryError, Event, Kind, Object, StoreError, Tables,
+    Action, Change, EntryError, Event, Object, StoreError, Tables,
     fields::{Field, next_field},
     object::{for_each_kind, sealed::Row as _},
     tables::checked_id,
@@ -166,13 +166,19 @@ impl<'a> RawAction<'a> {
     }
 }
 
+/// The beginning of an ID, for an error. Each action of the log pays for this copy.
+fn shortened(id: &str) -> String {
+    const CHARS_MAX: usize = 64;
+    if id.len() <= CHARS_MAX { id.to_owned() } else { id.chars().take(CHARS_MAX).collect() }
+}
+
 fn apply_to<T: Object>(
     tables: &mut Tables,
     position: usize,
     action: i32,
     object: T,
 ) -> Result<Event, EntryError> {
-    let (kind, id): (Kind, String) = (T::KIND, object.id().chars().take(64).collect());
+    let (kind, id) = (T::KIND, shortened(object.id()));
     let (name, result): (_, Result<Change<T>, StoreError>) = match StoreActionKind::try_from(action)
     {
         Ok(StoreActionKind::StoreActionCreate) => ("create", tables.create(object)),

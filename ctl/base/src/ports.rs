@@ -7,6 +7,8 @@ use skep_shapes as shapes;
 pub fn shown<'p>(ports: impl IntoIterator<Item = &'p PortConfig>) -> String {
     let mut ports: Vec<&PortConfig> = ports.into_iter().collect();
     ports.sort_by_key(|p| (p.protocol, p.published_port, p.target_port));
+    // An engine reports a host port once for IPv4, and once for IPv6.
+    ports.dedup();
     let follows = |a: &&PortConfig, b: &&PortConfig| {
         let next = (a.protocol, a.published_port + 1, a.target_port + 1);
         next == (b.protocol, b.published_port, b.target_port) && a.published_port != 0

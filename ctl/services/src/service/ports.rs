@@ -105,6 +105,12 @@ mod tests {
     }
 
     #[test]
+    fn a_port_that_is_reported_twice_is_shown_once() {
+        let Published(ports) = parse("8080-8081:80-81").unwrap();
+        assert_eq!(shown(ports.iter().chain(&ports)), "*:8080-8081->80-81/tcp");
+    }
+
+    #[test]
     fn both_forms_say_the_same() {
         for (text, expected) in [
             ("8080:80", "*:8080->80/tcp"),

@@ -25,6 +25,7 @@ use crate::{
     no_temporary_file,
     platforms::{self, Platforms},
     send::{Sending, Source},
+    temporary_tags,
 };
 
 const TAG: &str = "latest";
@@ -94,7 +95,8 @@ impl Builds<'_> {
         for platform in BTreeSet::from_iter(needs.iter().flat_map(|(_, platforms)| platforms)) {
             let services = needs.iter().filter(|(_, platforms)| platforms.contains(platform));
             // Another build on the same engine may move the usual tag.
-            let tagged = services.map(|(it, _)| (*it, format!("skep-build:{}", docker::unique())));
+            let tagged =
+                services.map(|(it, _)| (*it, format!("skep-build:{}", temporary_tags::unique())));
             let tagged = Vec::from_iter(tagged);
             tags.extend(tagged.iter().map(|(_, tag)| tag.clone()));
             self.build(platform, &tagged).await?;

@@ -85,8 +85,3 @@ pub async fn inspect(name: &str) -> Result<LocalImage, Failure> {
 pub async fn untag(name: &str) {
     let _ = output(&["image", "rm", "--no-prune", name]).await;
 }
-
-/// A part of a temporary name.
-pub fn unique() -> String {
-    format!("{:016x}", rand::random::<u64>())
-}

@@ -18,7 +18,7 @@ use crate::{
     platforms::Platforms,
     receiver::{Receiver, State},
     send::send_archive,
-    temporary_file,
+    temporary_file, temporary_tags,
     upload::Uploader,
 };
 
@@ -86,9 +86,10 @@ async fn push(
     let serving = skep_listener::serve_with(answer, listener, CancellationToken::new());
     let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
     let repository = format!("{}:{port}/skep", Ipv4Addr::LOCALHOST);
-    let tagged = Tagged { engine, repository, tag: docker::unique() };
+    let tagged = Tagged { engine, repository, tag: temporary_tags::unique() };
     engine.tag(&image.id, &tagged.repository, &tagged.tag).await?;
-    let pushed = push_until_complete(&receiver, &tagged, image, platforms).await;
+    let push = push_until_complete(&receiver, &tagged, image, platforms);
+    let (pushed, ()) = tokio::join!(push, temporary_tags::remove_stale(engine));
     engine.untag(&format!("{}:{}", tagged.repository, tagged.tag)).await;
     pushed
 }

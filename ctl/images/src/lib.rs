@@ -16,6 +16,7 @@ mod platforms;
 mod push;
 mod receiver;
 mod send;
+mod temporary_tags;
 mod update;
 mod upload;
 

@@ -2,7 +2,7 @@
 //! milliseconds, and a start of `docker` ten times as long.
 
 use reqwest::{Client, Method};
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_ctl_base::errors::{Failure, one_line};
 use tokio::sync::OnceCell;
 
@@ -34,6 +34,15 @@ impl LocalEngine {
 
     pub async fn inspect(&self, name: &str) -> Result<LocalImage, Failure> {
         LocalImage::parse(&self.call(Method::GET, &format!("images/{name}/json")).await?)
+    }
+
+    /// The names of the images that match one of the patterns. Empty if the call fails.
+    pub async fn names(&self, patterns: &[String]) -> Vec<String> {
+        let path = format!("images/json?filters={}", json!({ "reference": patterns }));
+        let images = self.call(Method::GET, &path).await.unwrap_or_default();
+        let images: Vec<Value> = serde_json::from_str(&images).unwrap_or_default();
+        let names = images.iter().filter_map(|image| image["RepoTags"].as_array()).flatten();
+        names.filter_map(Value::as_str).map(str::to_owned).collect()
     }
 
     pub async fn tag(&self, id: &str, repository: &str, tag: &str) -> Result<(), Failure> {

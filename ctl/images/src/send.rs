@@ -55,7 +55,7 @@ impl Sending<'_> {
         };
         if !self.is_quiet {
             let size = bytes(uploader.sent.bytes.load(Relaxed));
-            match uploader.sent.layers.load(Relaxed) {
+            match uploader.sent.layers.lock().len() {
                 0 => eprintln!("The swarm has all layers of image {name}"),
                 1 => eprintln!("Sent image {name}: 1 new layer, {size}"),
                 layers => eprintln!("Sent image {name}: {layers} new layers, {size}"),

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use futures::stream;
+use parking_lot::Mutex;
 use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_oci::{
     digest::{Hasher, short},
@@ -32,7 +33,8 @@ const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 pub struct Sent {
     /// As they have travelled.
     pub bytes: AtomicU64,
-    pub layers: AtomicU64,
+    /// Their digests. After an outage, a layer may travel again.
+    pub layers: Mutex<BTreeSet<String>>,
 }
 
 /// Cheap to clone.
@@ -72,8 +74,8 @@ impl Uploader {
     /// Sends a layer, which may be compressed. `digest` is that of the uncompressed layer, or
     /// empty. Blocks.
     pub fn layer(&self, layer: impl Read, digest: &str) -> Result<(), Failure> {
-        self.blob(&mut decompressed(layer)?, digest)?;
-        self.sent.layers.fetch_add(1, Relaxed);
+        let digest = self.blob(&mut decompressed(layer)?, digest)?;
+        self.sent.layers.lock().insert(digest);
         Ok(())
     }
 

@@ -61,8 +61,15 @@ async fn a_folder_and_one_command_serve_a_site_through_a_rollback_and_a_lost_lea
     first.sh_until("skep service inspect shop_web", "EDITED=yes");
     wait_for_page("one");
 
+    // Interrupted commands have left these tags in 1970.
+    let docker = "env -u DOCKER_HOST docker";
+    for repository in ["skep-build", "127.0.0.1:23770/skep"] {
+        client.sh(&format!("{docker} tag shop-web {repository}:skep-temporary-1-0"));
+    }
     let printed = client.sh(&format!("echo two > shop/hostname; {shop} up"));
     assert!(printed.contains("1 new layer,") && !printed.contains("MiB\nUpdating"), "{printed}");
+    let images = client.sh(&format!("{docker} image ls"));
+    assert!(images.contains("shop-web") && !images.contains("skep-temporary"), "{images}");
     wait_for_page("two");
     client.sh(&format!("{shop} stack rollback shop"));
     wait_for_page("one");

@@ -3,21 +3,28 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::data_group::is_of_member;
+use skep_objects::data_group::{DataGroup, is_of_member};
 use skep_placement::{follow_group, must_follow_group};
-use skep_proto::swarmkit::{Task, TaskState};
-use skep_store::{By, Store};
+use skep_proto::swarmkit::{Service, Task, TaskState};
+use skep_store::{By, Store, Tables};
 use skep_work::{Activity, Attempts};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+
+use crate::task_scans;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Never returns; safe to drop.
 pub async fn run(store: &Store) {
     let mut attempts = Attempts::new(Activity::VolumeOperations, "data groups".to_owned());
+    let mut scanned_at = Instant::now();
     loop {
         sleep(INTERVAL).await;
         let view = store.view();
+        if !is_scan_due(&view, scanned_at.elapsed()) {
+            continue;
+        }
+        scanned_at = Instant::now();
         let pending = view.find::<Task>(By::TaskState(TaskState::Pending));
         let members: Vec<Arc<Task>> = pending.filter(|task| is_of_member(task)).cloned().collect();
         if members.is_empty() {
@@ -34,4 +41,10 @@ pub async fn run(store: &Store) {
         let written = store.batch(outdated.await.unwrap_or_default(), follow_group).await;
         attempts.ended("cannot update the tasks of a data group; retrying", written);
     }
+}
+
+/// Without a group, only the tasks of a former member can wait for one.
+pub(crate) fn is_scan_due(tables: &Tables, since_last: Duration) -> bool {
+    since_last >= task_scans::interval_min(tables.count::<Task>())
+        || tables.all::<Service>().any(|service| DataGroup::of_service(service).is_some())
 }

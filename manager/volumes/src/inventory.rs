@@ -15,7 +15,7 @@ use skep_usage::Samples;
 use skep_work::{Activity, Attempts};
 use tokio::time::sleep;
 
-use crate::Volumes;
+use crate::{Volumes, task_scans};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -26,7 +26,8 @@ pub async fn run(volumes: &Volumes) {
     let mut attempts = Attempts::new(Activity::VolumeOperations, "the inventory".to_owned());
     let mut missed_before = BTreeSet::new();
     loop {
-        sleep(INTERVAL).await;
+        let tasks = volumes.store.view().count::<Task>();
+        sleep(INTERVAL.max(task_scans::interval_min(tasks))).await;
         let samples = volumes.reports.samples();
         let difference = volumes.compute(move |tables| compare(tables, &samples)).await;
         let Ok(Difference { new, old, missing }) = difference else { continue };

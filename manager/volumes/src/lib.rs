@@ -32,6 +32,7 @@ mod rights;
 #[cfg(test)]
 mod single_node;
 mod stacks;
+mod task_scans;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

@@ -75,6 +75,18 @@ async fn a_volume_of_a_later_member_attracts_the_first_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn without_a_group_more_tasks_are_scanned_less_often() {
+    let swarm = Swarm::new().await;
+    let is_due = |ms| crate::groups::is_scan_due(&swarm.store.view(), Duration::from_millis(ms));
+    swarm.create(service("web")).await;
+    assert!(is_due(1));
+    swarm.create(service("workers").replicas(20)).await;
+    assert!(!is_due(1) && is_due(3));
+    swarm.create(member("shop_a")).await;
+    assert!(is_due(0), "a group does not wait longer");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_name_of_a_group_means_nothing_in_another_stack() {
     let swarm = Swarm::with_chain().await;
     swarm.create(member("shop_eu_a").label("com.docker.stack.namespace=shop_eu")).await;

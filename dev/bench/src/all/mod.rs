@@ -43,7 +43,7 @@ const ALSO_COMPARED: [(&str, &str); 4] = [
 
 /// The parts that measure only the new version.
 const OTHERS: [(&str, &str); 12] = [
-    ("largest", "scale --nodes 30000 --tasks 300000"),
+    ("largest", "scale --nodes 30000 --tasks 300000 --rounds 2"),
     ("large-failover", "scale --nodes 10000 --tasks 100000 --kill-leader"),
     ("large-idle", "scale --nodes 10000 --idle 20"),
     ("handover", "failover --graceful --rounds 10"),

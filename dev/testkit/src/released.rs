@@ -15,6 +15,10 @@ use crate::{packages, requirements::report_skipped, skepd_process::Skepd};
 
 /// Names a folder with `RELEASE/skepd-x86_64-linux.xz` and `RELEASE/skep-x86_64-linux.xz`.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
+/// If it is set, a test runs only the oldest and the newest of the releases that suit it.
+const TWO_RELEASES_VARIABLE: &str = "SKEP_TEST_TWO_RELEASES";
+/// The releases, oldest first. One that only `SKEP_TEST_RELEASED` has counts as newer than these.
+const ORDER: [&str; 6] = ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7"];
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
 /// What a released version stored, and what it printed about that.
@@ -40,13 +44,29 @@ pub fn states() -> Vec<ReleasedState> {
     states
 }
 
-/// The programs of all released versions. Without them, says that the test is skipped.
+/// The programs of the released versions. Without them, says that the test is skipped.
 pub fn releases() -> Vec<Release> {
+    releases_where(|_| true)
+}
+
+/// Like [`releases`], for the release of this commit.
+pub fn release(name: &str) -> Option<Release> {
+    releases_where(|state| state.name() == name).pop()
+}
+
+/// Like [`releases`], for those that suit a test.
+pub fn releases_where(suits: impl Fn(&ReleasedState) -> bool) -> Vec<Release> {
     let Some(folder) = std::env::var_os(VARIABLE) else {
         report_skipped(&format!("skipped: released programs need {VARIABLE}"));
         return Vec::new();
     };
-    states().into_iter().map(|state| Release::unpack(Path::new(&folder), state)).collect()
+    let mut states = states();
+    states.retain(suits);
+    assert!(!states.is_empty(), "no release suits this test");
+    if std::env::var_os(TWO_RELEASES_VARIABLE).is_some() && states.len() > 2 {
+        states.drain(1..states.len() - 1);
+    }
+    states.into_iter().map(|state| Release::unpack(Path::new(&folder), state)).collect()
 }
 
 /// The releases that have recorded a real machine and its repository. Those contain an image, so
@@ -67,7 +87,9 @@ fn states_in(folder: &Path) -> Vec<ReleasedState> {
     let folders = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
     let mut states: Vec<_> = folders.map(|folder| ReleasedState { folder }).collect();
     assert!(!states.is_empty(), "{} holds no released version", folder.display());
-    states.sort_by(|a, b| a.name().cmp(b.name()));
+    states.sort_by_key(|state| {
+        ORDER.iter().position(|name| *name == state.name()).unwrap_or(ORDER.len())
+    });
     states
 }
 
@@ -142,6 +164,11 @@ impl ReleasedState {
         self.file("open", "stack-files.txt").exists()
     }
 
+    /// Whether the release stores the variables of projects.
+    pub fn has_variables(&self) -> bool {
+        self.file("open", "env.txt").exists()
+    }
+
     /// Replaces `state` by one of its state folders.
     pub fn unpack_state(&self, kind: &str, state: &Path) {
         self.unpack(kind, "state.tar.xz", state);
@@ -195,4 +222,15 @@ pub fn json_values(text: &str) -> Vec<Value> {
 fn run(command: &mut Command) {
     let status = command.status().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(status.success(), "{command:?}: {status}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_recorded_release_has_its_place_in_the_order() {
+        let recorded = states_in(Path::new(FIXTURES));
+        assert_eq!(recorded.iter().map(ReleasedState::name).collect::<Vec<_>>(), ORDER);
+    }
 }

@@ -11,7 +11,7 @@ use skep_proto::{
 };
 use skep_resources::{Typed as _, settings};
 use skep_testkit::{
-    released::{Release, ReleasedState, releases, states},
+    released::{Release, ReleasedState, releases_where, states},
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
 };
 use tokio::task::block_in_place;
@@ -24,7 +24,7 @@ use crate::daemon::skepd::SKEP;
 
 /// The releases that have `skep stack`.
 fn with_stacks() -> impl Iterator<Item = Release> {
-    releases().into_iter().filter(|release| release.state.has_stacks())
+    releases_where(ReleasedState::has_stacks).into_iter()
 }
 
 /// Checks the settings and the stack that were recorded with a release.

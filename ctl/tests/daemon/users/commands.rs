@@ -7,7 +7,7 @@ use skep_proto::{
     swarmkit::{self, node_ca_client::NodeCaClient},
 };
 use skep_testkit::{
-    released::releases,
+    released::releases_where,
     skepd_process::{Skepd, SkepdOptions},
     wait,
 };
@@ -307,7 +307,7 @@ async fn a_context_outlives_its_manager_and_the_audit_log_is_merged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() {
-    for release in releases().into_iter().filter(|release| release.state.has_users()) {
+    for release in releases_where(|state| state.has_users()) {
         let world = World::start(2).await;
         let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
         let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
@@ -332,7 +332,7 @@ async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_cannot_write_while_an_older_manager_is_a_member() {
-    for release in releases().into_iter().filter(|release| !release.state.has_users()) {
+    for release in releases_where(|state| !state.has_users()) {
         let world = World::start(2).await;
         let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
         world.objects("other").await;

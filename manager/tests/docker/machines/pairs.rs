@@ -1,6 +1,6 @@
 //! Machines become one node, and change their role, without a restart of their containers.
 
-use skep_testkit::released::releases;
+use skep_testkit::released::release;
 
 use super::machine::{IMAGE, Machine, eventually, wait_for_output};
 
@@ -131,7 +131,7 @@ async fn a_stock_leader_keeps_the_tasks_of_a_paired_manager() {
 
 pub async fn an_upgrade_moves_no_container_until_the_operator_switches() {
     // The release in which a paired engine was a node of its own.
-    let Some(release) = releases().into_iter().find(|r| r.name() == "2c7079a") else { return };
+    let Some(release) = release("2c7079a") else { return };
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
     machine.start_skepd_from(&release.skepd(), &[]);

@@ -208,6 +208,18 @@ async fn released_pins_certificates_and_receivers_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn released_variables_are_kept() {
+    let releases: Vec<_> = states().into_iter().filter(ReleasedState::has_variables).collect();
+    assert!(!releases.is_empty());
+    for release in releases {
+        let manager = open(&release, "open").await;
+        manager.wait_until_active().await.unwrap();
+        let list = ["env", "ls", "--project-name", "wiki", "--show-values"];
+        assert_eq!(Client::Current.run(&manager, &list, ""), release.recorded("open", "env.txt"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_released_machine_keeps_its_image_and_the_mark_in_its_pin() {
     if network::skipped() {
         return;

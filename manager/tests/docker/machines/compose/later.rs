@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use skep_testkit::released::releases;
+use skep_testkit::released::release;
 
 use crate::docker::machines::machine::{IMAGE, Machine};
 
@@ -29,7 +29,7 @@ secrets: {{key: {{file: key}}}}"
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_changes() {
-    let Some(release) = releases().into_iter().find(|one| one.name() == "77de5bd") else { return };
+    let Some(release) = release("77de5bd") else { return };
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
     let inside = |line: &str| machine.sh(&format!("skep exec shop_app sh -c '{line}'"));

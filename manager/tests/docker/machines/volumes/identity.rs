@@ -2,7 +2,7 @@
 //! an old backup of the swarm.
 
 use skep_testkit::{
-    released::releases,
+    released::release,
     requirements::{missing_programs, skipped},
 };
 
@@ -26,7 +26,7 @@ async fn a_database_never_starts_on_other_data() {
     if skipped(missing_programs("the data of a database", &["psql", "pg_lsclusters"])) {
         return;
     }
-    let Some(release) = releases().into_iter().find(|one| one.name() == "dbdec68") else { return };
+    let Some(release) = release("dbdec68") else { return };
     let Some(machines) = Machine::start(2).await else { return };
     let (manager, worker) = (&machines[0], &machines[1]);
     manager.start_skepd_from(&release.skepd(), &[]);

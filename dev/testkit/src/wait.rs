@@ -4,11 +4,15 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(25);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// The longest delay after an expensive check.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The delay before the next check. It grows with the time waited, because checks take CPU time
-/// from other tests.
-fn poll_interval(started: Instant) -> Duration {
-    (started.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)
+/// The delay before the next check. Checks take CPU time from the daemons and from other tests, so
+/// it grows with the time waited. It grows further if a check takes long, as one that starts a
+/// process on a busy machine does.
+fn poll_interval(waited: Duration, last_check: Duration) -> Duration {
+    let longest = (last_check * 10).clamp(POLL_INTERVAL_MAX, BACKOFF_MAX);
+    (waited / 8).clamp(POLL_INTERVAL_MIN, longest)
 }
 
 /// A condition was not met in time.
@@ -32,6 +36,7 @@ pub async fn until<T, E: std::fmt::Display>(
 ) -> Result<T, NotInTime> {
     let started = Instant::now();
     loop {
+        let check_started = Instant::now();
         let last = match probe().await {
             Ok(value) => return Ok(value),
             Err(last) => last.to_string(),
@@ -39,7 +44,7 @@ pub async fn until<T, E: std::fmt::Display>(
         if started.elapsed() >= limit {
             return Err(NotInTime { what: what.to_owned(), limit, last });
         }
-        tokio::time::sleep(poll_interval(started)).await;
+        tokio::time::sleep(poll_interval(started.elapsed(), check_started.elapsed())).await;
     }
 }
 
@@ -51,6 +56,7 @@ pub fn until_blocking<T, E: std::fmt::Display>(
 ) -> Result<T, NotInTime> {
     let started = Instant::now();
     loop {
+        let check_started = Instant::now();
         let last = match probe() {
             Ok(value) => return Ok(value),
             Err(last) => last.to_string(),
@@ -58,6 +64,6 @@ pub fn until_blocking<T, E: std::fmt::Display>(
         if started.elapsed() >= limit {
             return Err(NotInTime { what: what.to_owned(), limit, last });
         }
-        std::thread::sleep(poll_interval(started));
+        std::thread::sleep(poll_interval(started.elapsed(), check_started.elapsed()));
     }
 }

@@ -66,21 +66,6 @@ async fn a_listener_that_stops_lets_the_calls_under_way_end_and_takes_no_more() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_does_not_end_is_cut_off_after_the_grace() {
-    let home = Cluster::new("cluster-1");
-    let script = Script::default();
-    let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;
-    let worker = channel(&home.node("worker-1", Role::Worker), &manager.addr);
-    let body = Body::new(Full::new(frame(b"")));
-    let asked =
-        request("/docker.swarmkit.v1.Dispatcher/Assignments", &[("x-script", "hang")], body);
-    let _response = worker.oneshot(asked).await.expect("headers");
-    manager.stop.cancel();
-    eventually("it is cut off", || script.cancelled() == 1).await;
-    eventually("the connection is closed", || manager.stats.counts().open == 0).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_without_end_are_refused() {
     let home = Cluster::new("cluster-1");
     let script = Script::default();
@@ -111,4 +96,23 @@ async fn a_manager_gets_in_while_all_places_for_handshakes_are_taken() {
     let other = home.node("manager-2", Role::Manager).dial(&manager.addr).expect("an address");
     let answer = within("an answer", call(&other, HEARTBEAT, &[])).await;
     assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_call_that_does_not_end_is_cut_off_after_the_grace() {
+        let home = Cluster::new("cluster-1");
+        let script = Script::default();
+        let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;
+        let worker = channel(&home.node("worker-1", Role::Worker), &manager.addr);
+        let body = Body::new(Full::new(frame(b"")));
+        let asked =
+            request("/docker.swarmkit.v1.Dispatcher/Assignments", &[("x-script", "hang")], body);
+        let _response = worker.oneshot(asked).await.expect("headers");
+        manager.stop.cancel();
+        eventually("it is cut off", || script.cancelled() == 1).await;
+        eventually("the connection is closed", || manager.stats.counts().open == 0).await;
+    }
 }

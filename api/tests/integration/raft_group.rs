@@ -235,26 +235,30 @@ async fn three_managers_found_join_replicate_and_outlive_their_leader() {
     three.handle.stop(false).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn managers_that_are_far_apart_answer_reads() {
-    let home = Cluster::new("cluster-1");
-    let near = Some(Duration::from_millis(5));
-    let one = found_at(&home, near).await;
-    let two = join_at(&home, "node-2", &one, near).await;
-    let three = join_at(&home, "node-3", &one, near).await;
-    let nodes = [&one, &two, &three];
-    write(&nodes, 10, 100).await;
-    for way_ms in [100, 250, 450] {
-        for line in nodes.iter().filter_map(|node| node.line.as_ref()) {
-            line.slow_down(Duration::from_millis(way_ms));
-        }
-        // Several in a row: each may be the one that comes while a question is under way.
-        for _ in 0..3 {
-            let reads = nodes.map(|node| node.handle.read_barrier());
-            for read in within("the reads", futures::future::join_all(reads)).await {
-                assert!(read.is_ok(), "{way_ms} ms each way: {read:?}");
-            }
-        }
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn managers_that_are_far_apart_answer_reads() {
+        let home = Cluster::new("cluster-1");
+        let near = Some(Duration::from_millis(5));
+        let one = found_at(&home, near).await;
+        let two = join_at(&home, "node-2", &one, near).await;
+        let three = join_at(&home, "node-3", &one, near).await;
+        let nodes = [&one, &two, &three];
         write(&nodes, 10, 100).await;
+        for way_ms in [100, 250, 450] {
+            for line in nodes.iter().filter_map(|node| node.line.as_ref()) {
+                line.slow_down(Duration::from_millis(way_ms));
+            }
+            // Several in a row: each may be the one that comes while a question is under way.
+            for _ in 0..3 {
+                let reads = nodes.map(|node| node.handle.read_barrier());
+                for read in within("the reads", futures::future::join_all(reads)).await {
+                    assert!(read.is_ok(), "{way_ms} ms each way: {read:?}");
+                }
+            }
+            write(&nodes, 10, 100).await;
+        }
     }
 }

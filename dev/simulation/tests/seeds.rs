@@ -42,17 +42,17 @@ fn a_restarted_task_and_its_successor_that_are_prepared_together_do_not_both_sta
     assert!(text.contains("1 seeds, 0 failed"), "{text}");
 }
 
-#[test]
-fn a_task_that_is_lost_beside_a_canary_returns_and_the_canary_stays() {
-    // The canary finds no node in the first seed, and is starting in the second.
-    for seed in ["846", "1476"] {
-        let text = run(&["--first", seed, "--seeds", "1"]);
-        assert!(text.contains("1 seeds, 0 failed"), "{text}");
-    }
-}
-
 mod slow {
     use super::*;
+
+    #[test]
+    fn a_task_that_is_lost_beside_a_canary_returns_and_the_canary_stays() {
+        // The canary finds no node in the first seed, and is starting in the second.
+        for seed in ["846", "1476"] {
+            let text = run(&["--first", seed, "--seeds", "1"]);
+            assert!(text.contains("1 seeds, 0 failed"), "{text}");
+        }
+    }
 
     #[test]
     fn random_histories_keep_all_invariants() {

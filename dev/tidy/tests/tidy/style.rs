@@ -33,8 +33,9 @@ fn closure_arguments_are_named_for_what_they_are() {
     // A list of arguments has no space inside its bars, unlike the operators `|` and `||`.
     let vague = Regex::new(r"\|([^|\s][^|]*[ (&\[]|[(&\[]*)own([,:)\]][^|]*)?\|").unwrap();
     let sources = crates().into_iter().flat_map(|one| sources(&root().join(one.folder)));
-    let found: BTreeSet<String> =
-        sources.flat_map(|source| source.find(|line| vague.is_match(line))).collect();
+    // The search for a word is much quicker than the expression.
+    let is_vague = |line: &str| line.contains("own") && line.contains('|') && vague.is_match(line);
+    let found: BTreeSet<String> = sources.flat_map(|source| source.find(is_vague)).collect();
     assert!(found.is_empty(), "rename the argument `own`: {found:#?}");
 }
 
@@ -45,7 +46,9 @@ fn errors_have_a_type() {
     let sources = crates().into_iter().flat_map(|one| one.product_sources());
     let found: Vec<String> = sources
         .filter(|source| !RELEASED_STRING_ERRORS.contains(&source.path.as_str()))
-        .flat_map(|source| source.find(|line| string_error.is_match(line)))
+        .flat_map(|source| {
+            source.find(|line| line.contains("String") && string_error.is_match(line))
+        })
         .collect();
     assert!(found.is_empty(), "use an error type, such as InvalidValue: {found:#?}");
 }

@@ -78,7 +78,11 @@ fn random_headers(rng: &mut StdRng) -> HeaderMap {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_calls_arrive_whole_with_any_windows_and_pieces() {
-    for seed in seeds(20) {
+    check_concurrent_calls(4).await;
+}
+
+async fn check_concurrent_calls(count: u64) {
+    for seed in seeds(count) {
         println!("seed {seed}");
         let mut rng = StdRng::seed_from_u64(seed);
         let mut builder = Builder::new();
@@ -192,4 +196,13 @@ async fn an_idle_client_that_answers_pings_stays_connected() {
     let (client, _running) = Client::connect().await;
     sleep(10 * LIMITS.keepalive_interval).await;
     client.check_answers().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_calls_arrive_whole_with_any_windows_and_pieces() {
+        check_concurrent_calls(20).await;
+    }
 }

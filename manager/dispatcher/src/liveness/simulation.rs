@@ -161,9 +161,12 @@ impl World {
 
 #[test]
 fn a_mass_failure_moves_tasks_no_faster_than_the_brake_allows() {
+    check_mass_failures(63);
+}
+
+fn check_mass_failures(percent_step: usize) {
     let nodes = nodes();
-    let step = if nodes > 1_000 { 1 } else { 9 };
-    for percent in (1..=100).step_by(step) {
+    for percent in (1..=100).step_by(percent_step) {
         let mut world = World::new(nodes, percent);
         world.run(2 * MINUTE);
         assert!(world.lost.is_empty(), "all are up");
@@ -248,5 +251,14 @@ fn nodes_that_come_and_go_do_not_hide_a_failure_for_ever() {
             world.run(MINUTE / 6);
         }
         assert_eq!(world.lost.len(), lost);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_mass_failure_moves_tasks_no_faster_than_the_brake_allows() {
+        check_mass_failures(if nodes() > 1_000 { 1 } else { 9 });
     }
 }

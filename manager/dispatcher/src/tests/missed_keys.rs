@@ -109,7 +109,11 @@ async fn an_engine_gets_the_current_keys_after_any_number_of_rotations() {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_continues_at_any_step_also_after_another_rotation() {
-    for change_at in 0..25 {
+    check_changes_of_leader(6).await;
+}
+
+async fn check_changes_of_leader(seconds_between_tries: usize) {
+    for change_at in (0..25).step_by(seconds_between_tries) {
         for last in [5, 6] {
             let (running, mut engine) = (away_during(1..=5).await, Engine::running(0));
             engine.connect(&running, change_at).await;
@@ -138,4 +142,13 @@ async fn an_engine_that_returned_under_an_older_leader_keeps_its_keys() {
     engine.connect(&running, 30).await;
     assert_eq!(engine.changes, 0);
     assert!(!has_record(&running));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_next_leader_continues_at_any_step_also_after_another_rotation() {
+        check_changes_of_leader(1).await;
+    }
 }

@@ -148,32 +148,36 @@ async fn tasks_of_a_node_that_is_down_for_a_day_are_orphaned() {
     assert_eq!(state(), TaskState::Orphaned);
 }
 
-/// The largest spec that is accepted is larger than a part of a batch.
-#[tokio::test(start_paused = true)]
-async fn reports_about_the_largest_tasks_and_nodes_are_stored() {
-    let running = Running::with(&[("w", State::Unknown)]).await;
-    let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
-    let mut large = task("a", "w", TaskState::Assigned);
-    let env = vec!["x".repeat(SPEC_BYTES_MAX)];
-    let container = ContainerSpec { env, ..Default::default() };
-    let runtime = Some(Runtime::Container(container));
-    large.spec = Some(TaskSpec { runtime, ..Default::default() }.into());
-    running.store.update(|tx| tx.create(large)).await.unwrap();
-    let status = Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() });
-    let updates = vec![TaskStatusUpdate { task_id: "a".into(), status }];
-    let request = UpdateTaskStatusRequest { session_id, updates };
-    running.dispatcher.update_task_status(from("w", request)).await.unwrap();
-    let state = || {
-        let view = running.store.view();
-        view.get_text::<Task>("a").unwrap().status.clone().unwrap().state()
-    };
-    until(|| state() == TaskState::Running).await;
-    // A node carries every network that its tasks are on.
-    let network = Network { id: "x".repeat(SPEC_BYTES_MAX), ..Default::default() };
-    let attachment = NetworkAttachment { network: Some(network.into()), ..Default::default() };
-    running.change("w", |node| node.attachments.push(attachment)).await;
-    sleep(seconds(60)).await;
-    until(|| running.stored("w").0 == State::Down).await;
-    sleep(seconds(24 * 3600)).await;
-    until(|| state() == TaskState::Orphaned).await;
+mod slow {
+    use super::*;
+
+    /// The largest spec that is accepted is larger than a part of a batch.
+    #[tokio::test(start_paused = true)]
+    async fn reports_about_the_largest_tasks_and_nodes_are_stored() {
+        let running = Running::with(&[("w", State::Unknown)]).await;
+        let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
+        let mut large = task("a", "w", TaskState::Assigned);
+        let env = vec!["x".repeat(SPEC_BYTES_MAX)];
+        let container = ContainerSpec { env, ..Default::default() };
+        let runtime = Some(Runtime::Container(container));
+        large.spec = Some(TaskSpec { runtime, ..Default::default() }.into());
+        running.store.update(|tx| tx.create(large)).await.unwrap();
+        let status = Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() });
+        let updates = vec![TaskStatusUpdate { task_id: "a".into(), status }];
+        let request = UpdateTaskStatusRequest { session_id, updates };
+        running.dispatcher.update_task_status(from("w", request)).await.unwrap();
+        let state = || {
+            let view = running.store.view();
+            view.get_text::<Task>("a").unwrap().status.clone().unwrap().state()
+        };
+        until(|| state() == TaskState::Running).await;
+        // A node carries every network that its tasks are on.
+        let network = Network { id: "x".repeat(SPEC_BYTES_MAX), ..Default::default() };
+        let attachment = NetworkAttachment { network: Some(network.into()), ..Default::default() };
+        running.change("w", |node| node.attachments.push(attachment)).await;
+        sleep(seconds(60)).await;
+        until(|| running.stored("w").0 == State::Down).await;
+        sleep(seconds(24 * 3600)).await;
+        until(|| state() == TaskState::Orphaned).await;
+    }
 }

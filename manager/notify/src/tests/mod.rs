@@ -35,9 +35,13 @@ fn warning(kind: &str, objects: &[&str]) -> Item {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_node_is_two_messages_whenever_the_leader_changes() {
+    check_lost_node(17).await;
+}
+
+async fn check_lost_node(seconds_between_tries: usize) {
     let services = (0..50).map(|number| problem("service-replicas", &[&format!("s{number}")]));
     let lost = Vec::from_iter([problem("node-down", &["a"])].into_iter().chain(services));
-    for change_at in 0..180 {
+    for change_at in (0..180).step_by(seconds_between_tries) {
         let mut world = World::new().await;
         for second in 0..240 {
             match second {
@@ -165,7 +169,11 @@ async fn a_failing_receiver_is_recorded_until_its_first_success() {
 /// From the user's side: beginnings and ends alternate, and the last word is true.
 #[tokio::test(start_paused = true)]
 async fn the_receiver_learns_the_truth_through_elections_and_outages() {
-    for seed in 0..30 {
+    check_elections_and_outages(4).await;
+}
+
+async fn check_elections_and_outages(seeds: u64) {
+    for seed in 0..seeds {
         let (mut world, mut rng) = (World::new().await, StdRng::seed_from_u64(seed));
         let all = ["a", "b", "c"].map(|id| problem("node-down", &[id]));
         let mut present = Vec::new();
@@ -191,5 +199,20 @@ async fn the_receiver_learns_the_truth_through_elections_and_outages() {
             }
             assert_eq!(is_open, present.contains(item), "seed {seed}: {told}");
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// From the user's side: beginnings and ends alternate, and the last word is true.
+    #[tokio::test(start_paused = true)]
+    async fn the_receiver_learns_the_truth_through_elections_and_outages() {
+        check_elections_and_outages(30).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lost_node_is_two_messages_whenever_the_leader_changes() {
+        check_lost_node(1).await;
     }
 }

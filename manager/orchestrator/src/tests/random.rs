@@ -149,8 +149,21 @@ async fn converges(
 
 #[tokio::test]
 async fn whatever_happens_in_the_end_everything_is_as_the_specs_say() {
-    let asked = std::env::var("SKEP_ORCHESTRATOR_SEEDS").ok().and_then(|n| n.parse().ok());
-    for seed in 0..asked.unwrap_or(SEEDS) {
+    check_histories(10).await;
+}
+
+async fn check_histories(seeds: u64) {
+    for seed in 0..seeds {
         history(seed).await;
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn whatever_happens_in_the_end_everything_is_as_the_specs_say() {
+        let asked = std::env::var("SKEP_ORCHESTRATOR_SEEDS").ok().and_then(|n| n.parse().ok());
+        check_histories(asked.unwrap_or(SEEDS)).await;
     }
 }

@@ -90,16 +90,20 @@ async fn a_removed_nodes_replicas_come_back_elsewhere() {
     assert_eq!(world.slots(web), "1 2 3 4");
 }
 
-#[tokio::test]
-async fn a_change_in_the_middle_of_a_large_scale_out_is_followed() {
-    let mut world = World::of(2).await;
-    let web = world.add_service("web", replicated(5_000)).await;
-    let small = world.add_service("small", replicated(3)).await;
-    world.turn().await;
-    // The large one keeps nobody waiting.
-    assert_eq!(world.tasks(small).len(), 3);
-    assert!(world.tasks(web).len() < 5_000);
-    world.update(web, set_replicas(10)).await;
-    world.settle().await;
-    assert_eq!((world.running(web).len(), world.tasks(web).len()), (10, 10));
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_change_in_the_middle_of_a_large_scale_out_is_followed() {
+        let mut world = World::of(2).await;
+        let web = world.add_service("web", replicated(5_000)).await;
+        let small = world.add_service("small", replicated(3)).await;
+        world.turn().await;
+        // The large one keeps nobody waiting.
+        assert_eq!(world.tasks(small).len(), 3);
+        assert!(world.tasks(web).len() < 5_000);
+        world.update(web, set_replicas(10)).await;
+        world.settle().await;
+        assert_eq!((world.running(web).len(), world.tasks(web).len()), (10, 10));
+    }
 }

@@ -25,7 +25,10 @@ const ROUNDS: usize = 8;
 
 #[test]
 fn a_container_sees_what_it_sees_under_compose_or_nothing_changes() {
-    let count = std::env::var("SKEP_HISTORIES").map_or(HISTORIES, |count| count.parse().unwrap());
+    check_histories(40);
+}
+
+fn check_histories(count: u64) {
     let (mut comparisons, mut refusals) = (0, 0);
     for seed in 0..count {
         let memory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -207,5 +210,16 @@ impl Tool for Swarm {
         };
         let path = self.mounts().iter().find_map(below);
         put(path.unwrap_or_else(|| panic!("{target} is read-only")).as_ref(), content);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_container_sees_what_it_sees_under_compose_or_nothing_changes() {
+        let count =
+            std::env::var("SKEP_HISTORIES").map_or(HISTORIES, |count| count.parse().unwrap());
+        check_histories(count);
     }
 }

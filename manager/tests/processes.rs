@@ -1,11 +1,10 @@
 //! Tests with real `skepd` processes. They share one program, which is quicker to build than many.
 
-mod journeys;
-
 #[path = "."]
 mod slow {
     pub mod clients;
     pub mod docker;
+    mod journeys;
     pub mod managers;
 }
 

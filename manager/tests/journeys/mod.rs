@@ -1,5 +1,5 @@
-//! The tests with real engines that belong to the default set. Each stands beside the slow tests
-//! of its topic.
+//! The tests that also run on the oldest supported engine. Each stands beside the other tests of
+//! its topic.
 
 use crate::docker::{failover, machines};
 

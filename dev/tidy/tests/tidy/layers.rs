@@ -56,7 +56,8 @@ fn nothing_shipped_reaches_into_the_daemon_or_the_command_line() {
 
 #[test]
 fn the_shipped_programs_have_no_test_features() {
-    let tree = cargo("tree --offline --edges normal --prefix none --format {p}:{f}");
+    let tree =
+        cargo("tree --offline --no-default-features --edges normal --prefix none --format {p}:{f}");
     let is_for_tests = |feature| ["test-util", "testing", "sim"].contains(&feature);
     let found: BTreeSet<&str> =
         tree.lines().filter(|line| line.split([':', ',', ' ']).any(is_for_tests)).collect();

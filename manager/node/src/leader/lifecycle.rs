@@ -22,12 +22,7 @@ impl Loop {
     /// A loop with its own task, for work that must not wait while the other loops go through all
     /// objects.
     pub fn spawned(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Loop {
-        Loop::new(name, async {
-            let ended = AbortOnDropHandle::new(tokio::spawn(future)).await;
-            if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
-                resume_unwind(panic);
-            }
-        })
+        Loop::new(name, run_in_task(future.boxed()))
     }
 
     async fn run(self) -> &'static str {
@@ -37,6 +32,14 @@ impl Loop {
             resume_unwind(panic);
         }
         self.name
+    }
+}
+
+/// The future is boxed, because the code of a task is compiled once for each type of future.
+async fn run_in_task(future: BoxFuture<'static, ()>) {
+    let ended = AbortOnDropHandle::new(tokio::spawn(future)).await;
+    if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+        resume_unwind(panic);
     }
 }
 

@@ -156,7 +156,7 @@ async fn an_existing_traefik_keeps_its_certificates_labels_and_middlewares() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: cargo test --workspace a_thousand_names -- --ignored --nocapture"]
+#[ignore = "takes minutes: cargo test --workspace --test processes a_thousand_names -- --ignored --nocapture"]
 async fn a_thousand_names_are_issued_and_served() {
     let Some(lab) = Lab::start(1).await else { return };
     let machine = &lab.machines[0];

@@ -77,7 +77,7 @@ mod timed {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "takes minutes: cargo test --workspace twenty_updates -- --ignored --nocapture"]
+    #[ignore = "takes minutes: cargo test --workspace --test processes twenty_updates -- --ignored --nocapture"]
     async fn no_request_fails_through_twenty_updates() {
         super::update(20).await;
     }

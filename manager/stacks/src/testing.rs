@@ -2,61 +2,57 @@
 
 use std::{
     collections::BTreeMap,
+    ops::{Deref, DerefMut},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_allocator::AllocatorStatus;
-use skep_ca::Clock;
 use skep_deployer::{
     history::{History, is_unfinished},
     references::{by_name, container},
 };
-use skep_objects::{
-    task::{is_on_lost_node, state},
-    task_end,
-};
-use skep_orchestrator::MetricQuery;
+use skep_objects::{containers::is_running, task_end::run_time, volumes::service_name};
 use skep_proto::{
-    leaving::is_leaving,
     skep::{
         DependencyCondition, Deployment, DeploymentPlan, DeploymentRequest, ServiceDependency,
         StackFile, StackService, deployment_request::Source,
     },
     swarmkit::{service_spec::Mode, task_spec::Runtime, *},
 };
-use skep_store::{
-    By, Object, Store, StoreError, Tx,
-    solo::{Solo, lead_alone},
-};
-use tokio::{task::JoinSet, time::sleep};
+use skep_store::{By, Object, Store};
+pub use skep_test_swarm::{CRASHES, EXITS, MISSING, pass};
+use skep_test_swarm::{Leader, Workers, image, next_state};
+use tokio::time::sleep;
 
 use crate::Deployer;
 
-/// The images that workers treat specially. Any other runs until it is stopped.
-pub const EXITS: &str = "exits";
-pub const CRASHES: &str = "crashes";
 /// Its tasks crash a little later than the default monitor time.
 pub const CRASHES_LATER: &str = "crashes-later";
-pub const MISSING: &str = "missing";
 /// Its tasks do not stop until a test ends them.
 pub const HANGS: &str = "hangs";
 
 pub struct World {
-    pub store: Store,
+    leader: Leader,
     pub deployer: Deployer,
-    pub clock: Clock,
-    /// What every Prometheus query returns.
-    pub metric: Arc<Mutex<Vec<f64>>>,
     /// What nodes say about the usage of their tasks.
     pub reports: skep_usage::Reports,
-    /// How many tasks of each service were started.
-    starts: Arc<Mutex<BTreeMap<String, usize>>>,
-    loops: JoinSet<()>,
-    leaders: u64,
-    _solo: Solo,
+    starts: Starts,
+}
+
+impl Deref for World {
+    type Target = Leader;
+
+    fn deref(&self) -> &Leader {
+        &self.leader
+    }
+}
+
+impl DerefMut for World {
+    fn deref_mut(&mut self) -> &mut Leader {
+        &mut self.leader
+    }
 }
 
 impl World {
@@ -68,25 +64,15 @@ impl World {
     }
 
     pub async fn without_controller() -> World {
-        let clock = Clock::manual(UNIX_EPOCH + Duration::from_secs(1_800_000_000));
-        let time = clock.clone();
-        let store = Store::new(Arc::new(move || time.now()), StdRng::seed_from_u64(1));
-        let solo = lead_alone(&store);
-        store.update(create_swarm).await.unwrap();
-        let deployer = Deployer::new(store.clone(), clock.clone(), StdRng::seed_from_u64(3));
-        let starts = Arc::default();
-        let metric = Arc::default();
-        let mut world = World {
-            store,
-            deployer,
-            clock,
-            metric,
-            reports: Default::default(),
-            starts,
-            loops: JoinSet::new(),
-            leaders: 0,
-            _solo: solo,
-        };
+        let leader = Leader::of(&["node1", "node2"]).await;
+        let (store, clock) = (leader.store.clone(), leader.clock.clone());
+        let spec =
+            NetworkSpec { annotations: named("ingress"), ingress: true, ..Default::default() };
+        let ingress = Network { id: "ingress".into(), spec: Some(spec), ..Default::default() };
+        store.update(|tx| tx.create(ingress)).await.unwrap();
+        let deployer = Deployer::new(store, clock, StdRng::seed_from_u64(3));
+        let mut world =
+            World { leader, deployer, reports: Default::default(), starts: Starts::default() };
         world.restart_loops();
         world
     }
@@ -94,36 +80,16 @@ impl World {
     /// Starts the control loops anew, as the next leader does; without the controller of
     /// deployments.
     pub fn restart_loops(&mut self) {
-        let store = || self.store.clone();
-        let clock = || self.clock.clone();
-        let allocator = AllocatorStatus::default();
-        let metric = Arc::clone(&self.metric);
-        let query: MetricQuery =
-            Arc::new(move |_, _| Box::pin(std::future::ready(Ok(metric.lock().clone()))));
-        let mut loops = JoinSet::new();
-        loops.spawn(skep_orchestrator::run(
-            store(),
-            allocator.cache(),
-            clock(),
-            StdRng::seed_from_u64(2 + 10 * self.leaders),
-        ));
-        loops.spawn(skep_allocator::run(store(), allocator));
-        loops.spawn(skep_scheduler::run(store(), clock()));
-        loops.spawn(skep_usage::autoscale::run(
-            store(),
-            self.reports.clone(),
-            query.clone(),
-            clock(),
-        ));
-        loops.spawn(skep_orchestrator::supervise_updates(store(), query));
-        loops.spawn(skep_orchestrator::remove_obsolete_records(store()));
-        loops.spawn(skep_cron::run(store(), clock()));
-        loops.spawn(work(store(), clock(), Arc::clone(&self.starts)));
-        (self.loops, self.leaders) = (loops, self.leaders + 1);
+        let rng = StdRng::seed_from_u64(2 + 10 * self.leaders);
+        self.leader.begin_leadership(Box::new(self.starts.clone()), rng);
+        let (store, clock, query) = (self.store.clone(), self.clock.clone(), self.query());
+        let loops = &mut self.leader.loops;
+        loops.spawn(skep_usage::autoscale::run(store.clone(), self.reports.clone(), query, clock));
+        loops.spawn(skep_orchestrator::remove_obsolete_records(store));
     }
 
     pub fn start_controller(&mut self) {
-        self.loops.spawn(self.deployer.clone().run());
+        self.leader.loops.spawn(self.deployer.clone().run());
     }
 
     pub async fn submit(&self, request: &DeploymentRequest) -> DeploymentPlan {
@@ -218,7 +184,7 @@ impl World {
 
     /// How many tasks of a service were started.
     pub fn starts(&self, service: &str) -> usize {
-        self.starts.lock().get(service).copied().unwrap_or_default()
+        self.starts.0.lock().get(service).copied().unwrap_or_default()
     }
 
     /// Changes the image of a service, as an operator would.
@@ -231,6 +197,11 @@ impl World {
 
     /// Updates a service, and gives the update time.
     pub async fn change(&self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
+        self.update(name, change).await;
+        sleep(Duration::from_secs(30)).await;
+    }
+
+    pub async fn update(&self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
         let service = Service::clone(&self.named(name).unwrap());
         let mut spec = service.spec.clone().unwrap();
         change(&mut spec);
@@ -238,94 +209,30 @@ impl World {
             .update(|tx| skep_control::control::service::replace(tx, service, &spec))
             .await
             .unwrap();
-        sleep(Duration::from_secs(30)).await;
     }
 }
 
-fn create_swarm(tx: &mut Tx) -> Result<(), StoreError> {
-    let orchestration = Some(OrchestrationConfig { task_history_retention_limit: 5 });
-    let spec = ClusterSpec { annotations: named("default"), orchestration, ..Default::default() };
-    tx.create(Cluster { id: "cluster".into(), spec: Some(spec), ..Default::default() })?;
-    let spec = NetworkSpec { annotations: named("ingress"), ingress: true, ..Default::default() };
-    tx.create(Network { id: "ingress".into(), spec: Some(spec), ..Default::default() })?;
-    for id in ["node1", "node2"] {
-        tx.create(Node {
-            id: id.into(),
-            spec: Some(NodeSpec {
-                membership: node_spec::Membership::Accepted.into(),
-                ..Default::default()
-            }),
-            description: Some(NodeDescription { hostname: id.into(), ..Default::default() }),
-            status: Some(NodeStatus {
-                state: node_status::State::Ready.into(),
-                ..Default::default()
-            }),
-            ..Default::default()
-        })?;
-    }
-    Ok(())
-}
+/// Workers that count how many tasks of each service they have started.
+#[derive(Clone, Default)]
+struct Starts(Arc<Mutex<BTreeMap<String, usize>>>);
 
-/// Moves each assigned task one state towards its desired one, and lets the clock follow the
-/// virtual time.
-async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usize>>>) {
-    const INTERVAL: Duration = Duration::from_millis(200);
-    loop {
-        sleep(INTERVAL).await;
-        clock.advance(INTERVAL);
-        let report = |tx: &mut Tx| {
-            let changes: Vec<_> = tx
-                .all::<Task>()
-                .filter(|task| !is_on_lost_node(tx, task) && !is_leaving(task))
-                .filter_map(|task| {
-                    next_state(task, clock.now()).map(|next| (Task::clone(task), next))
-                })
-                .collect();
-            for (mut task, next) in changes {
-                if next == TaskState::Running {
-                    *starts
-                        .lock()
-                        .entry(task.service_annotations.clone().unwrap().name)
-                        .or_default() += 1;
-                }
-                let err = match next {
-                    TaskState::Failed => "exit status 1",
-                    TaskState::Rejected => "no such image",
-                    _ => "",
-                };
-                let before = task.clone();
-                task.status = Some(TaskStatus {
-                    state: next.into(),
-                    timestamp: Some(tx.now()),
-                    err: err.into(),
-                    ..Default::default()
-                });
-                if next == TaskState::Failed {
-                    task_end::record(&before, &mut task, false);
-                }
-                tx.update(task)?;
-            }
-            Ok::<_, StoreError>(())
+impl Workers for Starts {
+    fn step(&mut self, task: &Task, now: SystemTime) -> Option<(TaskState, String)> {
+        let next = match image(task) {
+            HANGS if is_running(task) => None,
+            CRASHES_LATER if run_time(task, now).as_secs() >= 8 => next_state(task, CRASHES),
+            image => next_state(task, image),
+        }?;
+        if next == TaskState::Running {
+            *self.0.lock().entry(service_name(task).into()).or_default() += 1;
+        }
+        let error = match next {
+            TaskState::Failed => "exit status 1",
+            TaskState::Rejected => "no such image",
+            _ => "",
         };
-        store.update(report).await.unwrap();
+        Some((next, error.into()))
     }
-}
-
-fn next_state(task: &Task, time: SystemTime) -> Option<TaskState> {
-    let Some(Runtime::Container(container)) = &task.spec.as_ref()?.runtime else { return None };
-    let now = TaskState::try_from(state(task)).unwrap();
-    let is_old = task_end::run_time(task, time) >= Duration::from_secs(8);
-    let next = match (now, task.desired_state()) {
-        (now, _) if now < TaskState::Assigned || now > TaskState::Running => return None,
-        (TaskState::Running, _) if container.image == HANGS => return None,
-        (_, desired) if desired > TaskState::Complete => TaskState::Shutdown,
-        (TaskState::Running, _) if container.image.starts_with(EXITS) => TaskState::Complete,
-        (TaskState::Running, _) if container.image == CRASHES => TaskState::Failed,
-        (TaskState::Running, _) if container.image == CRASHES_LATER && is_old => TaskState::Failed,
-        _ if container.image == MISSING => TaskState::Rejected,
-        (_, desired) => desired.clamp(TaskState::Ready, TaskState::Running),
-    };
-    (next > now).then_some(next)
 }
 
 pub fn named(name: &str) -> Option<Annotations> {

@@ -2,28 +2,21 @@
 
 use std::{
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_allocator::AllocatorStatus;
 use skep_backups::Backups;
 use skep_ca::Clock;
 use skep_objects::{
-    task::{is_on_lost_node, is_on_worker, state},
+    task::{is_on_worker, state},
     volumes::{mounts, service_name},
 };
-use skep_proto::swarmkit::{
-    Cluster, ClusterSpec, Node, OrchestrationConfig, Task, TaskState, TaskStatus, node_spec,
-    node_status, task_status::RuntimeStatus,
-};
-use skep_store::{
-    Store, StoreError, Tx,
-    solo::{Solo, lead_alone},
-};
+use skep_proto::swarmkit::{Node, Task, TaskState};
+use skep_store::{Store, Tx};
+use skep_test_swarm::{Leader, Workers, create_node, image, next_state};
 use skep_volumes::Volumes;
-use tokio::{task::JoinSet, time::sleep};
 
 use super::{
     machines::Machines,
@@ -53,30 +46,25 @@ pub struct Swarm {
     pub machines: Arc<Machines>,
     pub events: Arc<Mutex<Vec<Event>>>,
     line: Line,
-    loops: JoinSet<()>,
-    _leader: Solo,
+    leader: Leader,
 }
 
 impl Swarm {
     pub async fn new(clock: Clock, machines: Machines, rng: &mut StdRng) -> Swarm {
-        let swarm = Swarm::on(new_store(&clock, rng), clock, machines, Line::Production, rng);
-        swarm.store().update(create_objects).await.expect("the store is empty");
-        swarm
+        let leader = Leader::new(clock, StdRng::from_rng(rng), None);
+        leader.create_swarm(&NODES, 1).await;
+        Swarm::on(leader, machines, Line::Production, rng)
     }
 
     /// The swarm that starts from snapshots of all disks of this one.
     pub fn cloned(&self, rng: &mut StdRng) -> Swarm {
         let clock = self.backups.clock.clone();
-        let store = new_store(&clock, rng);
-        let state = self.store().snapshot();
-        store
-            .restore(state.index(), &state.encode(&Default::default()))
-            .expect("it was just encoded");
-        Swarm::on(store, clock, self.machines.cloned(), Line::Clone, rng)
+        let leader = Leader::new(clock, StdRng::from_rng(rng), Some(self.store()));
+        Swarm::on(leader, self.machines.cloned(), Line::Clone, rng)
     }
 
-    fn on(store: Store, clock: Clock, machines: Machines, line: Line, rng: &mut StdRng) -> Swarm {
-        let _leader = lead_alone(&store);
+    fn on(leader: Leader, machines: Machines, line: Line, rng: &mut StdRng) -> Swarm {
+        let (store, clock) = (leader.store.clone(), leader.clock.clone());
         let machines = Arc::new(machines);
         let storage = Arc::new(machines.storage.clone());
         let backups = Backups {
@@ -86,8 +74,7 @@ impl Swarm {
             state: storage,
             images: None,
         };
-        let loops = JoinSet::new();
-        let mut swarm = Swarm { backups, machines, events: Arc::default(), line, loops, _leader };
+        let mut swarm = Swarm { backups, machines, events: Arc::default(), line, leader };
         swarm.change_leader(rng);
         swarm
     }
@@ -98,28 +85,15 @@ impl Swarm {
 
     /// Starts all loops anew.
     pub fn change_leader(&mut self, rng: &mut StdRng) {
-        let store = || self.store().clone();
-        let clock = || self.backups.clock.clone();
-        let allocator = AllocatorStatus::default();
-        let mut loops = JoinSet::new();
-        loops.spawn(skep_orchestrator::run(
-            store(),
-            allocator.cache(),
-            clock(),
-            StdRng::from_rng(rng),
-        ));
-        loops.spawn(skep_allocator::run(store(), allocator));
-        loops.spawn(skep_scheduler::run(store(), clock()));
-        loops.spawn(self.backups.volumes.clone().run(StdRng::from_rng(rng)));
-        loops.spawn(self.backups.clone().run(StdRng::from_rng(rng)));
-        let workers = Workers {
-            backups: self.backups.clone(),
+        let writers = Writers {
+            volumes: self.backups.volumes.clone(),
             machines: self.machines.clone(),
             events: self.events.clone(),
             line: self.line,
         };
-        loops.spawn(workers.run());
-        self.loops = loops;
+        self.leader.begin_leadership(Box::new(writers), StdRng::from_rng(rng));
+        self.leader.loops.spawn(self.backups.volumes.clone().run(StdRng::from_rng(rng)));
+        self.leader.loops.spawn(self.backups.clone().run(StdRng::from_rng(rng)));
     }
 
     /// Replaces a machine with an empty one, which joins with a new ID.
@@ -138,84 +112,45 @@ impl Swarm {
     }
 }
 
-fn new_store(clock: &Clock, rng: &mut StdRng) -> Store {
-    let clock = clock.clone();
-    Store::new(Arc::new(move || clock.now()), StdRng::from_rng(rng))
-}
-
-fn create_objects(tx: &mut Tx) -> Result<(), StoreError> {
-    let orchestration = Some(OrchestrationConfig { task_history_retention_limit: 1 });
-    let spec = Some(ClusterSpec { orchestration, ..Default::default() });
-    tx.create(Cluster { id: "cluster".into(), spec, ..Default::default() })?;
-    NODES.into_iter().try_for_each(|id| create_node(tx, id))
-}
-
-fn create_node(tx: &mut Tx, id: &str) -> Result<(), StoreError> {
-    let mut node = Node { id: id.into(), ..Default::default() };
-    node.spec.get_or_insert_default().set_membership(node_spec::Membership::Accepted);
-    node.status.get_or_insert_default().set_state(node_status::State::Ready);
-    node.description.get_or_insert_default().hostname = id.into();
-    tx.create(node).map(drop)
-}
-
-struct Workers {
-    backups: Backups,
+/// Workers whose running tasks write at each step.
+struct Writers {
+    volumes: Volumes,
     machines: Arc<Machines>,
     events: Arc<Mutex<Vec<Event>>>,
     line: Line,
 }
 
-impl Workers {
-    async fn run(self) {
-        let Volumes { store, reports, .. } = &self.backups.volumes;
-        loop {
-            for node in store.view().all::<Node>() {
-                reports.put(node.id.as_str().into(), self.machines.disk(&node.id).report());
+impl Workers for Writers {
+    fn step(&mut self, task: &Task, now: SystemTime) -> Option<(TaskState, String)> {
+        let moment = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+        let service = service_name(task).to_owned();
+        let sources = || mounts(task.spec.as_deref()).iter().map(|mount| &mount.source);
+        let was_running = state(task) == TaskState::Running as i32;
+        let data = &mut self.machines.disk(&task.node_id).data;
+        if task.desired_state() == TaskState::Running {
+            if !was_running {
+                let found = sources().map(|source| data.get(source).copied().unwrap_or_default());
+                self.events.lock().push(Event::Start { service, found: found.collect() });
             }
-            sleep(TICK).await;
-            store.update(|tx| self.step(tx)).await.expect("the store leads");
+            let content = Content { line: self.line, moment, is_broken: false };
+            data.extend(sources().map(|source| (source.clone(), content)));
+        } else if was_running {
+            self.events.lock().push(Event::Stop { service, at: moment / 1000 });
+        }
+        Some((next_state(task, image(task))?, String::new()))
+    }
+
+    fn report(&self) {
+        let Volumes { store, reports, .. } = &self.volumes;
+        for node in store.view().all::<Node>() {
+            reports.put(node.id.as_str().into(), self.machines.disk(&node.id).report());
         }
     }
 
-    /// Moves each task one state on, and lets the running ones write.
-    fn step(&self, tx: &mut Tx) -> Result<(), StoreError> {
-        let since_1970 = self.backups.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let moment = since_1970.as_millis() as i64;
-        let tasks =
-            tx.all::<Task>().filter(|task| is_on_worker(task) && !is_on_lost_node(tx, task));
-        for task in Vec::from_iter(tasks.cloned()) {
-            let service = || service_name(&task).to_owned();
-            let sources = || mounts(task.spec.as_deref()).iter().map(|mount| &mount.source);
-            let was_running = state(&task) == TaskState::Running as i32;
-            let next = match task.desired_state() {
-                TaskState::Running => TaskState::Running,
-                desired if desired > TaskState::Running => TaskState::Shutdown,
-                _ => TaskState::Ready,
-            };
-            let mut disk = self.machines.disk(&task.node_id);
-            if next == TaskState::Running {
-                if !was_running {
-                    let found =
-                        sources().map(|source| disk.data.get(source).copied().unwrap_or_default());
-                    self.events
-                        .lock()
-                        .push(Event::Start { service: service(), found: found.collect() });
-                }
-                let content = Content { line: self.line, moment, is_broken: false };
-                disk.data.extend(sources().map(|source| (source.clone(), content)));
-            } else if was_running {
-                self.events.lock().push(Event::Stop { service: service(), at: moment / 1000 });
-            }
-            if next as i32 > state(&task) {
-                let status = Some(TaskStatus {
-                    state: next.into(),
-                    timestamp: Some(tx.now()),
-                    runtime_status: Some(RuntimeStatus::Container(Default::default())),
-                    ..Default::default()
-                });
-                tx.update(Task { status, ..Task::clone(&task) })?;
-            }
-        }
-        Ok(())
+    fn interval(&self) -> Duration {
+        TICK
     }
+
+    /// The history advances the clock, which a swarm shares with its clone.
+    fn advance(&self, _: &Clock) {}
 }

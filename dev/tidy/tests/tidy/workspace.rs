@@ -82,10 +82,16 @@ pub fn crates() -> Vec<Crate> {
         Crate {
             name: name(package),
             folder: folder.strip_prefix(top).unwrap().display().to_string(),
-            dependencies: own.map(name).collect(),
+            dependencies: own.map(name).filter(|name| !is_for_testing(package, name)).collect(),
         }
     };
     metadata["packages"].as_array().unwrap().iter().map(read).collect()
+}
+
+/// Whether a dependency is optional, and enabled by the feature `testing`.
+fn is_for_testing(package: &Value, dependency: &str) -> bool {
+    let enabled = package["features"]["testing"].as_array();
+    enabled.is_some_and(|all| all.contains(&format!("dep:{dependency}").into()))
 }
 
 /// The Rust files below a folder, without generated code.

@@ -16,7 +16,7 @@ use skep_proto::{
     },
 };
 use skep_store::{StoreError, Tx};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{faults::run_for, world::*};
 
@@ -88,10 +88,6 @@ async fn warnings(world: &World, request: DeploymentRequest) -> Vec<String> {
         world.deployer.plan(Default::default(), request).await.unwrap().changes.warnings;
     found.retain(|warning| warning.contains("will both write"));
     found
-}
-
-async fn pass(seconds: u64) {
-    sleep(Duration::from_secs(seconds)).await;
 }
 
 #[tokio::test(start_paused = true)]

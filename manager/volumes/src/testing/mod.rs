@@ -14,14 +14,11 @@ use skep_proto::{
     swarmkit::{node_spec::Availability, service_spec::Mode, *},
 };
 use skep_store::Tables;
+pub use skep_test_swarm::pass;
 use tonic::Status;
 
 pub use self::{repository::FakeRepository, specs::*, swarm::Swarm};
 use crate::{Rights, VolumeError, error::Result};
-
-pub async fn pass(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-}
 
 #[track_caller]
 pub fn assert_refused<T: std::fmt::Debug>(result: Result<T>, reason: &str) {

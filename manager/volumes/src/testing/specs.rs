@@ -1,13 +1,10 @@
 //! Services that mount the volume `data`.
 
 use skep_proto::swarmkit::{restart_policy::RestartCondition, task_spec::Runtime};
+pub use skep_test_swarm::{CRASHES, EXITS, MISSING};
 
 use super::*;
 
-/// The images that workers treat specially. Any other runs until it is stopped.
-pub const EXITS: &str = "exits";
-pub const CRASHES: &str = "crashes";
-pub const MISSING: &str = "missing";
 /// Exits without having written.
 pub const IDLES: &str = "idles";
 /// An image whose digest begins like this crashes, or is missing.

@@ -1,24 +1,22 @@
 //! A leader in memory, and three workers.
 
-use std::{sync::Arc, time::UNIX_EPOCH};
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_allocator::AllocatorStatus;
-use skep_ca::Clock;
 use skep_control::control::service as services;
 use skep_objects::{
     containers::is_running,
-    task::{is_alive, is_on_lost_node, is_on_worker, state},
+    task::is_alive,
     volumes::{mounts, of_task, service_name},
 };
-use skep_proto::swarmkit::task_spec::Runtime;
 use skep_resources::volumes::operations;
-use skep_store::{
-    Store, StoreError, Tx,
-    solo::{Solo, lead_alone},
-};
-use tokio::{task::JoinSet, time::sleep};
+use skep_test_swarm::{Leader, Workers, image, next_state};
+use tokio::time::sleep;
 
 use super::{nodes::FakeNodes, *};
 use crate::{Volumes, pins};
@@ -29,14 +27,24 @@ const NODES: [&str; 3] = ["node1", "node2", "node3"];
 type Starts = Arc<Mutex<Vec<(String, u64)>>>;
 
 pub struct Swarm {
-    pub store: Store,
+    leader: Leader,
     pub volumes: Volumes,
     pub nodes: Arc<FakeNodes>,
     starts: Starts,
-    pub clock: Clock,
-    pub loops: JoinSet<()>,
-    pub leaders: u64,
-    _solo: Solo,
+}
+
+impl Deref for Swarm {
+    type Target = Leader;
+
+    fn deref(&self) -> &Leader {
+        &self.leader
+    }
+}
+
+impl DerefMut for Swarm {
+    fn deref_mut(&mut self) -> &mut Leader {
+        &mut self.leader
+    }
 }
 
 impl Swarm {
@@ -54,15 +62,10 @@ impl Swarm {
     }
 
     pub async fn new() -> Swarm {
-        let clock = Clock::manual(UNIX_EPOCH + Duration::from_secs(1_800_000_000));
-        let time = clock.clone();
-        let store = Store::new(Arc::new(move || time.now()), StdRng::seed_from_u64(1));
-        let (_solo, nodes) = (lead_alone(&store), Arc::<FakeNodes>::default());
-        store.update(create_swarm).await.unwrap();
-        let volumes =
-            Volumes { store: store.clone(), reports: Default::default(), nodes: nodes.clone() };
-        let (starts, loops) = (Starts::default(), JoinSet::new());
-        let mut swarm = Swarm { store, volumes, nodes, starts, clock, loops, leaders: 0, _solo };
+        let leader = Leader::of(&NODES).await;
+        let (store, nodes) = (leader.store.clone(), Arc::<FakeNodes>::default());
+        let volumes = Volumes { store, reports: Default::default(), nodes: nodes.clone() };
+        let mut swarm = Swarm { leader, volumes, nodes, starts: Starts::default() };
         swarm.change_leader();
         pass(1).await;
         swarm
@@ -70,19 +73,11 @@ impl Swarm {
 
     /// Starts all loops anew.
     pub fn change_leader(&mut self) {
-        let (store, clock) = (|| self.store.clone(), || self.clock.clone());
-        let (allocator, rng) = (AllocatorStatus::default(), StdRng::seed_from_u64(self.leaders));
-        let no_metrics: skep_orchestrator::MetricQuery =
-            Arc::new(|_, _| Box::pin(std::future::pending()));
-        let mut loops = JoinSet::new();
-        loops.spawn(skep_orchestrator::run(store(), allocator.cache(), clock(), rng.clone()));
-        loops.spawn(skep_orchestrator::supervise_updates(store(), no_metrics));
-        loops.spawn(skep_allocator::run(store(), allocator));
-        loops.spawn(skep_scheduler::run(store(), clock()));
-        loops.spawn(skep_cron::run(store(), clock()));
-        loops.spawn(self.volumes.clone().run(rng));
-        loops.spawn(work(self.volumes.clone(), self.nodes.clone(), clock(), self.starts.clone()));
-        (self.loops, self.leaders) = (loops, self.leaders + 1);
+        let rng = StdRng::seed_from_u64(self.leaders);
+        let (reports, nodes) = (self.volumes.reports.clone(), self.nodes.clone());
+        let engines = Engines { reports, nodes, starts: self.starts.clone() };
+        self.leader.begin_leadership(Box::new(engines), rng.clone());
+        self.leader.loops.spawn(self.volumes.clone().run(rng));
     }
 
     /// Creates or updates a service, and gives it time to start.
@@ -112,32 +107,14 @@ impl Swarm {
         pass(20).await;
     }
 
-    pub async fn end(&self, task: &Task, state: TaskState) {
-        let end = |task: &mut Task| task.status.get_or_insert_default().set_state(state);
-        self.store.update(|tx| tx.modify::<Task>(&task.id.parse().unwrap(), end)).await.unwrap();
-    }
-
-    pub async fn change_node(&self, id: &str, change: impl FnOnce(&mut Node)) {
-        self.store.update(|tx| tx.modify::<Node>(&id.parse().unwrap(), change)).await.unwrap();
-    }
-
-    pub async fn set_availability(&self, id: &str, availability: Availability) {
-        self.change_node(id, |node| {
-            node.spec.get_or_insert_default().set_availability(availability)
-        })
-        .await;
-    }
-
     pub async fn lose(&self, id: &str) {
         self.nodes.disk(id).is_silent = true;
-        let down = node_status::State::Down;
-        self.change_node(id, |node| node.status.get_or_insert_default().set_state(down)).await;
+        self.set_node_state(id, node_status::State::Down).await;
     }
 
     pub async fn bring_back(&self, id: &str) {
         self.nodes.disk(id).is_silent = false;
-        let ready = node_status::State::Ready;
-        self.change_node(id, |node| node.status.get_or_insert_default().set_state(ready)).await;
+        self.set_node_state(id, node_status::State::Ready).await;
     }
 
     pub fn move_request(to: &str) -> MoveVolumesRequest {
@@ -246,62 +223,41 @@ fn id_of(name: &str) -> String {
     name.replace('_', "")
 }
 
-fn create_swarm(tx: &mut Tx) -> std::result::Result<(), StoreError> {
-    let orchestration = Some(OrchestrationConfig { task_history_retention_limit: 5 });
-    let spec = Some(ClusterSpec { orchestration, ..Default::default() });
-    tx.create(Cluster { id: "cluster".into(), spec, ..Default::default() })?;
-    for id in NODES {
-        let mut node = Node { id: id.into(), ..Default::default() };
-        node.spec.get_or_insert_default().set_membership(node_spec::Membership::Accepted);
-        node.status.get_or_insert_default().set_state(node_status::State::Ready);
-        node.description.get_or_insert_default().hostname = id.into();
-        tx.create(node)?;
-    }
-    Ok(())
+/// Workers whose tasks write to their volumes.
+struct Engines {
+    reports: skep_usage::Reports,
+    nodes: Arc<FakeNodes>,
+    starts: Starts,
 }
 
-/// Moves each assigned task one state on, sends the reports, and advances the clock.
-async fn work(volumes: Volumes, nodes: Arc<FakeNodes>, clock: Clock, starts: Starts) {
-    const INTERVAL: Duration = Duration::from_millis(200);
-    loop {
+impl Workers for Engines {
+    fn step(&mut self, task: &Task, _: SystemTime) -> Option<(TaskState, String)> {
+        let next = match image(task) {
+            IDLES => next_state(task, EXITS),
+            image if image.contains(CRASHING_DIGEST) => next_state(task, CRASHES),
+            image if image.contains(MISSING_DIGEST) => next_state(task, MISSING),
+            image => next_state(task, image),
+        }?;
+        if next <= TaskState::Running
+            && let Some(path) = lacked_path(&self.nodes, task)
+        {
+            return Some((TaskState::Rejected, format!("bind source path does not exist: {path}")));
+        }
+        if next == TaskState::Running {
+            self.starts.lock().push((service_name(task).into(), start(&self.nodes, task)));
+        }
+        Some((next, String::new()))
+    }
+
+    fn report(&self) {
         for node in NODES {
-            let is_stock = nodes.disk(node).is_stock;
-            if is_stock || nodes.disk(node).is_silent {
-                volumes.reports.remove(node);
+            let disk = self.nodes.disk(node);
+            if disk.is_stock || disk.is_silent {
+                self.reports.remove(node);
             } else {
-                volumes.reports.put(node.into(), nodes.disk(node).report());
+                self.reports.put(node.into(), disk.report());
             }
         }
-        sleep(INTERVAL).await;
-        clock.advance(INTERVAL);
-        let advance = |tx: &mut Tx| {
-            let tasks =
-                tx.all::<Task>().filter(|task| is_on_worker(task) && !is_on_lost_node(tx, task));
-            for mut task in Vec::from_iter(tasks.map(|task| Task::clone(task))) {
-                let Some(mut next) = next_state(&task) else { continue };
-                let lacked = lacked_path(&nodes, &task).filter(|_| next <= TaskState::Running);
-                let err = lacked.map(|path| format!("bind source path does not exist: {path}"));
-                if err.is_some() {
-                    next = TaskState::Rejected;
-                }
-                if next == TaskState::Running {
-                    starts.lock().push((service_name(&task).into(), start(&nodes, &task)));
-                }
-                let (state, timestamp) = (next.into(), Some(tx.now()));
-                let runtime_status =
-                    Some(task_status::RuntimeStatus::Container(Default::default()));
-                task.status = Some(TaskStatus {
-                    state,
-                    timestamp,
-                    runtime_status,
-                    err: err.unwrap_or_default(),
-                    ..Default::default()
-                });
-                tx.update(task)?;
-            }
-            Ok::<_, StoreError>(())
-        };
-        volumes.store.update(advance).await.unwrap();
     }
 }
 
@@ -325,25 +281,4 @@ fn start(nodes: &FakeNodes, task: &Task) -> u64 {
     let writes = !of_task(task)[0].is_read_only && image(task) != IDLES;
     disk.writes = Some(found + u64::from(writes));
     found
-}
-
-fn next_state(task: &Task) -> Option<TaskState> {
-    let now = TaskState::try_from(state(task)).unwrap();
-    let next = match (now, image(task)) {
-        _ if task.desired_state() > TaskState::Complete => TaskState::Shutdown,
-        (TaskState::Running, EXITS | IDLES) => TaskState::Complete,
-        (TaskState::Running, CRASHES) => TaskState::Failed,
-        (_, MISSING) => TaskState::Rejected,
-        _ => task.desired_state().clamp(TaskState::Ready, TaskState::Running),
-    };
-    (next > now).then_some(next)
-}
-
-fn image(task: &Task) -> &str {
-    match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
-        Some(Runtime::Container(container)) if container.image.contains(CRASHING_DIGEST) => CRASHES,
-        Some(Runtime::Container(container)) if container.image.contains(MISSING_DIGEST) => MISSING,
-        Some(Runtime::Container(container)) => &container.image,
-        _ => "",
-    }
 }

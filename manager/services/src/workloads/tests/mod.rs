@@ -22,15 +22,11 @@ use skep_deployer::references::container;
 use skep_objects::task::{is_alive, state};
 use skep_proto::swarmkit::{service_spec::Mode, *};
 use skep_raft_group::testing::TestGroup;
-use skep_stacks::testing::{self as world, Wanted};
+use skep_stacks::testing::{self as world, Wanted, pass};
 use skep_store::{By, StoreError};
 
 use super::WorkloadsService;
 use crate::scheduling::{Subject, explain};
-
-async fn pass(seconds: u64) {
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-}
 
 /// A service with this many replicas and these labels, each as `KEY=VALUE`.
 fn labelled(name: &str, image: &str, replicas: u64, labels: &[&str]) -> Wanted {
@@ -96,14 +92,6 @@ impl World {
         pass(10).await;
     }
 
-    /// Updates a service, and gives it no time.
-    async fn update(&self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
-        let old = Service::clone(&self.service(name));
-        let mut spec = old.spec.clone().unwrap();
-        change(&mut spec);
-        self.store.update(|tx| service::replace(tx, old, &spec)).await.unwrap();
-    }
-
     async fn remove(&self, name: &str) {
         let id = self.service(name).id.clone();
         self.store.update(|tx| service::delete(tx, &id)).await.unwrap();
@@ -137,26 +125,6 @@ impl World {
         let mut images: Vec<String> = self.running(name).iter().map(|task| image(task)).collect();
         images.sort();
         images.join(" ")
-    }
-
-    async fn end(&self, task: &Task, state: TaskState) {
-        let end = |task: &mut Task| task.status.get_or_insert_default().set_state(state);
-        self.store.update(|tx| tx.modify::<Task>(&task.id.parse().unwrap(), end)).await.unwrap();
-    }
-
-    async fn change_node(&self, id: &str, change: impl FnOnce(&mut Node)) {
-        self.store.update(|tx| tx.modify::<Node>(&id.parse().unwrap(), change)).await.unwrap();
-    }
-
-    async fn set_node_state(&self, id: &str, state: node_status::State) {
-        self.change_node(id, |node| node.status.get_or_insert_default().set_state(state)).await;
-    }
-
-    async fn set_availability(&self, id: &str, availability: node_spec::Availability) {
-        self.change_node(id, |node| {
-            node.spec.get_or_insert_default().set_availability(availability)
-        })
-        .await;
     }
 
     /// Empties a node as `skep node drain` does.

@@ -35,7 +35,7 @@ use super::{
     nodes::{Eligibility, meets_constraints},
     proof,
     restart::{may_restart, node_of},
-    slot::{Decision, SlotState},
+    slot::{Decision, SlotState, is_being_prepared},
     task::Slot,
     unix_micros::UnixMicros,
     update::UpdatePlan,
@@ -317,7 +317,9 @@ impl<'a> SlotState<'a> {
                 let labels = &mut task.annotations.get_or_insert_default().labels;
                 labels.insert(UNTIL_CANARY_LABEL.to_owned(), "true".to_owned());
             }
-            let successors = healthy.iter().filter(|new| predecessor(new).is_some());
+            // A successor may need the room of the restarted task, unless it has a node already.
+            let successors =
+                healthy.iter().filter(|new| predecessor(new).is_some() && !is_being_prepared(new));
             let label = |new| Some(Change::Label(id(new)?, REPLACES_LABEL, Some(task.id.clone())));
             decision.changes.extend(successors.filter_map(|new| label(new)));
             // The next pass handles the other tasks of the slot.

@@ -383,11 +383,7 @@ impl<'a> SlotState<'a> {
             return;
         }
         match start(task, &self.others(task), self.tables, self.now.into(), started) {
-            // A change of a task interrupts its preparation. An engine with the containerd image
-            // store may then reject it.
-            Start::Now if is_on_worker(task) && state(task) < TaskState::Ready as i32 => {
-                decision.in_progress = true;
-            }
+            Start::Now if is_being_prepared(task) => decision.in_progress = true,
             Start::Now => decision.desire(task, goal(self.service)),
             Start::At(at) | Start::AfterStop(at) => {
                 decision.again(at);
@@ -516,6 +512,12 @@ pub(super) fn is_unstarted_job_task(task: &Task) -> bool {
     is_of_job(task)
         && (state(task) <= TaskState::Pending as i32
             || task.desired_state == TaskState::Ready as i32)
+}
+
+/// Whether a node is preparing the task, which must not change meanwhile. An engine cancels its
+/// current step at any change, and with the containerd image store it may then reject the task.
+pub(super) fn is_being_prepared(task: &Task) -> bool {
+    is_on_worker(task) && state(task) < TaskState::Ready as i32
 }
 
 /// The client of `skep run` starts its task, when it has attached to the output.

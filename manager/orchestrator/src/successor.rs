@@ -17,7 +17,7 @@ use super::{
     change::Change,
     dirty::is_dirty,
     restart::{Start, start},
-    slot::{Decision, SlotState},
+    slot::{Decision, SlotState, is_being_prepared},
     unix_micros::UnixMicros,
 };
 
@@ -82,6 +82,9 @@ impl<'a> SlotState<'a> {
             return decision.desire(new, TaskState::Shutdown);
         }
         old.into_iter().for_each(|old| decision.desire(old, TaskState::Shutdown));
+        if is_being_prepared(new) {
+            return;
+        }
         decision.desire(new, TaskState::Ready);
         if is_successor {
             decision.changes.extend(id(new).map(|id| Change::Label(id, REPLACES_LABEL, None)));

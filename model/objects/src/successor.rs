@@ -1,7 +1,7 @@
 //! Successors: the new tasks of a stop-first update, which are prepared while the old ones run.
 //!
 //! A successor has the desired state PREPARING, and names its predecessor in a label. It loses both
-//! in the transaction that stops the predecessor.
+//! when the predecessor is stopped or has ended, but not while a node prepares it.
 
 use skep_proto::{
     ids::TaskId,

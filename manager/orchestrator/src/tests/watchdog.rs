@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_objects::{
     service::is_global,
     settings::ServiceSettings,
+    successor::predecessor,
     task::{has_ended, is_wanted, state},
     task_source::TaskSource,
 };
@@ -63,6 +64,12 @@ impl Watchdog {
                         old.desired_state,
                         new.desired_state
                     );
+                    let preparing = TaskState::Assigned as i32..TaskState::Ready as i32;
+                    if is_wanted(new) && preparing.contains(&state(old)) {
+                        let [old, new] =
+                            [old, new].map(|task| (task.desired_state, predecessor(task)));
+                        assert_eq!(old, new, "{} has changed during its preparation", change.id);
+                    }
                     if is_wanted(old) && !is_wanted(new) {
                         assert!(has_cause(&view, old), "{old:?} was stopped without a cause");
                         if has_moved(&view, old, new) {

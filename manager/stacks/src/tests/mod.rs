@@ -1,6 +1,7 @@
 //! Deployments with the real store, allocator, orchestrator and scheduler, in virtual time. A loop
 //! plays the workers.
 
+mod crash_loops;
 mod deployers;
 mod faults;
 mod files;

@@ -104,13 +104,8 @@ impl Command {
                 if features.canary.is_some() {
                     change_port(&mut spec);
                 }
-                let services = vec![StackService { spec: Some(spec), after: Vec::new() }];
-                let request = DeploymentRequest {
-                    stack: specs::STACK.to_owned(),
-                    source: Some(Source::File(StackFile { services, ..Default::default() })),
-                    progress_deadline: Duration::from_millis(800).try_into().ok(),
-                    ..Default::default()
-                };
+                let progress_deadline = Duration::from_millis(800).try_into().ok();
+                let request = DeploymentRequest { progress_deadline, ..deployment(spec) };
                 Call::new(what, Request::Deploy(Box::new(request)))
             }
             Command::Label => update(&|spec| specs::set_label(spec, "note", &number.to_string())),
@@ -134,6 +129,16 @@ impl Command {
             }),
             Command::Outage => return None,
         })
+    }
+}
+
+/// A deployment of the stack that has only this service.
+pub fn deployment(spec: ServiceSpec) -> DeploymentRequest {
+    let services = vec![StackService { spec: Some(spec), after: Vec::new() }];
+    DeploymentRequest {
+        stack: specs::STACK.to_owned(),
+        source: Some(Source::File(StackFile { services, ..Default::default() })),
+        ..Default::default()
     }
 }
 

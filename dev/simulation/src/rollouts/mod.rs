@@ -2,6 +2,7 @@
 //! the `rules` check what is `observed`. Nobody repairs anything, so a broken rollback shows.
 
 mod commands;
+mod crash_loops;
 mod observed;
 mod rules;
 mod service;
@@ -75,6 +76,10 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     }
     if rng.random_bool(0.3) && Observed::of(&simulation.world).is_healthy() {
         simulation.stall_leader()?;
+    }
+    // A canary would keep the crashes from the other slots.
+    if features.canary.is_none() {
+        simulation.correct_crash_loop(&features, &mut rng)?;
     }
     Ok(())
 }

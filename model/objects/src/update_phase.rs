@@ -86,9 +86,16 @@ pub fn may_run_other_spec(service: &Service) -> bool {
     }
 }
 
-/// The error of the newest task that has failed since the service's last update began.
+/// The error of the newest task that has failed since the service's last update began. In a
+/// paused update, only tasks of the new spec count: those of the old one may keep crashing.
 pub fn last_error<'t>(service: &Service, tasks: impl Iterator<Item = &'t Task>) -> Option<&'t str> {
     let started = service.update_status.as_ref()?.started_at?;
+    let is_paused = UpdatePhase::of(service) == UpdatePhase::Failed;
+    let tasks = tasks.filter(|task| {
+        !is_paused
+            || task.spec_version == service.spec_version
+            || task.spec.as_deref() == service.task_spec()
+    });
     let failures = tasks.filter(|task| has_exited(task)).filter_map(|task| {
         let status = task.status.as_ref().filter(|status| !status.err.is_empty())?;
         let at = status.applied_at.or(status.timestamp)?;

@@ -209,6 +209,26 @@ fn an_update_is_over_when_the_managers_say_so() {
 }
 
 #[test]
+fn a_crash_of_the_old_spec_is_not_the_cause_of_a_paused_update() {
+    let mut service = replicated(1);
+    let status = service.update_status.insert(UpdateStatus::default());
+    status.set_state(UpdateState::Paused);
+    status.message = "update paused".into();
+    status.started_at = Some(Timestamp::default());
+    let tasks =
+        [(NEW, 1, "context canceled"), (OLD, 2, "exit 3")].map(|(version, seconds, err)| {
+            let mut task = task(1, version, TaskState::Failed, TaskState::Shutdown);
+            let at = Some(Timestamp { seconds, nanos: 0 });
+            task.meta.as_mut().unwrap().created_at = at;
+            let status = task.status.as_mut().unwrap();
+            (status.timestamp, status.err) = (at, err.into());
+            task
+        });
+    let state = service_state(service, tasks.into());
+    assert_eq!(seen(&state, Operation::Update).1, "failed: update paused: context canceled");
+}
+
+#[test]
 fn a_global_service_is_on_every_node_that_the_managers_want_it_on() {
     let on = |id: &str| Task { node_id: id.into(), id: id.into(), ..running(0, NEW) };
     let mut seen_now = service_state(service(Mode::Global(GlobalService {})), vec![]);

@@ -137,7 +137,7 @@ async function backUpAndRestore(page) {
 async function moveAndDrain(page) {
   await visit(page, '/stacks');
   await confirm(await review(page, 'Deploy', { Stack: 'store', 'Compose file': DATABASE }));
-  await page.getByRole('link', { name: 'store_db' }).click();
+  await page.getByRole('link', { name: 'store_db', exact: true }).click();
   await inShell(page, 'echo é$((6*7)) > /data/row; cat /data/row; stty size; sleep 777', /é42\d\d \d\d\d/);
   await closeShell(page);
   await inShell(page, "while ps | grep -q 'sleep 77[7]'; do sleep 1; done; echo gone$?", 'gone0');

@@ -130,6 +130,18 @@ test('one crash is one problem with its remedies, and a service that starts is n
   assert.deepEqual(remedies('view'), ['Show service']);
 });
 
+test('a new service is no problem if its finding arrives before its health', () => {
+  const objects = [{ kind: 'service', id: 's1', name: 'db' }];
+  const finding = { all: [{ ...FINDING, kind: 'service-replicas', title: 'no task is running', objects }] };
+  const service = { s1: { ...SERVICE, name: 'db' } };
+  fill({ service, finding, health: { all: [] } });
+  assert.deepEqual(titles(), []);
+  fill({ service, finding, health: { all: [{ id: 's1', level: 'bad' }] } });
+  assert.deepEqual(titles(), ['bad: db: no task is running']);
+  fill({ service, finding });
+  assert.deepEqual(titles(), ['bad: db: no task is running'], 'the manager lists no health');
+});
+
 test('after a failed deployment, the problem of a service has its cause and the rollback of the stack', () => {
   access.permissions = [['operate', '']];
   const object = { kind: 'service', id: 's1', name: 'shop_web' };

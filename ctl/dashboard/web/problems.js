@@ -121,7 +121,8 @@ function problem(key, group, tables) {
 function findings(tables) {
   const isOnlyStarting = (/** @type {Finding} */ { kind, objects }) => {
     const service = tables.service.get(objects[0]?.id);
-    return kind === 'service-replicas' && service && ['busy', 'ok'].includes(serviceHealth(service).level);
+    // Findings and health are polled separately, so a new service can be missing from the list of health.
+    return kind === 'service-replicas' && service && tables.health.has('all') && serviceHealth(service).level !== 'bad';
   };
   const all = (tables.finding.get('all') ?? []).filter((finding) => !isOnlyStarting(finding));
   // A key does not depend on the other findings, so that details stay open.

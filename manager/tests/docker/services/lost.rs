@@ -2,19 +2,21 @@
 
 use std::time::Duration;
 
-use skep_proto::swarmkit::{RemoveNodeRequest, TaskState, node_status::State};
+use skep_proto::{
+    lost_nodes::LOST_AFTER_LABEL,
+    swarmkit::{RemoveNodeRequest, TaskState, node_status::State},
+};
 
 use super::{
     notes::{HELD_WORK, Notes},
     scene::{Scene, describe, running, state},
-    spec::{global, replicated, replicated_job},
+    spec::{Spec, global, replicated, replicated_job},
 };
 use crate::docker::support::{docker, node_of};
 
 /// A short interval, so that a node is soon marked as down. Beside other tests, an engine that has
 /// just started can be silent for over 3 s, and must not count as down for that.
 const HEARTBEAT: Duration = Duration::from_secs(3);
-const LONG_HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// The workload: a service with two tasks per engine, and a global one.
 struct Services {
@@ -25,14 +27,14 @@ struct Services {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tasks_of_a_lost_engine_move() {
     let Some(mut scene) = Scene::new(3).await else { return };
-    // The restart of an engine must take less than three intervals, also on a busy machine.
-    scene.set_heartbeat(LONG_HEARTBEAT).await;
-    let web = scene.create(&replicated("web", 6)).await;
-    let agent = scene.create(&global("agent")).await;
+    let web = scene.create(&waiting_for_nodes(replicated("web", 6))).await;
+    let agent = scene.create(&waiting_for_nodes(global("agent"))).await;
     assert_eq!(scene.wait_running(&web, 6).await, [2, 2, 2]);
     assert_eq!(scene.wait_running(&agent, 3).await, [1, 1, 1]);
     let services = Services { web, agent };
-    an_engine_returns_before_it_counts_as_down(&scene, &services).await;
+    an_engine_returns_before_its_tasks_move(&scene, &services).await;
+    scene.update(&services.web, &replicated("web", 6)).await;
+    scene.update(&services.agent, &global("agent")).await;
     killed_and_away(&scene, &services).await;
     an_engine_is_disconnected_when_the_leader_dies(&mut scene, &services).await;
     removed_for_good(&scene, &services).await;
@@ -40,7 +42,15 @@ async fn the_tasks_of_a_lost_engine_move() {
     nothing_is_left(&scene).await;
 }
 
-async fn an_engine_returns_before_it_counts_as_down(
+/// An engine that refuses connections is down after 15 s, however long the heartbeat period is. On
+/// a busy machine, its restart can take longer.
+fn waiting_for_nodes(mut spec: Spec) -> Spec {
+    let labels = &mut spec.0.annotations.get_or_insert_default().labels;
+    labels.insert(LOST_AFTER_LABEL.into(), "10m".into());
+    spec
+}
+
+async fn an_engine_returns_before_its_tasks_move(
     scene: &Scene,
     Services { web, agent }: &Services,
 ) {

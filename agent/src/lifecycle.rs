@@ -83,7 +83,7 @@ impl Lifecycle {
             // Started work continues to the next stable state, even beyond the desired one.
             Preparing => Step::Work(Work::Prepare),
             Starting => Step::Work(Work::Start),
-            Running => Step::Work(Work::Run),
+            Running if self.desired >= Running => Step::Work(Work::Run),
             _ if self.state >= self.desired => Step::Wait,
             Accepted => Step::Enter(Preparing),
             Ready => Step::Enter(Starting),
@@ -152,6 +152,7 @@ mod tests {
             (Ready, Complete, Enter(Starting)),
             (Starting, Ready, work(Work::Start)),
             (Starting, Running, work(Work::Start)),
+            (Running, Starting, Wait),
             (Running, Running, work(Work::Run)),
             (Running, Complete, work(Work::Run)),
             (Assigned, Shutdown, work(Work::Stop)),

@@ -22,7 +22,7 @@ const BROKEN_MAX: usize = 100;
 ///
 /// - Every session id is used once: no two nodes or registrations share a session.
 /// - A running task is neither missing from a COMPLETE set nor removed before it has ended.
-/// - Neither the state of a task nor its desired state, as sent by managers, goes back.
+/// - As sent by managers, a task's state never goes back, nor does the order to stop it.
 /// - A task is on one node, and a slot of a service has one running task at a time.
 ///
 /// It also records which tasks were told to stop, for tests that know whether there was a reason.
@@ -109,11 +109,11 @@ impl State {
                 before.state
             ));
         }
-        if desired < before.desired {
+        let told_before = before.desired >= TaskState::Shutdown;
+        if told_before && desired < before.desired {
             let was = before.desired;
             self.broken(format!("the desired state of task {id} went from {was:?} to {desired:?}"));
         }
-        let told_before = before.desired >= TaskState::Shutdown;
         if desired >= TaskState::Shutdown && !told_before && state <= TaskState::Running {
             self.stop(node, id, task);
         }

@@ -57,6 +57,7 @@ pub struct SimulatedNode {
 #[derive(Default)]
 struct State {
     tasks: BTreeMap<TaskId, SimulatedTask>,
+    interrupted: BTreeMap<TaskId, TaskState>,
     held: Held,
     /// The plugins' IDs of the mounted cluster volumes.
     volumes: BTreeSet<String>,
@@ -87,6 +88,11 @@ impl SimulatedNode {
     pub fn tasks(&self) -> Vec<(Arc<TaskInfo>, TaskState)> {
         let state = self.state.lock();
         state.tasks.values().map(|t| (t.info.clone(), t.lifecycle.state())).collect()
+    }
+
+    /// The started tasks that a changed assignment has interrupted, with their states at that time.
+    pub fn interrupted(&self) -> BTreeMap<TaskId, TaskState> {
+        self.state.lock().interrupted.clone()
     }
 
     /// Number of tasks in this state.
@@ -155,9 +161,13 @@ impl SimulatedNode {
         let repeated = match state.tasks.get_mut(&id) {
             Some(known) => {
                 let was_wanted = known.lifecycle.desired() < TaskState::Shutdown;
-                known.lifecycle.desire(task.desired_state());
-                let stopping = known.repeated_in_stop(wall).filter(|_| was_wanted);
-                known.forgotten_end(task, wall).or(stopping)
+                if known.update(task, now) {
+                    state.interrupted.entry(id).or_insert(known.lifecycle.state());
+                    known.repeated_after_interruption(wall)
+                } else {
+                    let stopping = known.repeated_in_stop(wall).filter(|_| was_wanted);
+                    known.forgotten_end(task, wall).or(stopping)
+                }
             }
             None => {
                 state.tasks.insert(id, SimulatedTask::new(id, task, self.config.seed));

@@ -1,12 +1,16 @@
 //! A simulated task: its lifecycle, its script, and its status.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{
+    hash::{DefaultHasher, Hasher as _},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use skep_proto::{
     ids::TaskId,
     swarmkit::{
         ContainerSpec, ContainerStatus, PortStatus, ResourceType, Task, TaskState, TaskStatus,
-        port_config::PublishMode, task_status::RuntimeStatus,
+        assignment::Item, port_config::PublishMode, task_status::RuntimeStatus,
     },
 };
 use tokio::time::Instant;
@@ -60,6 +64,8 @@ pub(super) struct SimulatedTask {
     ports: Option<PortStatus>,
     /// It had ended before this node got it, so the node has never reported it.
     has_arrived_ended: bool,
+    /// The [`fingerprint`] of the last assignment that was accepted.
+    fingerprint: u64,
 }
 
 /// The result of [`SimulatedTask::advance`].
@@ -99,7 +105,40 @@ impl SimulatedTask {
             refused: refused.or_else(|| lost(state)),
             ports: host_ports(task),
             has_arrived_ended: state > TaskState::Running,
+            fingerprint: fingerprint(task),
         }
+    }
+
+    /// Takes another assignment, as an engine does: it ignores one with a lower desired state, and
+    /// any other change cancels its current step. Returns whether that has interrupted a task that
+    /// has started and is not to stop.
+    pub fn update(&mut self, task: &Task, now: Instant) -> bool {
+        let (before, desired) = (self.lifecycle.desired(), task.desired_state());
+        if desired < before {
+            return false;
+        }
+        let step = self.lifecycle.step();
+        self.lifecycle.desire(desired);
+        if desired >= TaskState::Shutdown {
+            return false;
+        }
+        let known = std::mem::replace(&mut self.fingerprint, fingerprint(task));
+        if known == self.fingerprint && desired == before {
+            return false;
+        }
+        match step {
+            // The second attempt finds the container started, and does not wait for its health.
+            Step::Work(Work::Start) => self.doing = Some((Work::Start, Some(now))),
+            Step::Work(Work::Run) => self.ports = None,
+            _ => return false,
+        }
+        true
+    }
+
+    /// The status that an engine sends again when its wait for a running task is interrupted.
+    pub fn repeated_after_interruption(&self, wall: SystemTime) -> Option<TaskStatus> {
+        let runs = self.lifecycle.state() == TaskState::Running;
+        runs.then(|| self.status(wall, Some((UNKNOWN_EXIT_CODE, String::new()))))
     }
 
     /// The status to report if the managers have forgotten that the task has ended, as after a
@@ -225,6 +264,18 @@ impl SimulatedTask {
             ..Default::default()
         }
     }
+}
+
+/// A hash of the task without its version and states. A large fleet has no room for copies.
+fn fingerprint(task: &Task) -> u64 {
+    let mut task = Task { meta: None, status: None, desired_state: 0, ..task.clone() };
+    // An engine cannot tell missing annotations from empty ones.
+    task.annotations.get_or_insert_default();
+    let mut bytes = Vec::new();
+    Item::Task(task).encode(&mut bytes);
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&bytes);
+    hasher.finish()
 }
 
 /// The status that an engine sends again after its restart, with the current time: that of each

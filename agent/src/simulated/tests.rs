@@ -327,3 +327,22 @@ async fn after_a_restart_an_ended_task_is_reported_again_if_it_has_a_container()
         assert_eq!(bench.reported(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_interrupts_a_started_task_unless_its_desired_state_is_lower() {
+    for (first, second, desired, expected) in [
+        ("start=1h", "start=1h", Running, vec![]),
+        ("start=1h", "start=2h", Starting, vec![]),
+        ("start=1h", "start=2h", Running, vec![(Running, 0)]),
+        ("start=1h", "start=1h", Complete, vec![(Running, 0)]),
+        ("run=1h", "run=2h", Running, vec![(Running, -1)]),
+        ("prepare=1h", "prepare=2h", Running, vec![]),
+    ] {
+        let bench = Bench::new();
+        bench.complete(vec![task("t", first, Assigned, Running)]);
+        bench.reported();
+        bench.update(task("t", second, Assigned, desired));
+        assert_eq!(bench.reported(), expected, "{first}, then {second} and {desired:?}");
+        assert_eq!(bench.node.interrupted().len(), expected.len());
+    }
+}

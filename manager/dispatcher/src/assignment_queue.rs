@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
+use skep_objects::task::{self, has_ended};
 use skep_proto::{
     ids::{TaskId, VolumeId},
-    swarmkit::Task,
+    swarmkit::{Task, TaskState},
 };
-use skep_store::Tables;
+use skep_store::{Store, Tables};
 use tokio::sync::Notify;
 
 use super::{rate::WaitingQueues, unanswered::is_new};
@@ -71,6 +72,8 @@ pub struct AssignmentQueue {
 #[derive(Debug, Default)]
 struct State {
     dirty: Dirty,
+    /// Tasks that are queued when they reach a state.
+    resends: BTreeMap<TaskId, TaskState>,
     replaced: bool,
 }
 
@@ -86,6 +89,27 @@ impl AssignmentQueue {
             let entry = dirty.tasks.entry(task).or_insert(task_change);
             *entry = task_change.max(*entry);
         });
+    }
+
+    /// Queues a task as soon as the store has it in this state or a later one.
+    pub fn resend_at(&self, store: &Store, id: TaskId, state: TaskState) {
+        self.state.lock().resends.insert(id, state);
+        // Its event may have passed already.
+        self.task_progressed(id, store.view().get::<Task>(&id).map(|task| &**task));
+    }
+
+    /// Notes a task's new state, or its deletion.
+    pub fn task_progressed(&self, id: TaskId, stored: Option<&Task>) {
+        let mut state = self.state.lock();
+        let Some(&awaited) = state.resends.get(&id) else { return };
+        if stored.is_some_and(|stored| task::state(stored) < awaited as i32) {
+            return;
+        }
+        state.resends.remove(&id);
+        drop(state);
+        if stored.is_some_and(|stored| !has_ended(stored)) {
+            self.task(id, TaskChange::Changed);
+        }
     }
 
     /// Queues a change of a volume.

@@ -12,10 +12,9 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::{swarm_images::Name, task::state};
+use skep_objects::task::state;
 use skep_proto::{
     ids::{Id, NodeId, TaskId, VolumeId},
-    leaving::is_leaving,
     swarmkit::{
         Assignment, AssignmentChange, AssignmentsMessage, Task, TaskState, Volume,
         VolumeAssignment, assignment::Item, assignment_change::AssignmentAction,
@@ -26,9 +25,10 @@ use skep_secret_drivers::DriverSecrets;
 use skep_store::{By, Tables};
 
 use super::{
+    additions,
     assignment_queue::{Dirty, TaskChange},
     dependencies::{self, Dependencies},
-    docker_socket, engine_defaults,
+    sent_task::{self, SentTask, Update},
     volumes::{self, Order},
 };
 
@@ -45,8 +45,10 @@ pub(super) struct AssignmentSet {
     node: NodeId,
     /// Number of the last message.
     number: u64,
-    /// The node's tasks, with the version that was sent.
-    tasks: HashMap<TaskId, u64>,
+    /// The node's tasks.
+    tasks: HashMap<TaskId, SentTask>,
+    /// See [`take_resends`](Self::take_resends).
+    resends: Vec<(TaskId, TaskState)>,
     /// The node's volumes, as they were sent.
     volumes: BTreeMap<VolumeId, (Order, VolumeAssignment)>,
     /// The tasks that are held for a volume.
@@ -62,6 +64,7 @@ impl AssignmentSet {
             node,
             number: 0,
             tasks: HashMap::new(),
+            resends: Vec::new(),
             volumes: BTreeMap::new(),
             held: BTreeSet::new(),
             driver_secrets: DriverSecrets::default(),
@@ -81,7 +84,7 @@ impl AssignmentSet {
 
     /// Everything, as the first message of a stream.
     pub fn complete(&mut self, tables: &Tables) -> AssignmentsMessage {
-        let mut changes = Changes::default();
+        let mut changes = Changes { is_first_message: true, ..Changes::default() };
         for task in tables.find::<Task>(By::Node(self.node)) {
             if let Ok(id) = task.id.parse() {
                 self.task(tables, id, TaskChange::Changed, &mut changes, &mut |_, _| false);
@@ -133,6 +136,11 @@ impl AssignmentSet {
         (changes.len() > 0).then(|| self.message(Type::Incremental, changes))
     }
 
+    /// The tasks of the last message that must be sent again, each when it reaches a state.
+    pub fn take_resends(&mut self) -> Vec<(TaskId, TaskState)> {
+        std::mem::take(&mut self.resends)
+    }
+
     /// Adds the changes for a task. Returns true if it is new to the node and deferred.
     fn task(
         &mut self,
@@ -153,7 +161,7 @@ impl AssignmentSet {
             return false;
         };
         let version = task.meta.as_ref().and_then(|m| m.version.as_ref()).map_or(0, |v| v.index);
-        let sent = self.tasks.get(&id).copied();
+        let sent = self.tasks.get(&id).map(|sent| sent.version);
         let ended = state(task) > TaskState::Running as i32;
         if sent.is_none() && !ended && defers(id, task) {
             return true;
@@ -175,8 +183,11 @@ impl AssignmentSet {
         }
         // Skip a change that the last message included, or that the node reported itself.
         if sent != Some(version) && (sent.is_none() || task_change != TaskChange::Ended) {
-            self.tasks.insert(id, version);
-            changes.update(Item::Task(as_assigned(tables, task)));
+            let sent = self.tasks.entry(id).or_default();
+            sent.version = version;
+            let Update { task, resend_at } = sent.update(tables, task, changes.is_first_message);
+            self.resends.extend(resend_at.map(|state| (id, state)));
+            changes.update(Item::Task(task));
         }
         false
     }
@@ -219,42 +230,25 @@ impl AssignmentSet {
     }
 }
 
-/// The task as its node gets it. One that is leaving keeps running.
-fn as_assigned(tables: &Tables, task: &Task) -> Task {
-    let mut task = task.clone();
-    docker_socket::redirect(tables, &mut task);
-    add_pull_token(tables, &mut task);
-    engine_defaults::rotate_log(tables, &mut task);
-    engine_defaults::add_stop_time(&mut task);
-    if is_leaving(&task) {
-        task.desired_state = TaskState::Running.into();
-    }
-    task
-}
-
-/// Only the assignment has the token for an image of the swarm, so no spec shows it, and the
-/// service keeps its login for a registry.
-fn add_pull_token(tables: &Tables, task: &mut Task) {
-    if task.spec.as_deref().and_then(Name::of_task).is_some()
-        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
-    {
-        container.pull_options = skep_resources::swarm_images::pull_options(tables, container);
-    }
-}
-
-/// The tasks that a node must know: those that were assigned to it, ended ones too.
+/// The tasks that a node must know: those that were assigned to it, ended ones too. Only
+/// Docker 1.12 asks for this list. It does not wait in READY, so it always gets the additions.
 pub(super) fn tasks(tables: &Tables, node: &NodeId) -> Vec<Task> {
     let assigned = |task: &&Arc<Task>| state(task) >= TaskState::Assigned as i32;
     tables
         .find::<Task>(By::Node(*node))
         .filter(assigned)
-        .map(|task| as_assigned(tables, task))
+        .map(|task| {
+            let mut task = sent_task::final_form(task);
+            additions::add(tables, &mut task);
+            task
+        })
         .collect()
 }
 
 /// The changes of one message: dependencies first, then tasks, then removals.
 #[derive(Default)]
 struct Changes {
+    is_first_message: bool,
     needed: Vec<AssignmentChange>,
     tasks: Vec<AssignmentChange>,
     forgotten: Vec<AssignmentChange>,

@@ -221,18 +221,17 @@ async fn until_end(
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
-    compose: fn(&mut S, &View, &mut Dirty, bool) -> Option<T>,
+    compose: fn(&mut S, &View, &mut Dirty, &AssignmentStream) -> Option<T>,
     causes_report: fn(&T) -> bool,
 ) -> Messages<T> {
     stream::unfold(Some((assigned, sent)), move |state| async move {
         let (mut assigned, mut sent) = state?;
         loop {
-            let first = assigned.sent.is_none();
             let (view, mut dirty) = match assigned.next().await {
                 Ok(next) => next,
                 Err(status) => return Some((Err(status), None)),
             };
-            let message = compose(&mut sent, &view, &mut dirty, first);
+            let message = compose(&mut sent, &view, &mut dirty, &assigned);
             assigned.left = dirty;
             assigned.settle_permit(message.as_ref().is_some_and(causes_report));
             if let Some(message) = message {
@@ -253,16 +252,20 @@ pub(super) fn assignments(
 ) -> Messages<AssignmentsMessage> {
     let set =
         AssignmentSet::new(session.node).after(earlier).with(leadership.driver_secrets.clone());
-    let sent = (set, DeferredTasks::new(session.clone()), leadership.metrics.clone());
+    let sent = (set, DeferredTasks::new(session.clone()));
     messages(
         AssignmentStream::new(leadership, session),
         sent,
-        |(set, deferred, metrics), view, dirty, first| {
-            let message = if first {
+        |(set, deferred), view, dirty, stream| {
+            let Leadership { store, metrics, .. } = &*stream.leadership;
+            let message = if stream.sent.is_none() {
                 Some(set.complete(view))
             } else {
                 set.incremental(view, dirty, |id, task| deferred.defers(id, task))
             };
+            for (task, state) in set.take_resends() {
+                stream.queue.resend_at(store, task, state);
+            }
             deferred.keep(|id| dirty.deferred.contains_key(id));
             if let Some(message) = &message {
                 metrics.assignment_messages.inc();

@@ -4,7 +4,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::FutureExt;
-use skep_objects::{node::runs_tasks, task::state};
+use skep_objects::{
+    node::runs_tasks,
+    task::{is_on_worker, state},
+};
 use skep_proto::swarmkit::{Node, Task, TaskState};
 use skep_store::{Action, Event, Kind, Selector};
 
@@ -67,6 +70,11 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
             leadership.sessions.node_changed(&change.id.into());
         }
         Event::Task(change) => {
+            if let Some(old) = change.old.as_deref().filter(|old| is_on_worker(old))
+                && let Ok(node) = old.node_id.parse()
+            {
+                leadership.sessions.task_progressed(&node, change.id.into(), change.new.as_deref());
+            }
             for (node, task_change) in affected_nodes(change.old.as_deref(), change.new.as_deref())
             {
                 if let Ok(node) = node.parse() {

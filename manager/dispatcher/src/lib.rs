@@ -4,7 +4,8 @@
 //! The service works while [`run`] is running, which is while this manager leads. Otherwise every
 //! call fails with "dispatcher is stopped". Pure modules decide: `liveness` (expired nodes),
 //! `node_state` (changes of node objects), `session_message`, `assignment_set` (what a node runs),
-//! `status_reports` (accepted reports) and `timing` (periods and limits).
+//! `sent_task` (a task as its engine gets it), `status_reports` (accepted reports) and `timing`
+//! (periods and limits).
 //!
 //! An idle node costs one heartbeat, which only moves a deadline in memory. A change of an object
 //! is read once, by `fan_out`, and queued for the sessions that it concerns (`assignment_queue`).
@@ -14,6 +15,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod additions;
 #[cfg(test)]
 mod agent_tests;
 mod assignment_queue;
@@ -25,7 +27,6 @@ mod brake;
 mod deferred;
 mod dependencies;
 mod docker_socket;
-mod engine_defaults;
 mod engine_probe;
 mod fan_out;
 mod forwarders;
@@ -43,6 +44,7 @@ mod rate;
 mod relay_service;
 mod report_writes;
 mod searching_engines;
+mod sent_task;
 mod service;
 mod session_message;
 mod session_stream;

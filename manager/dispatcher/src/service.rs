@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::{
     DispatcherService, assignment_stream, key_steps,
     node_state::NodeChange,
+    sent_task::waits_when_ready,
     session_stream::{self, Messages},
     status_reports::{bounded, with_pull_advice},
 };
@@ -105,8 +106,7 @@ impl Dispatcher for DispatcherService {
             );
             let status = with_pull_advice(status, || containers::hostname(&view, task));
             // A prepared task stays so until it is told to start, and its update waits for that.
-            let ready = TaskState::Ready as i32;
-            let is_awaited = status.state == ready && task.desired_state <= ready;
+            let is_awaited = status.state() == TaskState::Ready && waits_when_ready(task);
             accepted.push((id, bounded(status), is_awaited));
         }
         drop(view);

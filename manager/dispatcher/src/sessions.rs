@@ -4,7 +4,10 @@ use std::sync::{Arc, atomic::AtomicBool};
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
-use skep_proto::ids::{NodeId, SessionId, TaskId, VolumeId};
+use skep_proto::{
+    ids::{NodeId, SessionId, TaskId, VolumeId},
+    swarmkit::Task,
+};
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
@@ -193,6 +196,13 @@ impl Sessions {
     pub fn task_changed(&self, node: &NodeId, task: TaskId, task_change: TaskChange) {
         if let Some(session) = self.by_node.get(node) {
             session.touch(|queue| queue.task(task, task_change));
+        }
+    }
+
+    /// One of the node's tasks has a new state, or was deleted.
+    pub fn task_progressed(&self, node: &NodeId, id: TaskId, stored: Option<&Task>) {
+        if let Some(session) = self.by_node.get(node) {
+            session.touch(|queue| queue.task_progressed(id, stored));
         }
     }
 

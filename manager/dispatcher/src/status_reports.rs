@@ -166,6 +166,7 @@ pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) 
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::swarmkit::{ContainerStatus, task_status::RuntimeStatus};
 
     use super::*;
 
@@ -213,6 +214,29 @@ mod tests {
         let reported = status(TaskState::Running, "started");
         let once = with_status(&task, &reported, "m1", NOW).unwrap();
         assert_eq!(with_status(&once, &reported, "m1", NOW), None);
+    }
+
+    #[test]
+    fn an_interrupted_wait_does_not_replace_the_status_of_a_task_that_keeps_running() {
+        use TaskState::*;
+        for (stored, desired, reported, exit_code, is_written) in [
+            (Running, Running, Running, -1, false),
+            (Running, Running, Running, 0, true),
+            (Running, Running, Failed, -1, true),
+            (Running, Shutdown, Running, -1, true),
+            (Starting, Running, Running, -1, true),
+        ] {
+            let task = Task {
+                status: Some(status(stored, "")),
+                desired_state: desired.into(),
+                ..Default::default()
+            };
+            let container = ContainerStatus { exit_code, ..Default::default() };
+            let runtime_status = Some(RuntimeStatus::Container(container));
+            let report = TaskStatus { runtime_status, ..status(reported, "") };
+            let written = with_status(&task, &report, "m1", NOW);
+            assert_eq!(written.is_some(), is_written, "{stored:?} {desired:?} {report:?}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use skep_proto::{
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{placement::node_accepts_tasks, volumes::claim};
+use crate::{log_limit, placement::node_accepts_tasks, volumes::claim};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -119,10 +119,13 @@ impl Decision {
                 }
                 claim::request(tx, &task, *node, volumes)?;
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
+                let log_driver =
+                    tx.get::<Node>(node).and_then(|node| log_limit::default_driver(node));
                 tx.modify::<Task>(&id, |task| {
                     node.as_str().clone_into(&mut task.node_id);
                     task.assigned_generic_resources.clone_from(claimed);
                     task.volumes.clone_from(volumes);
+                    task.log_driver = task.log_driver.take().or(log_driver);
                     Question::finish_all(task, *node);
                     task.status = Some(TaskStatus {
                         state: TaskState::Assigned.into(),

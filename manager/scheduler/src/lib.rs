@@ -17,6 +17,7 @@ pub mod enforcer;
 mod explain;
 mod failures;
 mod filter;
+mod log_limit;
 mod nodes;
 mod place;
 pub mod placement;

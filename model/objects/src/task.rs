@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_proto::{
     ids::TaskId,
-    swarmkit::{Node, Task, TaskState, TaskStatus, task_spec::Runtime},
+    swarmkit::{Node, Task, TaskState, TaskStatus, task_spec::Runtime, task_status::RuntimeStatus},
 };
 use skep_store::Tables;
 
@@ -16,6 +16,9 @@ pub const STOPPED_UNASSIGNED: &str = "task was stopped before it was assigned to
 pub const REJECTED_BY_CONSTRAINT_ENFORCER: &str = "task rejected by constraint enforcer";
 /// Status message of a task that the volume enforcer of a stock leader rejected.
 const REJECTED_BY_VOLUME_ENFORCER: &str = "task rejected by volume enforcer";
+
+/// The exit code that an engine reports for a running container when it stops waiting for it.
+const UNKNOWN_EXIT_CODE: i32 = -1;
 
 /// Restart delay if the policy has none (SwarmKit's default).
 const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
@@ -50,7 +53,18 @@ pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     }
     let new = TaskStatus::default();
     let stored = task.status.as_ref().unwrap_or(&new);
-    reported.state >= stored.state && unstamped(reported) != unstamped(stored)
+    reported.state >= stored.state
+        && unstamped(reported) != unstamped(stored)
+        && !is_interrupted_wait(task, reported)
+}
+
+/// Whether the engine reports a running task only because its assignment has changed, as in the
+/// upgrade from a release before 0.7. Such a report lacks the ports, which are still published.
+fn is_interrupted_wait(task: &Task, reported: &TaskStatus) -> bool {
+    let Some(RuntimeStatus::Container(container)) = &reported.runtime_status else { return false };
+    let running = TaskState::Running as i32;
+    let keeps_running = is_wanted(task) && state(task) == running && reported.state == running;
+    keeps_running && container.exit_code == UNKNOWN_EXIT_CODE
 }
 
 /// Whether the task should run, now or later, or run to completion.

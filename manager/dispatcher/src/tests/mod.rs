@@ -8,6 +8,7 @@ mod plugins;
 mod reports;
 mod resumed;
 mod sessions;
+mod started_tasks;
 mod storms;
 
 use std::time::Duration;

@@ -6,8 +6,9 @@ use skep_objects::labels::STICKY;
 use skep_placement::sticky_slots;
 use skep_proto::{
     ids::TaskId,
+    pairing::{UNLIMITED_LOGS_LABEL, labels_mut},
     skep::StickySlot,
-    swarmkit::{Annotations, Service, ServiceSpec, service_spec::Mode},
+    swarmkit::{Annotations, Driver, Service, ServiceSpec, service_spec::Mode},
 };
 use skep_resources::testing::{Flaw, store_unreadable};
 use skep_store::{Kind, Selector, Store, solo::lead_alone};
@@ -150,6 +151,27 @@ async fn a_sticky_task_with_an_unreadable_record_stays_pending_and_says_why() {
         store.update(|tx| tx.update(pinned)).await.unwrap();
         until(&store, is_assigned).await;
         assert!(sticky_slots::get(&store.view(), "db", 1).is_err());
+        scheduler.abort();
+    }
+}
+
+#[tokio::test]
+async fn a_log_limit_is_stored_unless_the_task_or_its_engine_has_a_setting() {
+    for (is_unlimited, own, expected) in
+        [(true, None, Some("json-file")), (true, Some("local"), Some("local")), (false, None, None)]
+    {
+        let store = store();
+        let _solo = lead_alone(&store);
+        let mut node = node("n1");
+        if is_unlimited {
+            labels_mut(&mut node).insert(UNLIMITED_LOGS_LABEL.into(), "true".into());
+        }
+        store.update(|tx| tx.create(node)).await.unwrap();
+        let log_driver = own.map(|name| Driver { name: name.into(), ..Default::default() });
+        put(&store, [Task { log_driver, ..task("web.1") }]).await;
+        let scheduler = tokio::spawn(run(store.clone(), Clock::system()));
+        let tasks = until(&store, is_assigned).await;
+        assert_eq!(tasks[0].log_driver.as_ref().map(|driver| driver.name.as_str()), expected);
         scheduler.abort();
     }
 }

@@ -96,11 +96,23 @@ async fn translate_services(store: &Store, form: Form) -> Written {
         let view = store.view();
         let services = services.iter().filter_map(|id| id.parse().ok());
         let tasks = services.flat_map(|service| view.find::<Task>(By::Service(service)));
-        let tasks = tasks.filter(|task| task::state(task) < TaskState::Assigned as i32);
+        let tasks = tasks.filter(|task| is_unassigned(task));
         tasks.map(|task| task.id.clone()).collect()
     };
-    let translate = |task: &mut Task| task.spec.iter_mut().for_each(|s| form.apply_to_task(s));
-    write(store, &unassigned, |tx, id| modify(tx, id, translate)).await
+    write(store, &unassigned, |tx, id| modify(tx, id, |task| translate_task(task, form))).await
+}
+
+fn is_unassigned(task: &Task) -> bool {
+    task::state(task) < TaskState::Assigned as i32
+}
+
+/// The task may have been assigned since it was selected. Its spec must not change then.
+fn translate_task(task: &mut Task, form: Form) {
+    if is_unassigned(task)
+        && let Some(spec) = &mut task.spec
+    {
+        form.apply_to_task(spec);
+    }
 }
 
 fn modify<T: Object>(tx: &mut Tx, id: &str, change: impl Fn(&mut T)) -> Result<(), StoreError> {

@@ -25,6 +25,7 @@ mod revisions;
 mod schedules;
 mod secrets;
 mod slots;
+mod started_tasks;
 mod sticky;
 mod stops;
 mod volumes;
@@ -86,6 +87,7 @@ impl Invariants {
             }
         }
         named("secrets", self.secrets.check(world))?;
+        named("started_tasks", started_tasks::check(world, &self.restored_tasks))?;
         named("https", self.https.check(world))?;
         named("volumes", self.volumes.check(world, &self.ledger.lock()))?;
         named("cluster_volumes", cluster_volumes::check(world))?;

@@ -242,6 +242,9 @@ pub fn set_image(spec: &mut ServiceSpec, revision: u32, text: &str) {
     let container = container_of(spec);
     container.image = format!("app:{revision}");
     container.labels.insert(script::LABEL.into(), text.into());
+    // A stop time above the engine's default is added to the task's assignment.
+    container.stop_grace_period =
+        if text == WORKING_SCRIPTS[2] { Duration::from_secs(11).try_into().ok() } else { None };
 }
 
 fn choose_secret(spec: &mut ServiceSpec, tables: &Tables, rng: &mut StdRng) {

@@ -30,6 +30,7 @@ mod shop;
 mod shop_takeover;
 pub mod sockets;
 mod stale_vxlan;
+mod started_tasks;
 mod sticky;
 mod transfers;
 pub mod tutorial;

@@ -1,7 +1,7 @@
 //! A task that waits for its first health check is not interrupted by a change of managers or by a
 //! drain that is cancelled.
 
-use skep_testkit::released::releases;
+use skep_testkit::released::release;
 
 use super::machine::{IMAGE, Machine};
 
@@ -105,11 +105,7 @@ async fn a_start_continues_through_a_takeover_a_cancelled_drain_and_an_undo() {
 }
 
 async fn upgrade_from(commit: &str) {
-    let releases = releases();
-    if releases.is_empty() {
-        return;
-    }
-    let release = releases.iter().find(|release| release.name() == commit).unwrap();
+    let Some(release) = release(commit) else { return };
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
     machine.start_skepd_from(&release.skepd(), &[]);

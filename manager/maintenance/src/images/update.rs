@@ -285,3 +285,30 @@ fn saved_volumes(run: BackupRun) -> Result<Vec<SavedVolume>, BadBackup> {
     });
     saved.collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use backup_run::Phase::{Cancelled, Done};
+    use skep_proto::skep::{Backup, RunVolume};
+
+    use super::*;
+
+    #[test]
+    fn only_a_backup_without_any_doubt_allows_an_update() {
+        for (phase, message, shrunk_from_bytes, allows_update) in [
+            (Done, "", 0, true),
+            (Done, "it may share the damage of the repository", 0, false),
+            (Cancelled, "", 0, false),
+            (Done, "", 9000, false),
+        ] {
+            let backup = Some(Backup { shrunk_from_bytes, ..Default::default() });
+            let run = BackupRun {
+                phase: phase.into(),
+                message: message.into(),
+                volumes: vec![RunVolume { backup, ..Default::default() }],
+                ..Default::default()
+            };
+            assert_eq!(saved_volumes(run.clone()).is_ok(), allows_update, "{run:?}");
+        }
+    }
+}

@@ -10,6 +10,8 @@ mod returns;
 mod round;
 mod start;
 mod stop;
+#[cfg(test)]
+mod tests;
 
 use skep_objects::node::{is_ours, manager_before};
 use skep_proto::swarmkit::{Node, NodeRole};

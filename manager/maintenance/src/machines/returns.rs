@@ -37,7 +37,10 @@ pub async fn run(maintenance: &Maintenance) {
     }
 }
 
-async fn pass(maintenance: &Maintenance, alone: &mut EnginesAlone) -> Result<Duration, Status> {
+pub(super) async fn pass(
+    maintenance: &Maintenance,
+    alone: &mut EnginesAlone,
+) -> Result<Duration, Status> {
     maintenance.remove_damaged::<MachineStop>().await?;
     let (view, now) = (maintenance.store.view(), maintenance.now());
     let stops: Result<Vec<MachineStop>, _> = skep_resources::list(&view, &[]).collect();

@@ -57,7 +57,7 @@ pub async fn run(maintenance: &Maintenance) {
     }
 }
 
-async fn pass(
+pub(super) async fn pass(
     maintenance: &Maintenance,
     is_settled: bool,
     commanded_at: &Mutex<Instant>,

@@ -160,3 +160,6 @@ impl Comparison {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -351,3 +351,22 @@ fn cannot_keep(status: Status) -> Status {
     let why = status.message();
     Status::new(status.code(), format!("cannot keep the data ({why}); --purge deletes it at once"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_restore_may_change_a_host_path() {
+        for (action, expected) in [
+            (Action::Fetch, [true, true, false]),
+            (Action::Commit, [true, true, false]),
+            (Action::Remove, [true, false, false]),
+            (Action::Merge, [true, false, false]),
+            (Action::Mark, [true, false, false]),
+        ] {
+            let found = ["data", "web:/srv/data", "../data"].map(|name| accepts(action, name));
+            assert_eq!(found, expected, "{}", action.as_str_name());
+        }
+    }
+}

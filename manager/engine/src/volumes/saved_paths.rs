@@ -89,17 +89,21 @@ impl Volumes {
 }
 
 impl Staged {
-    /// Also removes what an interrupted restore of this path has left.
     fn new(path: PathBuf) -> io::Result<Staged> {
         let parent = checked_parent(&path)?;
-        let is_mount_point = is_mount_point(&path, parent);
-        if is_mount_point && !is_empty(&path)? {
+        let place = if is_mount_point(&path, parent) { &path } else { parent };
+        Staged::inside(place, path.clone())
+    }
+
+    /// Creates the hidden folder in `place`, which is the path itself for a mount point. Also
+    /// removes what an interrupted restore of this path has left.
+    fn inside(place: &Path, path: PathBuf) -> io::Result<Staged> {
+        if place == path && !is_empty(&path)? {
             return Err(io::Error::other(format!(
                 "{} is a mount point, and has files; move them away, or restore with --as",
                 path.display()
             )));
         }
-        let place = if is_mount_point { &path } else { parent };
         let prefix = format!("{STAGING_PREFIX}{}-", path.file_name().unwrap_or_default().display());
         for entry in place.read_dir()?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -229,52 +233,4 @@ fn copy_metadata(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn restore(path: &Path) -> io::Result<()> {
-        let mut staged = Staged::new(path.to_owned())?;
-        let data = staged.data.insert(staged.folder.join("_data"));
-        fs::create_dir(&data)?;
-        fs::write(data.join("file"), "restored")?;
-        staged.commit(0xab << 32)
-    }
-
-    fn names(folder: &Path) -> Vec<String> {
-        let entries = folder.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
-        let mut names = Vec::from_iter(entries.map(|name| name.into_string().unwrap()));
-        names.sort();
-        names
-    }
-
-    #[test]
-    fn a_restore_creates_the_parents_and_keeps_the_former_files() {
-        let root = tempfile::tempdir().unwrap();
-        let parent = root.path().canonicalize().unwrap().join("srv");
-        let path = parent.join("media");
-        restore(&path).unwrap();
-        assert_eq!(names(&parent), ["media"]);
-        fs::write(path.join("file"), "newer").unwrap();
-        for left in [".skep-restore-media-00000000/a", ".skep-restore-media-2-00000000/a"] {
-            fs::create_dir_all(parent.join(left)).unwrap();
-        }
-        restore(&path).unwrap();
-        let expected = [".skep-restore-media-2-00000000", "media", "media.replaced-000000ab"];
-        assert_eq!(names(&parent), expected);
-        let content = |name: &str| fs::read_to_string(parent.join(name).join("file")).unwrap();
-        assert_eq!([content(expected[1]), content(expected[2])], ["restored", "newer"]);
-    }
-
-    #[test]
-    fn a_restore_follows_no_link() {
-        let root = tempfile::tempdir().unwrap();
-        let at = |path: &str| root.path().canonicalize().unwrap().join(path);
-        fs::create_dir_all(at("private/keys")).unwrap();
-        std::os::unix::fs::symlink(at("private"), at("link")).unwrap();
-        for path in ["link", "link/keys"] {
-            let error = restore(&at(path)).unwrap_err().to_string();
-            assert!(error.contains("behind a symbolic link"), "{error}");
-        }
-        assert_eq!(names(&at("private")), ["keys"]);
-    }
-}
+mod tests;

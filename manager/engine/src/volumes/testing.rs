@@ -1,5 +1,5 @@
-//! An engine that has only volumes, in a temporary folder. It forgets all labels, as a real one can
-//! after a power cut.
+//! An engine that has volumes and at most one container, in a temporary folder. It forgets the
+//! labels of volumes, as a real one can after a power cut.
 
 use std::{
     fs,
@@ -10,21 +10,27 @@ use std::{
 use axum::{
     Json, Router,
     extract::{Path as Name, State},
-    routing::{get, post},
+    routing::{delete, get, post},
 };
-use http::StatusCode;
+use http::{StatusCode, Uri};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use skep_docker::server::engine::Engine;
 use tokio::net::UnixListener;
 
+use crate::socket_mounts::TASK_LABEL;
+
 /// While the engine's folder has this file, no volume can be removed.
 pub const REFUSE_REMOVALS: &str = "refuse-removals";
+/// The file with the description of the container.
+pub const CONTAINER: &str = "container";
 
 pub fn start(root: &Path) -> Engine {
     fs::create_dir(root.join("volumes")).unwrap();
     let router = Router::new()
         .route("/info", get(info))
-        .route("/containers/json", get(|| async { Json(json!([])) }))
+        .route("/containers/json", get(containers))
+        .route("/containers/user", delete(remove_container))
         .route("/volumes", get(list))
         .route("/volumes/create", post(create))
         .route("/volumes/{name}", get(inspect).delete(remove))
@@ -45,6 +51,28 @@ pub fn names(root: &Path) -> Vec<String> {
 
 pub fn folder(root: &Path, name: &str) -> PathBuf {
     root.join("volumes").join(name).join("_data")
+}
+
+/// Adds the container, such as a `running task` or an `exited container`.
+pub fn add_container(root: &Path, description: &str, mount: Value) {
+    let (state, kind) = description.split_once(' ').unwrap();
+    let labels = if kind == "task" { json!({ TASK_LABEL: "task" }) } else { json!({}) };
+    let container = json!({ "Id": "user", "State": state, "Labels": labels, "Mounts": [mount] });
+    fs::write(root.join(CONTAINER), container.to_string()).unwrap();
+}
+
+async fn containers(State(root): State<PathBuf>, uri: Uri) -> Json<Value> {
+    let Ok(stored) = fs::read(root.join(CONTAINER)) else { return Json(json!([])) };
+    let container: Value = serde_json::from_slice(&stored).unwrap();
+    let query = percent_decode_str(uri.query().unwrap()).decode_utf8_lossy();
+    let matching = [json!({}), json!({ "volume": [container["Mounts"][0]["Name"]] })];
+    let is_listed = matching.iter().any(|filters| query.ends_with(&filters.to_string()));
+    Json(if is_listed { json!([container]) } else { json!([]) })
+}
+
+async fn remove_container(State(root): State<PathBuf>) -> StatusCode {
+    fs::remove_file(root.join(CONTAINER)).unwrap();
+    StatusCode::NO_CONTENT
 }
 
 fn describe(root: &Path, name: &str) -> Value {

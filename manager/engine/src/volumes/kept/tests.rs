@@ -1,5 +1,7 @@
 //! Replacements, removals and restores of the volume `data`, whose content is one text.
 
+mod refusals;
+
 use std::{
     fs,
     path::{Path, PathBuf},

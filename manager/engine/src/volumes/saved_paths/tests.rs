@@ -1,0 +1,111 @@
+//! Restores of host paths in a temporary folder.
+
+use tempfile::TempDir;
+
+use super::*;
+
+fn restore(path: &Path) -> io::Result<()> {
+    download_and_commit(Staged::new(path.to_owned())?)
+}
+
+fn download_and_commit(mut staged: Staged) -> io::Result<()> {
+    let data = staged.data.insert(staged.folder.join("_data"));
+    fs::create_dir(&data)?;
+    fs::write(data.join("file"), "restored")?;
+    staged.commit(0xab << 32)
+}
+
+fn empty_folder() -> (TempDir, PathBuf) {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().canonicalize().unwrap().join("media");
+    fs::create_dir(&path).unwrap();
+    (root, path)
+}
+
+fn names(folder: &Path) -> Vec<String> {
+    let entries = folder.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+    let mut names = Vec::from_iter(entries.map(|name| name.into_string().unwrap()));
+    names.sort();
+    names
+}
+
+#[test]
+fn a_restore_creates_the_parents_and_keeps_the_former_files() {
+    let root = tempfile::tempdir().unwrap();
+    let parent = root.path().canonicalize().unwrap().join("srv");
+    let path = parent.join("media");
+    restore(&path).unwrap();
+    assert_eq!(names(&parent), ["media"]);
+    fs::write(path.join("file"), "newer").unwrap();
+    for left in [".skep-restore-media-00000000/a", ".skep-restore-media-2-00000000/a"] {
+        fs::create_dir_all(parent.join(left)).unwrap();
+    }
+    restore(&path).unwrap();
+    let expected = [".skep-restore-media-2-00000000", "media", "media.replaced-000000ab"];
+    assert_eq!(names(&parent), expected);
+    let content = |name: &str| fs::read_to_string(parent.join(name).join("file")).unwrap();
+    assert_eq!([content(expected[1]), content(expected[2])], ["restored", "newer"]);
+}
+
+#[test]
+fn a_restore_follows_no_link() {
+    let root = tempfile::tempdir().unwrap();
+    let at = |path: &str| root.path().canonicalize().unwrap().join(path);
+    fs::create_dir_all(at("private/keys")).unwrap();
+    std::os::unix::fs::symlink(at("private"), at("link")).unwrap();
+    for path in ["link", "link/keys"] {
+        let error = restore(&at(path)).unwrap_err().to_string();
+        assert!(error.contains("behind a symbolic link"), "{error}");
+    }
+    assert_eq!(names(&at("private")), ["keys"]);
+}
+
+#[test]
+fn only_an_empty_mount_point_is_filled() {
+    for (present, expected) in [
+        ("lost+found", Some("file lost+found")),
+        (".skep-restore-media-00000000", Some("file")),
+        ("photos", None),
+        (".hidden", None),
+    ] {
+        let (_root, path) = empty_folder();
+        fs::create_dir(path.join(present)).unwrap();
+        let filled = Staged::inside(&path, path.clone()).ok().map(|staged| {
+            download_and_commit(staged).unwrap();
+            names(&path).join(" ")
+        });
+        assert_eq!(filled.as_deref(), expected, "{present}");
+    }
+}
+
+#[test]
+fn a_mount_point_keeps_a_file_that_it_gets_during_the_download() {
+    let (_root, path) = empty_folder();
+    let staged = Staged::inside(&path, path.clone()).unwrap();
+    fs::write(path.join("file"), "newer").unwrap();
+    download_and_commit(staged).unwrap_err();
+    assert_eq!(fs::read_to_string(path.join("file")).unwrap(), "newer");
+}
+
+#[test]
+fn a_mount_point_keeps_its_own_lost_and_found() {
+    let (_root, path) = empty_folder();
+    fs::create_dir_all(path.join("lost+found/present")).unwrap();
+    let mut staged = Staged::inside(&path, path.clone()).unwrap();
+    let data = staged.data.insert(staged.folder.join("_data"));
+    fs::create_dir_all(data.join("lost+found/saved")).unwrap();
+    staged.commit(0).unwrap();
+    assert_eq!(names(&path.join(LOST_AND_FOUND)), ["present"]);
+}
+
+#[test]
+fn a_download_that_is_incomplete_or_gone_leaves_the_former_files() {
+    for data in [None, Some("gone")] {
+        let (_root, path) = empty_folder();
+        fs::write(path.join("former"), "").unwrap();
+        let mut staged = Staged::new(path.clone()).unwrap();
+        staged.data = data.map(|name| staged.folder.join(name));
+        staged.commit(0).unwrap_err();
+        assert_eq!(names(&path), ["former"], "{data:?}");
+    }
+}

@@ -2,7 +2,10 @@
 
 mod backups;
 mod copies;
+mod doubts;
 mod drills;
+mod expiry;
+mod host_paths;
 mod maintenance;
 mod restores;
 mod rights;

@@ -354,3 +354,63 @@ async fn a_task_that_a_lost_node_still_has_is_stopped_when_its_volume_leaves() {
     swarm.until_run(swarm.start_restore("node2", true).await.unwrap(), RunPhase::Replacing).await;
     assert!(skep_objects::volumes::must_stop(&swarm.tasks("db")[0]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_needs_a_backup_and_a_node_without_another_copy() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").volume("media")).await;
+    swarm.lose_first_node().await;
+    swarm.add_pin("media", "node2").await;
+    for (name, reason) in [
+        ("../data", "not a valid name"),
+        ("logs", "volume logs has no backup"),
+        ("data", "volume media is already pinned on node2"),
+    ] {
+        let (volumes, node_id) = (vec![name.into()], "node2".into());
+        assert_refused(
+            swarm.plan(RestoreBackupsRequest { volumes, node_id, ..of_data() }).await,
+            reason,
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_restore_of_a_named_volume_may_stop_tasks_that_start_later() {
+    let swarm = Swarm::with_backup().await;
+    swarm.lose_first_node().await;
+    for (volumes, may_stop) in [(vec!["data".into()], true), (Vec::new(), false)] {
+        let plan = swarm.plan(RestoreBackupsRequest { volumes, ..of_data() }).await.unwrap();
+        assert_eq!(plan.runs[0].may_stop, may_stop);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_volume_goes_to_a_node_that_has_room() {
+    let swarm = Swarm::with_backup().await;
+    swarm.lose_first_node().await;
+    swarm.nodes.disk("node2").inspection = Some(|facts| facts.free_bytes = 1000);
+    assert_eq!(swarm.plan(of_data()).await.unwrap().runs[0].node_id, "node3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_takes_a_backup_that_has_shrunk_only_with_a_doubt() {
+    let swarm = Swarm::with_backup().await;
+    let last = swarm.status(Kind::Volumes).last.unwrap();
+    swarm.add_backup(
+        &Backup { number: last.number + 1, shrunk_from_bytes: 1 << 30, ..last },
+        "",
+        1,
+    );
+    swarm.lose_first_node().await;
+    let plan = swarm.restore_all().await;
+    assert!(plan.runs.len() == 1 && plan.warnings.concat().contains("much smaller"), "{plan:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_on_a_named_node_leaves_an_unpinned_volume_of_another_node() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(of_project("shop_app").volume("copy").on("node3")).await;
+    let (new_name, node_id) = ("copy".into(), "node2".into());
+    let plan = swarm.plan(RestoreBackupsRequest { new_name, node_id, ..of_data() }).await;
+    assert_refused(plan, "not in use on node2, but on another node");
+}

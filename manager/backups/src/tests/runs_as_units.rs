@@ -212,3 +212,50 @@ async fn a_deployer_restores_no_host_path() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_replaces_a_further_volume_only_if_the_named_one_needs_it() {
+    let both = [(1, "data"), (1, "wal")];
+    for (mode, parts, new_name, expected) in [
+        ("files", &both[..], "", "data 1"),
+        ("stop", &both, "copy", "copy 1"),
+        ("stop", &[(1, "data"), (1, "wal"), (1, "unused")], "", "data 1, wal 1"),
+        ("stop", &[(1, "data"), (1, "pinned")], "", "data 1, pinned 1"),
+        ("stop", &[(1, "data"), (1, "wal"), (2, "data"), (2, "wal")], "", "data 2, wal 2"),
+    ] {
+        let swarm = Swarm::with_repository(labelled(mode).volume("wal")).await;
+        swarm.add_pin("pinned", "node1").await;
+        add_old_backups(&swarm, parts);
+        let request =
+            RestoreBackupsRequest { together: true, new_name: new_name.into(), ..of_data() };
+        assert_eq!(planned(&swarm, request).await.unwrap().join(", "), expected, "{parts:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_named_volumes_of_different_runs_are_a_mix() {
+    let swarm = Swarm::with_repository(labelled("stop")).await;
+    swarm.add_pin("wal", "node1").await;
+    add_old_backups(&swarm, &[(1, "data"), (1, "wal"), (2, "data")]);
+    let request = RestoreBackupsRequest { volumes: vec!["data".into(), "wal".into()], ..of_data() };
+    assert_refused(planned(&swarm, request).await, "wal was saved at the same moment as data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_of_all_fills_one_volume_of_a_service_that_was_saved_while_it_ran() {
+    let swarm = with_half_a_run("files").await;
+    swarm.create(labelled("files").volume("wal").replicas(0)).await;
+    swarm.nodes.disk("node1").prune();
+    pass(20).await;
+    assert_eq!(planned(&swarm, Default::default()).await.unwrap(), ["data 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_leaves_its_node_takes_no_path_of_another_service_along() {
+    let swarm = Swarm::with_repository(labelled("files")).await;
+    swarm.nodes.disk("node1").paths.insert("/srv/a".into(), true);
+    swarm.create(of_project("shop_app").label(FILES).mount(Type::Bind, "/srv/a")).await;
+    add_old_backups(&swarm, &[(1, "data"), (2, "shop_app:/srv/a")]);
+    let request = RestoreBackupsRequest { node_id: "node2".into(), ..of_data() };
+    assert_eq!(planned(&swarm, request).await.unwrap(), ["data 1"]);
+}

@@ -66,10 +66,6 @@ fn rows() -> impl Iterator<Item = [&'static str; 4]> {
         .map(|row| Vec::from_iter(row.split('|').map(str::trim)).try_into().unwrap())
 }
 
-fn variant(wait: DataWait) -> String {
-    format!("{wait:?}").chars().take_while(char::is_ascii_alphabetic).collect()
-}
-
 fn located(case: &Case, subject: Subject<'_>) -> String {
     let shown = |node: Option<NodeId>| node.map_or("any".to_owned(), |node| node.to_string());
     locate(&case.store.view(), subject).map_or_else(variant, shown)

@@ -397,6 +397,18 @@ async fn a_joiner_is_named_by_its_certificate_and_found_where_it_called_from() {
     assert_eq!(nobody.code(), Code::InvalidArgument);
 }
 
+#[tokio::test]
+async fn a_joiner_that_could_not_read_the_log_is_not_added() {
+    let home = Cluster::new("cluster-1");
+    let one = Member::start(&home, 1).await;
+    *one.node.joiner_check.lock().expect("no panic") = Err(Status::failed_precondition("too old"));
+    let client = channel(&home.node("node-9", Role::Manager), &one.manager.addr);
+    let request = JoinRequest { addr: one.manager.addr.clone() };
+    let status = RaftMembershipClient::new(client).join(request).await.expect_err("refused");
+    assert_eq!(status.message(), "too old");
+    assert!(one.node.joined.lock().expect("no panic").is_empty());
+}
+
 /// A SwarmKit manager: takes a call for each message and knows nothing of our stream.
 #[derive(Clone, Default)]
 struct Stock {

@@ -113,13 +113,12 @@ async fn demote(store: &Store, dead: &Voter) {
 
 #[cfg(test)]
 mod tests {
-    use rand::{SeedableRng as _, rngs::StdRng};
     use skep_proto::{
         dead_managers::{DEAD_AFTER_LABEL, demoted_after},
         swarmkit::{Annotations, Cluster, ClusterSpec, NodeSpec},
     };
     use skep_raft_group::testing::TestGroup;
-    use skep_store::{Kind, Selector, solo::lead_alone};
+    use skep_store::solo::lead_alone;
 
     use super::*;
 
@@ -139,6 +138,8 @@ mod tests {
             // The second is silent for too short a time, and the first alone is no gain.
             (&[0, 0, 0, 23, 90], None),
             (&[0, 0, 0, 0, 23, 90], Some(5)),
+            // Without the dead one, the three that answer still tolerate no failure.
+            (&[0, 0, 0, 23, 23, 90], None),
         ] {
             let voter = |(id, hours): (usize, &u32)| Voter {
                 node_id: id.to_string(),
@@ -151,38 +152,56 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_dead_manager_is_demoted_and_the_node_says_why() {
-        let clock = Arc::new(|| std::time::SystemTime::UNIX_EPOCH);
-        let store = Store::new(clock, StdRng::seed_from_u64(1));
+    /// Runs the loop with four managers, of which the last has been silent for 25 hours. Returns
+    /// the reason of each one's demotion.
+    async fn demotions(case: &str) -> [Option<String>; 4] {
+        let store = Store::system();
         let _solo = lead_alone(&store);
-        let labels = [(DEAD_AFTER_LABEL.to_owned(), "24h".to_owned())].into();
-        let annotations = Some(Annotations { labels, ..Default::default() });
-        let spec = Some(ClusterSpec { annotations, ..Default::default() });
-        let cluster = Cluster { id: "c".into(), spec, ..Default::default() };
+        let mut annotations = Annotations::default();
+        if case != "no label" {
+            annotations.labels.insert(DEAD_AFTER_LABEL.into(), "24h".into());
+        }
+        let spec = Some(ClusterSpec { annotations: Some(annotations), ..Default::default() });
         let nodes = ["n1", "n2", "n3", "n4"];
-        store
-            .update(|tx| {
-                tx.create(cluster)?;
-                for id in nodes {
-                    let mut spec = NodeSpec::default();
-                    spec.set_desired_role(NodeRole::Manager);
-                    let node = Node { id: id.into(), spec: Some(spec), ..Default::default() };
-                    tx.create(node)?;
-                }
-                Ok::<_, StoreError>(())
-            })
-            .await
-            .unwrap();
+        let created = store.update(|tx| {
+            tx.create(Cluster { id: "c".into(), spec, ..Default::default() })?;
+            for id in nodes {
+                let leaves = id == "n2" && case == "another one is being demoted";
+                let mut spec = NodeSpec::default();
+                spec.set_desired_role(if leaves { NodeRole::Worker } else { NodeRole::Manager });
+                tx.create(Node { id: id.into(), spec: Some(spec), ..Default::default() })?;
+            }
+            Ok::<_, StoreError>(())
+        });
+        created.await.unwrap();
         let group = Arc::new(TestGroup::of(&nodes));
         group.set_silent_for(4, 25 * HOUR);
-        let (_, mut watcher) = store.watch(Selector::kinds(&[Kind::Node]));
-        let running = tokio::spawn(run(store.clone(), group));
-        watcher.next().await.unwrap();
+        if case == "another one is a learner" {
+            group.set_learner(2);
+        }
+        if case == "it is back, and another one has just failed" {
+            group.set_reachable(4, true);
+            group.set_reachable(2, false);
+        }
+        tokio::time::timeout(10 * CHECK_INTERVAL, run(store.clone(), group)).await.unwrap_err();
         let view = store.view();
-        let demoted =
-            |id: &str| demoted_after(view.get_text::<Node>(id).unwrap()).map(str::to_owned);
-        assert_eq!(nodes.map(demoted), [None, None, None, Some("25h0m0s".to_owned())]);
-        running.abort();
+        nodes.map(|id| demoted_after(view.get_text::<Node>(id).unwrap()).map(str::to_owned))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dead_manager_is_demoted_and_the_node_says_why() {
+        assert_eq!(demotions("").await, [None, None, None, Some("25h0m0s".to_owned())]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nobody_is_demoted_unasked_or_while_the_group_changes() {
+        for case in [
+            "no label",
+            "another one is being demoted",
+            "another one is a learner",
+            "it is back, and another one has just failed",
+        ] {
+            assert_eq!(demotions(case).await, [None, None, None, None], "{case}");
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! New members that get their vote when they have caught up.
 
+use skep_proto::raftpb::MessageType;
+
 use crate::{
     Batch, Config, Entry, EntryKind, HardState, Identity, Joined, LogStore as _, Member, RaftId,
     Start, Timing,
@@ -30,6 +32,13 @@ fn start(group: &mut Group, joined: Joined) -> usize {
     let config = Config { seed: 99, ..group.members[0].config.clone() };
     group.members.push(GroupMember::start(config, start, MemStore::default()).unwrap());
     group.members.len() - 1
+}
+
+/// The receivers do not act on the messages yet.
+fn deliver_all(group: &mut Group) {
+    while let Some((from, envelope)) = group.wire.pop_front() {
+        group.deliver(from, envelope);
+    }
 }
 
 fn is_learner(group: &Group, raft_id: RaftId) -> bool {
@@ -166,4 +175,108 @@ fn a_learner_can_go_on_alone() {
     let members = group.status(0).members;
     assert_eq!((members.len(), members.is_voter(RaftId(2))), (1, true));
     assert_eq!(group.members[0].recorder.entries(), ["kept"]);
+}
+
+#[test]
+fn a_learner_that_answers_but_never_catches_up_is_removed_after_ten_minutes() {
+    let mut group = Group::new(1);
+    let joined = join(&mut group, true);
+    start(&mut group, joined.clone());
+    let removed_after = (0..6_100).find(|_| {
+        for place in 0..2 {
+            group.members[place].core.tick();
+            group.pump(place);
+            group.wire.retain(|(_, envelope)| envelope.message.r#type() != MessageType::MsgApp);
+            deliver_all(&mut group);
+        }
+        group.members[0].core.membership().is_removed(joined.raft_id)
+    });
+    assert!(removed_after > Some(5_900), "{removed_after:?} ticks");
+}
+
+#[test]
+fn a_learner_gets_no_vote_while_it_or_the_quorum_is_unreachable() {
+    for (unreachable, gets_vote) in [(&[1][..], true), (&[1, 2], false), (&[3], false)] {
+        let mut group = Group::new(3);
+        let joined = join(&mut group, true);
+        let place = start(&mut group, joined);
+        group.members[place].slow_disk = true;
+        let last = group.status(0).last_index;
+        let has_log = (0..5).any(|_| {
+            group.members[place].finish_all_writes();
+            group.tick(1);
+            group.status(place).last_index == last
+        });
+        assert!(has_log);
+        // The leader gets the learner's confirmation, and the reports before its next decision.
+        group.members[place].finish_all_writes();
+        group.pump(place);
+        deliver_all(&mut group);
+        for &other in unreachable {
+            let raft_id = group.id(other);
+            group.members[0].core.report_unreachable(raft_id);
+        }
+        group.pump(0);
+        assert_eq!(group.status(0).last_index > last, gets_vote, "{unreachable:?}");
+    }
+}
+
+#[test]
+fn learners_count_towards_the_limit_of_members() {
+    let mut group = Group::new(1);
+    let refusal = (2..=65).find_map(|size| {
+        let name = format!("n{size}");
+        match group.ask(0, |core, request| core.join_as_learner(request, name, ADDR.into())) {
+            Answer::Join(Err(error)) => Some((size, error)),
+            _ => None,
+        }
+    });
+    assert_eq!(refusal, Some((65, crate::MembershipError::Full(64))));
+}
+
+#[test]
+fn a_learner_that_repeats_its_join_gets_no_vote_by_that() {
+    let mut group = Group::new(1);
+    join(&mut group, true);
+    let again = join(&mut group, true);
+    assert!(is_learner(&group, again.raft_id));
+}
+
+#[test]
+fn a_learner_that_has_got_its_vote_is_not_removed_when_its_time_is_over() {
+    let mut group = Group::new(1);
+    let joined = join(&mut group, true);
+    start(&mut group, joined.clone());
+    group.tick(6_100);
+    assert!(group.status(0).members.is_voter(joined.raft_id));
+}
+
+#[test]
+fn a_learner_gets_no_vote_during_another_change() {
+    let mut group = Group::new(1);
+    let joined = join(&mut group, true);
+    super::members::join_without_health_check(&mut group);
+    start(&mut group, joined.clone());
+    group.tick(20);
+    assert!(is_learner(&group, joined.raft_id));
+}
+
+/// After each restart, the leader draws the same random numbers.
+#[test]
+fn a_joiner_never_gets_the_id_of_a_present_or_former_member() {
+    for is_removed in [false, true] {
+        let mut group = Group::new(1);
+        let [first, second] = ["first", "second"].map(|name| {
+            group.restart(0, Start::Restart);
+            group.tick_until("it leads again", |group| group.find_leader().is_some());
+            let answer = group
+                .ask(0, |core, request| core.join_as_learner(request, name.into(), ADDR.into()));
+            let Answer::Join(Ok(Joined { raft_id, .. })) = answer else { panic!("{answer:?}") };
+            if is_removed {
+                group.ask(0, |core, request| core.remove(request, raft_id));
+            }
+            raft_id
+        });
+        assert_ne!(first, second);
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Joined, Member, MembershipError, ProbeError, RaftId, Start, StopReason,
-    core::Answer,
+    core::{Answer, RequestId},
     testing::{Group, GroupMember, MemStore},
 };
 
@@ -309,4 +309,49 @@ fn founding_and_joining_need_an_empty_log() {
     }
     let outcome = GroupMember::start(config, Start::Restart, MemStore::default());
     assert!(matches!(outcome.err(), Some(crate::StartError::Empty)));
+}
+
+#[test]
+fn a_joiner_with_an_overlong_name_or_address_is_refused() {
+    for (name, addr, is_admitted) in [(512, 512, true), (513, 1, false), (1, 513, false)] {
+        let joined = join(&mut Group::new(1), 0, &"n".repeat(name), &"a".repeat(addr));
+        assert_eq!(joined.is_ok(), is_admitted, "{name} and {addr} bytes");
+    }
+}
+
+/// Requests a join, and drops the leader's request for the health check.
+pub fn join_without_health_check(group: &mut Group) -> u64 {
+    let request = group.request(0, |core, request| core.join(request, "n".into(), "n:1".into()));
+    let events = group.members[0].core.ready().events;
+    assert!(events.iter().any(|event| matches!(event, crate::core::Event::Probe { .. })));
+    request
+}
+
+#[test]
+fn a_health_check_that_has_timed_out_admits_nobody() {
+    let mut group = Group::new(1);
+    let first = join_without_health_check(&mut group);
+    group.tick(101);
+    assert_eq!(group.members[0].answers[&first], Answer::Join(Err(MembershipError::TimedOut)));
+    let second = join_without_health_check(&mut group);
+    for (request, members) in [(first, 1), (second, 2)] {
+        group.tick(1);
+        group.members[0].core.probed(RequestId(request), Ok(()));
+        group.run();
+        assert_eq!(group.status(0).members.len(), members);
+    }
+}
+
+#[test]
+fn a_change_that_has_waited_too_long_is_not_made() {
+    let mut group = Group::new(1);
+    join_without_health_check(&mut group);
+    assert_eq!(join(&mut group, 0, "next", "next:1"), Err(MembershipError::ChangeInProgress));
+    assert_eq!(group.status(0).members.len(), 1);
+}
+
+#[test]
+fn a_snapshot_does_not_bring_a_removed_member_back() {
+    let member = Member { raft_id: RaftId(9), node_id: "n".into(), addr: "n:1".into() };
+    assert!(crate::Membership::new([member], [RaftId(9)]).is_empty());
 }

@@ -6,6 +6,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use skep_api::{RaftPort, raft_transport::Reports};
 use skep_proto::raftpb::{self, MessageType};
 use skep_raft::{Joined, Member, Membership, MembershipError, RaftId, StepError};
+use tonic::Status;
 
 #[derive(Clone)]
 pub struct FakeNode {
@@ -13,6 +14,7 @@ pub struct FakeNode {
     members: Arc<Mutex<Arc<Membership>>>,
     taken: Arc<Mutex<Vec<raftpb::Message>>>,
     pub join_answer: Arc<Mutex<Result<Joined, MembershipError>>>,
+    pub joiner_check: Arc<Mutex<Result<(), Status>>>,
     pub joined: Arc<Mutex<Vec<(String, String)>>>,
     pub left: Arc<Mutex<Vec<RaftId>>>,
 }
@@ -25,6 +27,7 @@ impl FakeNode {
             members: Arc::default(),
             taken: Arc::default(),
             join_answer: Arc::new(Mutex::new(Ok(nobody))),
+            joiner_check: Arc::new(Mutex::new(Ok(()))),
             joined: Arc::default(),
             left: Arc::default(),
         }
@@ -51,6 +54,10 @@ impl RaftPort for FakeNode {
     fn step(&self, message: raftpb::Message) -> Result<(), StepError> {
         self.taken.lock().expect("no panic").push(message);
         Ok(())
+    }
+
+    fn check_joiner<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<(), Status>> {
+        std::future::ready(self.joiner_check.lock().expect("no panic").clone()).boxed()
     }
 
     fn join(

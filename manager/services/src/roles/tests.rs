@@ -141,3 +141,28 @@ async fn a_node_that_joins_after_its_demotion_is_removed_again() {
     sleep(Duration::from_secs(1)).await;
     assert_eq!(managed.group.asked(), ["remove 2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_node_does_not_evict_itself() {
+    let managed =
+        Managed::with(&["a", "b"], [node("b", NodeRole::Manager, NodeRole::Manager)]).await;
+    assert_eq!(managed.role_after(60, "b").await, NodeRole::Manager);
+    assert!(managed.group.asked().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_role_that_is_no_longer_desired_is_not_written() {
+    let managed = Managed::with(&["a"], [node("b", NodeRole::Worker, NodeRole::Worker)]).await;
+    managed.task.abort();
+    let (store, group) = (managed.store.clone(), managed.group.clone());
+    let roles = RoleManager { store, group, pending: BTreeSet::new() };
+    roles.set_role("b".parse().unwrap(), NodeRole::Manager).await;
+    assert_eq!(managed.role_after(0, "b").await, NodeRole::Worker);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_without_effect_is_repeated() {
+    let managed = Managed::with(&["a"], [node("a", NodeRole::Manager, NodeRole::Worker)]).await;
+    assert_eq!(managed.role_after(6, "a").await, NodeRole::Manager);
+    assert_eq!(managed.group.asked(), ["transfer", "transfer"]);
+}

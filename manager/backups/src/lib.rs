@@ -44,6 +44,7 @@ mod writers;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use skep_ca::Clock;
 use skep_objects::time::unix_seconds;
@@ -72,17 +73,19 @@ pub struct Backups {
 
 impl Backups {
     /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
-    pub async fn run(self, rng: StdRng) {
-        // Until then, the runs are those of the backup, and the swarm has its former name.
-        while is_just_restored(&self.volumes.store.view()) {
-            let clusters = Selector::any([skep_store::Select::kind(skep_store::Kind::Cluster)]);
-            let (view, mut changes) = self.volumes.store.watch(clusters);
-            if is_just_restored(&view) {
-                drop(view);
-                let _ = changes.next().await;
+    pub fn run(self, rng: StdRng) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // Until then, the runs are those of the backup, and the swarm has its former name.
+            while is_just_restored(&self.volumes.store.view()) {
+                let clusters = Selector::any([skep_store::Select::kind(skep_store::Kind::Cluster)]);
+                let (view, mut changes) = self.volumes.store.watch(clusters);
+                if is_just_restored(&view) {
+                    drop(view);
+                    let _ = changes.next().await;
+                }
             }
-        }
-        tokio::join!(schedule::run(&self), worker::run_all(&self, rng));
+            tokio::join!(schedule::run(&self), worker::run_all(&self, rng));
+        })
     }
 
     /// The time in Unix seconds.

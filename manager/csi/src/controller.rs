@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use skep_plugins::{BACKOFF, Plugins};
 use skep_proto::{ids::VolumeId, skep::ClusterVolumeRecord, swarmkit::Volume};
 use skep_raft_group::RaftGroup;
@@ -15,7 +16,11 @@ use crate::worker::{Context, VolumeWorker};
 pub(crate) const CALLS_MAX: usize = 64;
 
 /// Serves the cluster volumes while this manager leads. Never returns; safe to drop.
-pub async fn run(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) {
+pub fn run(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) -> BoxFuture<'static, ()> {
+    Box::pin(follow_changes(store, group, plugins))
+}
+
+async fn follow_changes(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) {
     let context = Arc::new(Context { store, group, plugins, calls: Semaphore::new(CALLS_MAX) });
     let mut workers = Workers::new(Activity::ClusterVolumes, BACKOFF);
     loop {

@@ -49,6 +49,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use futures::future::BoxFuture;
 use skep_ca::Clock;
 use skep_store::Store;
 
@@ -82,13 +83,15 @@ impl Https {
 
     /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the
     /// store.
-    pub async fn run(self) {
-        tokio::join!(
-            renewals::run(&self),
-            delivery::run(&self),
-            dns::cleanup::run(&self),
-            readiness::run(&self)
-        );
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(
+                renewals::run(&self),
+                delivery::run(&self),
+                dns::cleanup::run(&self),
+                readiness::run(&self)
+            );
+        })
     }
 
     /// The time in seconds since 1970.

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, future::join_all};
+use futures::{FutureExt as _, future::BoxFuture, future::join_all};
 use skep_ca::DateWatch;
 use skep_proto::skep::{CheckBlobsRequest, SwarmImage};
 use skep_raft_group::MemberState;
@@ -31,7 +31,11 @@ type Lacking = BTreeMap<String, BTreeSet<String>>;
 
 impl Images {
     /// Never returns; safe to drop: the next leader continues from the store.
-    pub async fn lead(self) {
+    pub fn lead(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.keep_records())
+    }
+
+    async fn keep_records(self) {
         let mut attempts = Attempts::new(Activity::ImageRecords, String::new());
         let mut backoff = Backoff::new(INCOMPLETE);
         let mut date = DateWatch::new(self.0.config.clock.clone());

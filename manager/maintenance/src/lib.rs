@@ -13,6 +13,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use skep_backups::Backups;
 use skep_ca::Clock;
 use skep_control::control::errors::ControlError;
@@ -66,8 +67,10 @@ pub trait Manager: Send + Sync {
 
 impl Maintenance {
     /// The leader's loops. Never returns; safe to drop.
-    pub async fn run(self) {
-        tokio::join!(images::run(&self), machines::run(&self));
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(images::run(&self), machines::run(&self));
+        })
     }
 
     /// The time in Unix seconds.

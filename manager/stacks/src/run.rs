@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use skep_deployer::{Controller, Now, Write, history::state_word, stack_of};
 use skep_proto::{
     skep::{Deployment, DeploymentState},
@@ -84,7 +84,11 @@ impl Controllers {
 
 impl Deployer {
     /// Runs the deployments of all stacks. Never returns.
-    pub async fn run(self) {
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.follow_changes())
+    }
+
+    async fn follow_changes(self) {
         let mut controllers =
             Controllers { deployer: self.clone(), changed: BTreeMap::new(), tasks: JoinSet::new() };
         loop {

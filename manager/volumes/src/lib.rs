@@ -42,6 +42,7 @@ pub mod users;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use skep_store::{Store, Tables};
 use skep_usage::Reports;
@@ -71,15 +72,17 @@ pub struct Volumes {
 
 impl Volumes {
     /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
-    pub async fn run(self, rng: StdRng) {
-        identity::prepare(&self.store).await;
-        tokio::select! {
-            () = identity::run(&self) => {}
-            () = inventory::run(&self) => {}
-            () = groups::run(&self.store) => {}
-            () = questions::run(&self) => {}
-            () = operation::run_all(&self, rng) => {}
-        }
+    pub fn run(self, rng: StdRng) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            identity::prepare(&self.store).await;
+            tokio::select! {
+                () = identity::run(&self) => {}
+                () = inventory::run(&self) => {}
+                () = groups::run(&self.store) => {}
+                () = questions::run(&self) => {}
+                () = operation::run_all(&self, rng) => {}
+            }
+        })
     }
 
     /// Runs a long computation on the current tables, on a thread that may block.

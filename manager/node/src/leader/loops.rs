@@ -8,6 +8,9 @@ use crate::backup::former_members;
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
 /// arguments.
+///
+/// An optimized build compiles an `async fn` in the crate that polls it, with that crate's
+/// settings. So a large loop that need not be fast returns a `BoxFuture`.
 #[rustfmt::skip]
 pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
     let LeaderContext { manager: context, diagnosis, maintenance, .. } = leader;

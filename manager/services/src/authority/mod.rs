@@ -18,6 +18,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use skep_ca::{Clock, SecurityConfig};
 use skep_control::{control::CaChange, failure_throttle::failure_throttle, random::RandomSource};
 use skep_listener::throttle::Throttle;
@@ -60,14 +61,18 @@ impl Authority {
 
     /// Signs pending requests while this manager leads. Never returns; safe to drop: the next
     /// leader continues.
-    pub async fn sign(self) {
-        signer::run(self.store, self.security, self.clock, &self.signing).await;
+    pub fn sign(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            signer::run(self.store, self.security, self.clock, &self.signing).await;
+        })
     }
 
     /// Carries out root rotations while this manager leads. Never returns; safe to drop: the next
     /// leader continues.
-    pub async fn rotate(self) {
-        rotation::run(self.store.clone(), self.cluster_id()).await;
+    pub fn rotate(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            rotation::run(self.store.clone(), self.cluster_id()).await;
+        })
     }
 
     /// Handles changes of the CA settings.

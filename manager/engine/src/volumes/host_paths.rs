@@ -44,14 +44,18 @@ impl Volumes {
             THREADS.acquire().await.map_err(|error| Status::internal(error.to_string()))?;
         blocking(move || {
             let _permit = permit;
-            let id = |path: &str| fs::metadata(path).map(|root| (root.dev(), root.ino())).ok();
-            if id(&format!("/proc/{engine}/root")) != id("/") {
-                return Err(io::Error::other("skepd cannot see the files of the host"));
-            }
-            work()
+            with_same_root(&format!("/proc/{engine}/root"), work)
         })
         .await
     }
+}
+
+fn with_same_root<T>(engine_root: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let id = |path: &str| fs::metadata(path).map(|root| (root.dev(), root.ino())).ok();
+    if id(engine_root) != id("/") {
+        return Err(io::Error::other("skepd cannot see the files of the host"));
+    }
+    work()
 }
 
 fn state(path: &Path) -> io::Result<State> {
@@ -137,5 +141,15 @@ mod tests {
         std::os::unix::fs::symlink(at("a/b"), at("link")).unwrap();
         assert!(create(&at("link/c")).is_err() && create(&at("a/../c")).is_err());
         assert_eq!(state(&at("a/b")).unwrap(), State::Empty);
+    }
+
+    #[test]
+    fn nothing_is_done_for_an_engine_with_another_or_an_unknown_root() {
+        let folder = tempfile::tempdir().unwrap();
+        for root in [folder.path(), &folder.path().join("missing")] {
+            let new = folder.path().join("new");
+            let result = with_same_root(root.to_str().unwrap(), || fs::create_dir(&new));
+            assert!(result.is_err() && !new.exists(), "{root:?}");
+        }
     }
 }

@@ -313,3 +313,21 @@ async fn a_backup_fails_if_its_folder_was_exchanged_during_the_upload() {
         assert!(status.message().contains(cause), "{status}");
     }
 }
+
+#[tokio::test]
+async fn a_download_replaces_a_host_path_only_if_it_has_succeeded() {
+    let Some(node) = Node::with_data("saved") else { return };
+    let path = node.root.path().canonicalize().unwrap().join("media");
+    write(&path, "live");
+    let data = || fs::read_to_string(path.join("file")).unwrap();
+    for (id, expected) in [("0".repeat(64), "live"), (node.save(LIVE).await.unwrap(), "saved")] {
+        let command = VolumeCommand {
+            name: format!("web:{}", path.display()),
+            ..node.command(TRANSFER, &id)
+        };
+        let fetched = node.volumes.fetch(&command, &Progress::default()).await;
+        assert_eq!(data(), "live");
+        let committed = node.volumes.commit(&command).await;
+        assert_eq!(data(), expected, "{fetched:?}, {committed:?}");
+    }
+}

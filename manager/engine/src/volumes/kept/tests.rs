@@ -1,5 +1,6 @@
 //! Replacements, removals and restores of the volume `data`, whose content is one text.
 
+mod commands;
 mod refusals;
 
 use std::{

@@ -258,3 +258,27 @@ fn only_a_volume_that_a_transfer_has_created_counts_as_temporary() {
         assert_eq!(found, expected, "{volume}");
     }
 }
+
+#[tokio::test]
+async fn kept_data_is_deleted_when_another_program_fills_the_disk() {
+    let node = Node::with_data("");
+    let Some(disk) = SmallDisk::mount(&node.root.path().join("volumes")) else { return };
+    node.keep("old", 1);
+    assert_eq!(node.kept().await, ["old"]);
+    disk.fill();
+    let deleted = async {
+        while node.folder(KEPT).exists() {
+            tokio::task::yield_now().await;
+        }
+    };
+    let mut watch = std::pin::pin!(node.volumes.kept.watch_room());
+    assert!(futures::FutureExt::now_or_never(&mut watch).is_none());
+    // Only the interval is skipped. Requests to the engine need the real time.
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(1)).await;
+    tokio::time::resume();
+    tokio::select! {
+        () = watch => unreachable!(),
+        result = tokio::time::timeout(Duration::from_secs(5), deleted) => result.unwrap(),
+    }
+}

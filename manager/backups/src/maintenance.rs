@@ -132,7 +132,7 @@ impl Runner {
     }
 }
 
-async fn until_backups_are_held_up(store: Store) -> VolumeError {
+pub(crate) async fn until_backups_are_held_up(store: Store) -> VolumeError {
     let is_held_up = |run: &BackupRun| {
         matches!(run.kind(), Kind::Volumes | Kind::Swarm) && run.phase() != Phase::Copying
     };

@@ -67,3 +67,22 @@ fn a_dump_has_not_shrunk_from_the_files_before_it() {
     let dump = Backup { kind: backup::Kind::Dump.into(), size_bytes: 20, ..Default::default() };
     assert_eq!(retention::shrunk_from(&files, &dump), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cleanup_gives_up_when_a_backup_has_waited_for_half_an_hour() {
+    for (kind, phase, expected) in [
+        (Kind::Volumes, RunPhase::Waiting, 30),
+        (Kind::Swarm, RunPhase::Waiting, 30),
+        (Kind::Volumes, RunPhase::Copying, 60),
+        (Kind::Check, RunPhase::Waiting, 60),
+    ] {
+        let mut swarm = testing::Swarm::new().await;
+        swarm.loops.shutdown().await;
+        let run = BackupRun { kind: kind.into(), phase: phase.into(), ..Default::default() };
+        swarm.store.update(|tx| skep_resources::save(tx, &run)).await.unwrap();
+        let started = tokio::time::Instant::now();
+        let limit = crate::maintenance::until_backups_are_held_up(swarm.store.clone());
+        let _ = tokio::time::timeout(Duration::from_secs(3600), limit).await;
+        assert_eq!(started.elapsed().as_secs() / 60, expected, "{kind:?}, {phase:?}");
+    }
+}

@@ -1,6 +1,7 @@
 //! A restore gives each volume its own backup, and replaces or stops nothing else.
 
 use skep_placement::pins;
+use skep_proto::swarmkit::{Task, TaskState};
 
 use super::*;
 
@@ -407,10 +408,72 @@ async fn a_restore_of_all_takes_a_backup_that_has_shrunk_only_with_a_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_on_a_named_node_leaves_an_unpinned_volume_of_another_node() {
+async fn a_restore_on_a_named_node_leaves_the_unpinned_copies_of_other_nodes() {
     let swarm = Swarm::with_backup().await;
-    swarm.create(of_project("shop_app").volume("copy").on("node3")).await;
+    for node in ["node1", "node3"] {
+        swarm.store.update(|tx| skep_placement::copies::record(tx, "copy", node)).await.unwrap();
+    }
     let (new_name, node_id) = ("copy".into(), "node2".into());
     let plan = swarm.plan(RestoreBackupsRequest { new_name, node_id, ..of_data() }).await;
-    assert_refused(plan, "not in use on node2, but on another node");
+    let run = plan.unwrap().runs.remove(0);
+    assert_eq!((&*run.node_id, &*run.from_node_id), ("node2", ""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_involves_the_former_node_only_while_that_has_the_pin() {
+    let swarm = Swarm::with_backup().await;
+    for (former, expected) in [("node1", "node1"), ("node3", "node2")] {
+        let run = BackupRun {
+            volumes: vec![RunVolume { name: "data".into(), ..Default::default() }],
+            from_node_id: former.into(),
+            node_id: "node2".into(),
+            ..Default::default()
+        };
+        assert_eq!(crate::restore::import_of(&swarm.store.view(), &run).node_id, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_marks_no_task_of_a_lost_node_that_is_replaced_or_was_never_assigned() {
+    for (desired, state) in
+        [(TaskState::Shutdown, TaskState::Running), (TaskState::Running, TaskState::Pending)]
+    {
+        let mut swarm = Swarm::with_backup().await;
+        swarm.base.loops.abort_all();
+        swarm.run_backups();
+        swarm.lose("node1").await;
+        let id = swarm.tasks("db")[0].id.parse().unwrap();
+        let change = |task: &mut Task| {
+            task.set_desired_state(desired);
+            task.status.get_or_insert_default().set_state(state);
+        };
+        swarm.store.update(|tx| tx.modify::<Task>(&id, change)).await.unwrap();
+        let number = swarm.start_restore("node2", true).await.unwrap();
+        assert_eq!(swarm.until_run(number, RunPhase::Replacing).await.phase(), RunPhase::Replacing);
+        let view = swarm.store.view();
+        assert!(!skep_objects::volumes::must_stop(view.get::<Task>(&id).unwrap()), "{state:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_import_is_repeated_only_between_its_stop_and_its_commit() {
+    for (has_stopped, is_committed, fails) in
+        [(false, false, true), (true, false, false), (true, true, true)]
+    {
+        let mut swarm = Swarm::with_backup().await;
+        swarm.base.loops.abort_all();
+        swarm.run_backups();
+        let number = swarm.start_restore("", true).await.unwrap();
+        let key = [swarm.until_run(number, RunPhase::Replacing).await.operation_number.to_string()];
+        let import = VolumeOperation {
+            phase: Phase::Failed.into(),
+            stopped_at: has_stopped.then(Default::default),
+            is_committed,
+            ..skep_resources::get(&swarm.store.view(), &key).unwrap().unwrap()
+        };
+        swarm.store.update(|tx| skep_resources::save(tx, &import)).await.unwrap();
+        pass(1).await;
+        let run = runs(&swarm.store.view()).pop().unwrap();
+        assert_eq!(run.phase() == RunPhase::Failed, fails, "{import:?}");
+    }
 }

@@ -259,3 +259,45 @@ async fn a_volume_that_leaves_its_node_takes_no_path_of_another_service_along() 
     let request = RestoreBackupsRequest { node_id: "node2".into(), ..of_data() };
     assert_eq!(planned(&swarm, request).await.unwrap(), ["data 1"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_run_without_a_count_of_parts_is_incomplete_only_if_an_earlier_one_has_more() {
+    use backup::Kind::{Dump, Files};
+    let swarm = Swarm::with_repository(labelled("files").volume("wal")).await;
+    let part = |volume: &str, swarm: &str, slot, number| Backup {
+        volume: volume.into(),
+        swarm: swarm.into(),
+        slot,
+        number,
+        ..Default::default()
+    };
+    for (kind, parts, wal, expected) in [
+        (Files, 0, part("wal", "cluster", 1, 1), 1),
+        (Files, 1, part("wal", "cluster", 1, 1), 2),
+        (Dump, 0, part("wal", "cluster", 1, 1), 2),
+        (Files, 0, part("wal", "cluster", 2, 1), 2),
+        (Files, 0, part("wal", "former", 1, 1), 2),
+        (Files, 0, part("wal", "cluster", 1, 3), 2),
+    ] {
+        let newer = Backup { kind: kind.into(), parts, ..part("data", "cluster", 1, 2) };
+        let complete = Backup { parts: 1, ..part("data", "cluster", 1, 1) };
+        let mut choice =
+            crate::choice::Choice::new(&swarm.store.view(), Default::default()).unwrap();
+        choice.swarms.push("former".into());
+        choice.catalog.backups = vec![newer, complete, wal.clone()];
+        assert_eq!(choice.newest("data", 1).unwrap().number, expected, "{kind:?} {parts} {wal:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_paths_of_unrelated_services_are_restored_in_separate_runs() {
+    let swarm = Swarm::with_repository(service("db")).await;
+    for (name, path) in [("shop_app", "/srv/a"), ("shop_web", "/srv/b")] {
+        swarm.nodes.disk("node1").paths.insert(path.into(), true);
+        swarm.create(of_project(name).label(FILES).mount(Type::Bind, path)).await;
+    }
+    add_old_backups(&swarm, &[(1, "shop_app:/srv/a"), (2, "shop_web:/srv/b")]);
+    swarm.lose("node1").await;
+    let plan = swarm.restore_all().await;
+    assert_eq!(plan.runs.len(), 2, "{plan:?}");
+}

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use skep_control::control::errors::ControlError;
 use skep_proto::{skep::MachineStop, swarmkit::Node};
+use skep_store::Tx;
 use skep_usage::Samples;
 use skep_work::Activity;
 use tokio::time::Instant;
@@ -52,29 +53,37 @@ pub(super) async fn pass(
     for stop in &open {
         let node = view.get_text::<Node>(&stop.node_id);
         let is_over = node.is_none_or(|node| is_back(stop, node, &samples, alone, now));
-        let step = maintenance.write(|tx| {
-            let stored = skep_resources::reboots::open_stop(tx, &stop.node_id)?;
-            if is_over && stored.as_ref() == Some(stop) {
-                stop::end(tx, &stop.node_id)
-            } else {
-                stop::advance(tx, &stop.node_id).map(drop)
-            }
-        });
-        step.await?;
+        maintenance.write(|tx| end_or_advance(tx, stop, is_over)).await?;
     }
     for stop in ended.iter().filter(|stop| stop.returned_at.abs_diff(now) > KEPT_SECONDS) {
-        let removal = maintenance.write(|tx| {
-            if !skep_resources::reboots::is_stopped(tx, &stop.node_id) {
-                skep_resources::delete::<MachineStop>(tx, &[&stop.node_id])?;
-            }
-            Ok(())
-        });
-        removal.await?;
+        maintenance.write(|tx| delete_ended(tx, stop)).await?;
     }
     let interval = |stop: &MachineStop| {
         if now <= stop.return_by { BUSY_INTERVAL } else { OVERDUE_INTERVAL }
     };
     Ok(open.iter().map(interval).min().unwrap_or(IDLE_INTERVAL))
+}
+
+/// Ends only the stop that was found to be over. Another may have begun since.
+pub(super) fn end_or_advance(
+    tx: &mut Tx,
+    stop: &MachineStop,
+    is_over: bool,
+) -> Result<(), ControlError> {
+    let stored = skep_resources::reboots::open_stop(tx, &stop.node_id)?;
+    if is_over && stored.as_ref() == Some(stop) {
+        stop::end(tx, &stop.node_id)
+    } else {
+        stop::advance(tx, &stop.node_id).map(drop)
+    }
+}
+
+/// Leaves a stop of the same machine that has begun since.
+pub(super) fn delete_ended(tx: &mut Tx, stop: &MachineStop) -> Result<(), ControlError> {
+    if !skep_resources::reboots::is_stopped(tx, &stop.node_id) {
+        skep_resources::delete::<MachineStop>(tx, &[&stop.node_id])?;
+    }
+    Ok(())
 }
 
 fn is_back(

@@ -23,6 +23,8 @@ async fn a_request_takes_the_workers_first_and_only_the_machines_that_it_covers(
         --dry-run                               | none
         name=node3                              | reboot node3
         name=node3 --daemon-only needs-reboot@3 | restart node3
+        name=daemon paired                      | reboot node2
+        name=node2 paired                       | reboot node2
         --if-needed                             | none
         --if-needed needs-reboot outdated@3     | reboot node2, restart node3
         --if-needed --daemon-only needs-reboot  | none

@@ -3,7 +3,7 @@
 use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, cluster};
 use skep_proto::{
     moves::DRAIN_LABEL,
-    pairing::labels_mut,
+    pairing::{DAEMON_LABEL, ENGINE_LABEL, labels_mut},
     skep::reboot_round::Phase,
     swarmkit::{
         Cluster, EncryptionKey, Node, NodeRole, Service, Task, TaskState,
@@ -73,7 +73,7 @@ impl State {
                 problem: if is("no-engine") { "no engine".into() } else { String::new() },
                 ..Default::default()
             };
-            reports.put(node.into(), report);
+            reports.put(if is("paired") { "daemon" } else { node }.into(), report);
         }
         reports
     }
@@ -120,6 +120,12 @@ impl Writer<'_> {
             "draining" => {
                 self.availability(Pause);
                 self.label(DRAIN_LABEL, "");
+            }
+            "paired" => {
+                let mut daemon = Node { id: "daemon".into(), ..Default::default() };
+                labels_mut(&mut daemon).insert(ENGINE_LABEL.into(), self.node.into());
+                self.tx.create(daemon).unwrap();
+                self.label(DAEMON_LABEL, "daemon");
             }
             "window" => self.label(REBOOT_WINDOW_LABEL, "0 7 * * *"),
             "closed-window" => self.label(REBOOT_WINDOW_LABEL, "0 4 * * *"),

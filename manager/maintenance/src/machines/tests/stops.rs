@@ -112,3 +112,13 @@ async fn a_shutdown_begins_once_for_each_run_and_keeps_the_first_availability() 
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_begins_during_a_step_is_neither_ended_nor_deleted() {
+    let case = Case::new(State("empty")).await;
+    let former = MachineStop { node_id: "node2".into(), run_id: 7, ..Default::default() };
+    case.maintenance.write(|tx| returns::end_or_advance(tx, &former, true)).await.unwrap();
+    assert_eq!(outcome(&case), "empty, Drain");
+    case.maintenance.write(|tx| returns::delete_ended(tx, &former)).await.unwrap();
+    assert_eq!(outcome(&case), "empty, Drain");
+}

@@ -280,3 +280,45 @@ fn a_joiner_never_gets_the_id_of_a_present_or_former_member() {
         assert_ne!(first, second);
     }
 }
+
+#[test]
+fn a_change_in_the_log_times_out_but_still_takes_effect() {
+    let mut group = Group::new(3);
+    let request =
+        group.request(0, |core, request| core.join_as_learner(request, "new".into(), ADDR.into()));
+    for _ in 0..110 {
+        for place in 0..3 {
+            group.members[place].core.tick();
+            group.pump(place);
+            group.wire.retain(|(_, envelope)| envelope.message.r#type() != MessageType::MsgApp);
+            deliver_all(&mut group);
+        }
+    }
+    group.tick_until("it is added", |group| group.status(0).members.len() == 4);
+    let timed_out = Answer::Join(Err(crate::MembershipError::TimedOut));
+    assert_eq!(group.members[0].answers[&request], timed_out);
+}
+
+#[test]
+fn a_joiner_that_does_not_know_its_leader_asks_the_others_once_in_an_election_timeout() {
+    for (knows_leader, expected) in [(true, 0), (false, 2)] {
+        let mut group = Group::new(3);
+        let mut joined = join(&mut group, true);
+        joined.members.retain(|member| knows_leader || member.raft_id != group.id(0));
+        let joiner = start(&mut group, joined);
+        let mut requests = 0;
+        for _ in 0..15 {
+            for place in 0..=joiner {
+                group.members[place].core.tick();
+                group.pump(place);
+                group.wire.retain(|(_, envelope)| {
+                    let kind = envelope.message.r#type();
+                    requests += usize::from(kind == MessageType::MsgPreVote);
+                    matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResp)
+                });
+                deliver_all(&mut group);
+            }
+        }
+        assert_eq!(requests, expected);
+    }
+}

@@ -1,5 +1,5 @@
 use skep_proto::swarmkit::NodeSpec;
-use skep_raft_group::testing::TestGroup;
+use skep_raft_group::{FormerManager, RaftGroupError, testing::TestGroup};
 use skep_store::solo::{Solo, lead_alone};
 use tokio::task::JoinHandle;
 
@@ -165,4 +165,66 @@ async fn a_hand_over_without_effect_is_repeated() {
     let managed = Managed::with(&["a"], [node("a", NodeRole::Manager, NodeRole::Worker)]).await;
     assert_eq!(managed.role_after(6, "a").await, NodeRole::Manager);
     assert_eq!(managed.group.asked(), ["transfer", "transfer"]);
+}
+
+/// A group that announces no change, so that only a timer can cause another attempt.
+struct Quiet(TestGroup);
+
+#[async_trait::async_trait]
+impl RaftGroup for Quiet {
+    fn own_raft_id(&self) -> u64 {
+        self.0.own_raft_id()
+    }
+
+    fn members(&self) -> Vec<MemberState> {
+        self.0.members()
+    }
+
+    fn silent_for(&self, raft_id: u64) -> Duration {
+        self.0.silent_for(raft_id)
+    }
+
+    fn check_removal(&self, raft_id: u64) -> Result<(), RaftGroupError> {
+        self.0.check_removal(raft_id)
+    }
+
+    async fn check_disks(&self) {}
+
+    async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError> {
+        self.0.remove(raft_id).await
+    }
+
+    async fn transfer(&self, to: Option<u64>) -> Result<(), RaftGroupError> {
+        self.0.transfer(to).await
+    }
+
+    async fn read_barrier(&self) -> Result<(), RaftGroupError> {
+        Ok(())
+    }
+
+    async fn check_all_ours(&self) -> Result<(), RaftGroupError> {
+        Ok(())
+    }
+
+    async fn announce_restore(&self, _: &str) -> FormerManager {
+        FormerManager::Absent
+    }
+
+    async fn changed(&self) {
+        std::future::pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_eviction_is_repeated() {
+    let store = Store::system();
+    let _solo = lead_alone(&store);
+    let group = Arc::new(Quiet(TestGroup::of(&["a", "gone"])));
+    group.0.set_removable(false);
+    tokio::spawn(run(store, group.clone()));
+    sleep(Duration::from_secs(1)).await;
+    assert!(group.0.asked().is_empty());
+    group.0.set_removable(true);
+    sleep(RETRY_INTERVAL).await;
+    assert_eq!(group.0.asked(), ["remove 2"]);
 }

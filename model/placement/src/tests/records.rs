@@ -1,6 +1,6 @@
 //! When slots and pins are written, moved and removed.
 
-use skep_objects::task_source::TaskSource;
+use skep_objects::{one_off, task_source::TaskSource};
 use skep_proto::{
     skep::{DataMark, FoundData, PinnedData, pinned_data::State},
     sticky::pinned_node,
@@ -245,4 +245,39 @@ async fn a_slot_remembers_the_node_whose_data_it_has_given_up() {
     ";
     check(table, |tx, _, _| sticky_slots::get(tx, "shop_db", 1).unwrap().unwrap().left_node_id)
         .await;
+}
+
+#[tokio::test]
+async fn a_release_takes_at_most_200_slots_and_pins() {
+    let table = "
+        sticky                         | slots:200@a          | db | db.1@any…
+        sticky                         | slots:201@a          | db | 201 slots are too many…
+        sticky group data 200-replicas | slots:200@a          | db | app.1@any…
+        sticky group data 200-replicas | slots:200@a db-pin@a | db | 200 slots are too many…
+    ";
+    check(table, released).await;
+}
+
+#[tokio::test]
+async fn a_pin_of_a_removed_service_goes_only_with_its_own_slot() {
+    let table = "
+        sticky | gone-slot@a gone-slot2@a gone-pin@a | gone.1 | gone.2@a
+        sticky | gone-slot2@a gone-pin@a             | gone.2 | data@a
+    ";
+    check(table, released).await;
+}
+
+#[tokio::test]
+async fn a_one_off_job_binds_the_slot_of_its_service() {
+    let table = "
+        sticky data path |  | db.1@a+ data@a
+        data             |  | nothing
+    ";
+    check(table, |tx, case, _| {
+        let spec = one_off::run(case.service.spec.as_ref().unwrap(), "1", &Default::default());
+        let job = Service { id: "job".into(), spec: Some(spec), ..Default::default() };
+        record::assignment(tx, &job, &pending_task(&job), node("a")).unwrap();
+        records(tx)
+    })
+    .await;
 }

@@ -4,14 +4,15 @@ use skep_objects::{host_paths, labels, service::is_job, volumes::STOP_LABEL};
 use skep_proto::{
     pairing::{DAEMON_LABEL, labels_mut},
     skep::{
-        MachineStop, PinnedData, StickySlot, VolumeCopy, VolumeLock, VolumeOperation, VolumePin,
+        BlockedSpec, BlockedSpecs, MachineStop, PinnedData, StickySlot, VolumeCopy, VolumeLock,
+        VolumeOperation, VolumePin,
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
     swarmkit::{mount::Type, service_spec::Mode, task_spec::Runtime},
 };
 use skep_resources::{
-    save,
+    blocked, save,
     testing::{Flaw, store_unreadable},
 };
 
@@ -45,6 +46,7 @@ pub fn service(name: &str, traits: &str) -> Service {
             "stops-users" => labels.push((labels::STOP_VOLUME_USERS, "1m")),
             "manual" => labels.push((labels::CRON_SUSPEND, "true")),
             "not-b" => task.placement.get_or_insert_default().constraints.push("node.id!=b".into()),
+            "200-replicas" => mode = Mode::Replicated(ReplicatedService { replicas: 200 }),
             "global" => mode = Mode::Global(GlobalService {}),
             "job" => {
                 mode = Mode::ReplicatedJob(ReplicatedJob::default());
@@ -125,6 +127,12 @@ pub fn add(
         "second" => task.slot = 2,
         "unchecked" => Question::Paths.answer(task, node(node_id), false, at(0)),
         "slot2" => sticky_slots::set(tx, "shop_db", 2, Some(node(node_id)))?,
+        "slots" => {
+            for slot in 1..=name.parse().unwrap() {
+                sticky_slots::set(tx, "shop_db", slot, Some(node(node_id)))?;
+            }
+        }
+        "gone-slot2" => sticky_slots::set(tx, "shop_gone", 2, Some(node(node_id)))?,
         "app-slot" => sticky_slots::set(tx, "shop_app", 1, Some(node(node_id)))?,
         "gone-slot" => sticky_slots::set(tx, "shop_gone", 1, Some(node(node_id)))?,
         "db-pin" | "app-pin" | "gone-pin" => {
@@ -148,6 +156,11 @@ pub fn add(
         "app" => {
             let spec = service("app", &name.replace(',', " ")).spec;
             tx.modify::<Service>(&"app".parse().unwrap(), |app| app.spec = spec)?;
+        }
+        "blocked" => {
+            let (service_name, digest) = ("shop_db".into(), blocked::digest(task).into());
+            let specs = vec![BlockedSpec { service_name, digest, exceptions: Vec::new() }];
+            save(tx, &BlockedSpecs { stack: "shop".into(), specs })?;
         }
         "rebooting" => save(tx, &MachineStop { node_id: node_id.into(), ..Default::default() })?,
         "import" | "snapshot" => save(tx, &operation(kind, name, node_id))?,

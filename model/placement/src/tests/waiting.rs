@@ -94,6 +94,7 @@ async fn a_verdict_about_paths_counts_only_for_the_task_as_it_was() {
 async fn only_an_unassigned_task_of_a_project_looks_for_its_paths_on_other_nodes() {
     let table = "
         path             | task:pending,asked@a                   | all nodes
+        path             | task:pending,asked@a blocked           | back to the scheduler
         path             | task:asked@a                           | its node
         no-compose group | app:group,path task:pending,asked@a    | its node
         no-compose group | app:group,path task:pending,answered@a | back to the scheduler

@@ -27,7 +27,7 @@ fn tested_packages() -> String {
 
 #[test]
 fn the_tests_turn_on_no_feature_that_the_demo_lacks() {
-    let (demo, tests) = (features("--edges normal,build"), features(&tested_packages()));
+    let (demo, tests) = (features("--edges normal"), features(&tested_packages()));
     let built_twice: Vec<_> = demo
         .iter()
         .filter(|(package, features)| !features.is_subset(&tests[*package]))

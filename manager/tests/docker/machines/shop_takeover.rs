@@ -70,6 +70,9 @@ async fn take_over_and_undo(count: u8) {
     assert!(machines.iter().all(|machine| machine.engine_docker(NODES).is_err()));
     wait_for_output(&nodes, || first.docker(NODES));
     first.docker(&["service", "rollback", "--detach", "shop_proxy"]).unwrap();
+    // The end of the rollback changes the service's version, which fails a deployment in progress.
+    let state = ["service", "inspect", "--format", "{{.UpdateStatus.State}}", "shop_proxy"];
+    wait_for_output("rollback_completed", || first.docker(&state));
     first.docker(shop::DEPLOY).unwrap();
     first.docker(&["service", "scale", "--detach", "shop_web=3"]).unwrap();
     shop::wait_for_routes(&machines, 3);

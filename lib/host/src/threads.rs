@@ -1,15 +1,25 @@
 //! Work that blocks. A simulated machine has one thread, so it runs such work as tasks.
 
-use std::{io, thread, time::Duration};
+use std::{any::Any, io, thread, time::Duration};
 
-use tokio::task::JoinHandle;
+use futures::FutureExt as _;
+use tokio::task::{JoinError, JoinHandle};
 
 use crate::simulated::current;
 
-/// Like tokio's function of this name. `work` must not wait for other tasks.
-pub fn spawn_blocking<R: Send + 'static>(
-    work: impl FnOnce() -> R + Send + 'static,
-) -> JoinHandle<R> {
+type AnyResult = Box<dyn Any + Send>;
+
+/// Like tokio's function of this name: the work starts at once, and continues if the future is
+/// dropped. `work` must not wait for other tasks.
+pub fn spawn_blocking<R: Send + 'static, W: FnOnce() -> R + Send + 'static>(
+    work: W,
+) -> impl Future<Output = Result<R, JoinError>> + Send + Unpin + use<R, W> {
+    spawn_boxed(Box::new(move || Box::new(work())))
+        .map(|result| Ok(*result?.downcast().expect("the result has the type that `work` returns")))
+}
+
+/// Not generic, because tokio's code for a task is compiled six times for each type of work.
+fn spawn_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     match current() {
         Some(_) => tokio::spawn(async { work() }),
         None => tokio::task::spawn_blocking(work),

@@ -8,7 +8,10 @@ use std::{sync::Arc, time::Duration};
 use skep_api::gateway::UntilSent;
 use skep_raft_group::RaftGroup;
 use skep_store::{Store, View};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status};
 
@@ -61,14 +64,22 @@ impl QueryPool {
         let (answer, turn) = computing.await.map_err(|error| {
             Status::internal(format!("the answer could not be computed: {error}"))
         })?;
-        let (mut response, sent) = (Response::new(answer?), CancellationToken::new());
-        response.extensions_mut().insert(UntilSent(sent.clone().drop_guard().into()));
-        tokio::spawn(async move {
-            let _turn = turn;
-            timeout(SEND_TIMEOUT, sent.cancelled()).await
-        });
+        let mut response = Response::new(answer?);
+        response.extensions_mut().insert(hold_until_sent(turn));
         Ok(response)
     }
+}
+
+/// Keeps the turn until the returned value is dropped, or the timeout has passed. Not generic, so
+/// that the code of its task is compiled once.
+fn hold_until_sent(turn: OwnedSemaphorePermit) -> UntilSent {
+    let sent = CancellationToken::new();
+    let until_sent = UntilSent(sent.clone().drop_guard().into());
+    tokio::spawn(async move {
+        let _turn = turn;
+        timeout(SEND_TIMEOUT, sent.cancelled()).await
+    });
+    until_sent
 }
 
 #[cfg(test)]

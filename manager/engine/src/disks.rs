@@ -10,8 +10,9 @@ use skep_docker::server::{
     engine::{Engine, get},
     error::ApiError,
 };
+use skep_host::spawn_blocking;
 use skep_proto::skep::DiskSpace;
-use tokio::{net::UnixStream, task::spawn_blocking};
+use tokio::net::UnixStream;
 
 /// Engines before version 27 do not say which containerd they use.
 const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";

@@ -10,11 +10,9 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use futures::FutureExt as _;
 use skep_proto::skep::LeaderGap;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use crate::{Notifier, receivers, steady_clock::before};
 
@@ -80,7 +78,7 @@ impl Notifier {
         // Since when, and until when, a leader was known without a gap.
         let mut led: Option<(Instant, Instant)> = None;
         let mut touch_at = Instant::now();
-        let mut touching: Option<JoinHandle<()>> = None;
+        let mut touching = None;
         loop {
             let (all, changed) = receivers::watch(&self.store);
             if !all.iter().any(receivers::gets_messages) {
@@ -104,8 +102,8 @@ impl Notifier {
                     let began_at = gap.began_at.min(ended_at);
                     *self.leader_gap.lock() = Some(LeaderGap { began_at, ended_at, ..gap });
                 }
-                let is_idle = touching.as_ref().is_none_or(JoinHandle::is_finished);
-                if gap.is_none() && now >= touch_at && is_idle {
+                touching.take_if(has_finished);
+                if gap.is_none() && now >= touch_at && touching.is_none() {
                     touch_at = now + TOUCH_INTERVAL;
                     touching = Some(touch(file.clone(), seconds));
                 }
@@ -115,8 +113,12 @@ impl Notifier {
     }
 }
 
+fn has_finished(work: &mut (impl Future + Unpin)) -> bool {
+    work.now_or_never().is_some()
+}
+
 /// Does not wait for the disk: one that hangs must not look like a time without a leader.
-fn touch(file: LastSeenFile, now: i64) -> JoinHandle<()> {
+fn touch(file: LastSeenFile, now: i64) -> impl Future + Unpin {
     skep_host::spawn_blocking(move || {
         // A full or broken disk has findings of its own.
         if let Err(error) = file.touch(now) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::workspace::{cargo, read};
+use crate::workspace::{cargo, crates, read};
 
 /// The sets of features with which a selection builds each package. Build scripts have their own.
 fn features(selection: &str) -> BTreeMap<String, BTreeSet<String>> {
@@ -35,4 +35,22 @@ fn the_tests_turn_on_no_feature_that_the_demo_lacks() {
         .collect();
     assert!(!demo.is_empty());
     assert!(built_twice.is_empty(), "add these to dev/features/Cargo.toml: {built_twice:#?}");
+}
+
+#[test]
+fn each_crate_with_a_debug_assertion_is_built_with_them() {
+    let manifest = read("Cargo.toml");
+    let is_enabled = |name: &str| {
+        let mut settings =
+            manifest.lines().filter(|line| line.split(['.', ' ']).next() == Some(name));
+        settings.any(|line| line.contains("debug-assertions = true"))
+    };
+    let macros = ["debug_assert!", "debug_assert_eq!", "debug_assert_ne!"];
+    let mut missing = Vec::new();
+    for package in crates().iter().filter(|package| !is_enabled(&package.name)) {
+        for source in package.product_sources() {
+            missing.extend(source.find(|line| macros.iter().any(|name| line.contains(name))));
+        }
+    }
+    assert!(missing.is_empty(), "add their crates to [profile.dev.package]: {missing:#?}");
 }

@@ -3,6 +3,7 @@
 use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, time::Duration};
 
 use skep_ca::{NodeKey, pairing_proof};
+use skep_host::spawn_blocking;
 use skep_node::{
     daemon::{Daemon, State},
     node::{Node, chain},
@@ -15,7 +16,6 @@ use skep_proto::{
 use tokio::{
     fs,
     net::UnixStream,
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 use tonic::Status;

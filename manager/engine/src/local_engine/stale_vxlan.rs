@@ -10,8 +10,9 @@ use std::{fs, process::Command, time::Duration};
 use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::Value;
+use skep_host::spawn_blocking;
 use skep_work::Activity;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use tracing::warn;
 
 use crate::pace::Pace;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tokio::task::spawn_blocking;
+use skep_host::spawn_blocking;
 
 /// Whether the operator has stopped the engine while systemd still holds its socket. A connection
 /// would start it again, so background work must not connect.

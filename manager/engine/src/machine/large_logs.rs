@@ -7,8 +7,8 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_host::spawn_blocking;
 use skep_proto::skep::LargeLog;
-use tokio::task::spawn_blocking;
 
 use crate::{containers::checked_id, socket_mounts::TASK_LABEL};
 

@@ -9,8 +9,9 @@ use std::{fs, path::Path, process};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
+use skep_host::spawn_blocking;
 use skep_proto::skep::{MachineCommand, MachineReport};
-use tokio::{sync::OnceCell, task::spawn_blocking};
+use tokio::sync::OnceCell;
 use tonic::Status;
 use tracing::info;
 

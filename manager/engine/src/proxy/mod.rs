@@ -19,12 +19,12 @@ use std::{
 use serde_json::Value;
 use skep_client::containers::FrameReceiver;
 use skep_docker::server::engine::{Engine, get};
+use skep_host::spawn_blocking;
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
 use skep_proto::skep::{NodeReport, ProxyCommand, SharedAddress};
 use skep_work::Activity;
 use tokio::{
     sync::{Mutex, watch},
-    task::spawn_blocking,
     time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;

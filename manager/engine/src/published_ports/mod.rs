@@ -14,8 +14,9 @@ mod sysctl_files;
 
 use std::time::Duration;
 
+use skep_host::spawn_blocking;
 use skep_proto::skep::{NodeReport, PortObstacle};
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use tokio::{sync::watch, time::sleep};
 
 pub use self::{
     dockerd::Dockerd,

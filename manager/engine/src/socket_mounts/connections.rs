@@ -24,10 +24,10 @@ use rustix::{
     process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open},
 };
 use skep_docker::server::engine::Engine;
+use skep_host::spawn_blocking;
 use tokio::{
     io::Interest,
     net::unix::pipe,
-    task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 use tracing::{info, warn};

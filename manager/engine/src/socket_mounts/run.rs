@@ -11,6 +11,7 @@ use std::{
 use futures::StreamExt as _;
 use skep_ca::Role;
 use skep_docker::server::engine::Engine;
+use skep_host::spawn_blocking;
 use skep_node::daemon::{Daemon, State};
 use skep_proto::{
     skep::SocketMount,
@@ -18,7 +19,7 @@ use skep_proto::{
 };
 use tokio::{
     sync::Notify,
-    task::{JoinSet, spawn_blocking},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde_json::Value;
+use skep_host::spawn_blocking;
 use skep_proto::skep::AnonymousVolume;
-use tokio::task::spawn_blocking;
 
 use super::docker::Container;
 

@@ -4,8 +4,9 @@ use std::io::{self, Read, Write};
 
 use bytes::{Buf as _, Bytes};
 use skep_client::containers::{FrameReceiver, FrameSender};
+use skep_host::spawn_blocking;
 use skep_proto::skep::container_frame::Kind;
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::sync::mpsc;
 use tonic::Status;
 
 const FRAME_BYTES: usize = 256 << 10;

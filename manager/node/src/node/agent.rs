@@ -66,7 +66,7 @@ impl IdentityEvents for IdentityHooks {
 
     fn root_changed(&self, root_pem: Bytes) {
         let (security, folder) = (self.security.clone(), self.folder.clone());
-        skep_host::spawn_blocking(move || {
+        let _detached = skep_host::spawn_blocking(move || {
             match renewal::adopt_root(&security, &folder, &root_pem) {
                 Ok(true) => info!("new root CA of the cluster installed"),
                 Ok(false) => {}

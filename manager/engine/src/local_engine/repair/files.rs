@@ -9,8 +9,8 @@ use std::{
 use anyhow::Context as _;
 use skep_agent::remembered;
 use skep_ca::{Credentials, NodeKey, certificate::Certificate};
+use skep_host::spawn_blocking;
 use skep_node::node::Node;
-use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use super::addresses::Addresses;

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use serde_json::Value;
+use skep_host::spawn_blocking;
 use skep_proto::skep::{NodeReport, SiteCheck, SiteFailure, site_failure::Fault};
 use tokio::{
     sync::{Notify, watch},
-    task::spawn_blocking,
     time::{Instant, sleep_until},
 };
 

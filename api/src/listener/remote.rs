@@ -3,7 +3,7 @@
 use std::{
     convert::Infallible,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::fd::AsFd as _,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -54,6 +54,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A bound listener that does not serve yet.
 pub struct RemoteListener {
     listener: Listener,
+    /// As it was asked for. The socket of `0.0.0.0` has the address `[::]`.
+    ip: IpAddr,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
     raft_runtime: Option<Handle>,
@@ -67,7 +69,14 @@ impl RemoteListener {
         if let Listener::Tcp(listener) = &listener {
             rustix::net::listen(listener, BACKLOG)?;
         }
-        Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None, users: None })
+        Ok(Self {
+            listener,
+            ip: addr.ip(),
+            tls,
+            stats: Arc::default(),
+            raft_runtime: None,
+            users: None,
+        })
     }
 
     /// Serves the connections that managers open with [`RaftDial`](crate::RaftDial) on this
@@ -85,7 +94,7 @@ impl RemoteListener {
 
     /// The bound address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(SocketAddr::new(self.ip, self.listener.local_addr()?.port()))
     }
 
     /// The listener's counters. They remain valid while [`serve`](Self::serve) runs.

@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     io::{self, IoSlice},
-    net::SocketAddr,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     pin::Pin,
     task::{Context, Poll},
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream, UnixListener, UnixStream},
+    net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream},
 };
 
 use crate::simulated::{SimulatedListener, SimulatedStream, current};
@@ -55,16 +55,24 @@ pub enum Listener {
 }
 
 /// The address of both ends of a unix socket.
-const NO_ADDRESS: SocketAddr =
-    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
+const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+/// The length of the queue of connections, as in [`TcpListener::bind`].
+const BACKLOG: u32 = 128;
 
 impl Listener {
-    /// Listens on a TCP port.
+    /// Listens on a TCP port. As in Docker, `0.0.0.0` and `[::]` both mean all addresses of both
+    /// families.
     pub async fn bind(addr: SocketAddr) -> io::Result<Listener> {
-        match current() {
-            Some(host) => host.listen(&addr.to_string()).map(Listener::Simulated),
-            None => TcpListener::bind(addr).await.map(Listener::Tcp),
+        if let Some(host) = current() {
+            return host.listen(&addr.to_string()).map(Listener::Simulated);
         }
+        // This fails on a machine without IPv6. Any other error occurs again below.
+        if addr.ip().is_unspecified()
+            && let Ok(listener) = bind_both_families(addr.port())
+        {
+            return Ok(Listener::Tcp(listener));
+        }
+        TcpListener::bind(addr).await.map(Listener::Tcp)
     }
 
     /// The next connection, and the address of its peer. Safe to drop.
@@ -72,7 +80,8 @@ impl Listener {
         Ok(match self {
             Listener::Tcp(listener) => {
                 let (stream, from) = listener.accept().await?;
-                (Stream::Tcp(stream), from)
+                // A socket for both families shows an IPv4 peer as `::ffff:a.b.c.d`.
+                (Stream::Tcp(stream), SocketAddr::new(from.ip().to_canonical(), from.port()))
             }
             Listener::Unix(listener) => (Stream::Unix(listener.accept().await?.0), NO_ADDRESS),
             Listener::Simulated(listener) => {
@@ -90,6 +99,14 @@ impl Listener {
             Listener::Simulated(listener) => Ok(listener.local_addr()),
         }
     }
+}
+
+fn bind_both_families(port: u16) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.listen(BACKLOG)
 }
 
 /// Evaluates `$call` with the socket of any variant.
@@ -140,5 +157,34 @@ impl AsyncWrite for Stream {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         with_socket!(self.get_mut(), socket => Pin::new(socket).poll_shutdown(cx))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_unspecified_address_accepts_both_families_with_their_own_addresses() {
+        let listener = Listener::bind((Ipv4Addr::UNSPECIFIED, 0).into()).await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let mut peers: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into()];
+        if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
+            peers.push(Ipv6Addr::LOCALHOST.into());
+        }
+        for peer in peers {
+            let _client = TcpStream::connect((peer, port)).await.unwrap();
+            assert_eq!(listener.accept().await.unwrap().1.ip(), peer);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_port_that_is_in_use_for_ipv4_is_not_opened_for_ipv6_alone() {
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let error = Listener::bind((Ipv4Addr::UNSPECIFIED, port).into()).await.err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 }

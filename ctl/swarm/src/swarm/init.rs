@@ -9,6 +9,11 @@ use zeroize::Zeroizing;
 
 use super::{Availability, membership, unlock_key};
 
+/// Engines leave room for an IPv4 header around overlay packets. That of IPv6 is 20 bytes longer.
+const IPV6_MTU: &str = "between IPv6 addresses, overlay networks lose large packets unless their \
+    MTU is 20 bytes below that of the link; before you deploy, follow docs/guides/vpn.md with that \
+    number, which is 1480 on Ethernet";
+
 /// Initialize a swarm
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -94,6 +99,10 @@ impl Init {
         let status = connection.status().await?;
         membership::warn_about_engine(&status);
         membership::warn_about_addresses(&status, has_data_path_addr);
+        let is_ipv6 = status.advertise_addr.starts_with('[');
+        if is_ipv6 && !has_data_path_addr && !status.engine_socket.is_empty() {
+            eprintln!("Warning: {IPV6_MTU}");
+        }
 
         output.line(format!(
             "Swarm initialized: current node ({}) is now a manager.\n\n\

@@ -42,7 +42,10 @@ pub enum NodeError {
         reason: String,
     },
     /// No address to advertise was found.
-    #[error("no address to advertise could be chosen ({reason}): give --advertise HOST:PORT")]
+    #[error(
+        "no address to advertise could be chosen ({reason}): give this machine's address in \
+         --advertise-addr of the command, or in --advertise of skepd"
+    )]
     Advertise {
         /// The reason.
         reason: String,

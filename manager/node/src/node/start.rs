@@ -2,7 +2,7 @@
 
 use std::{
     error::Error as _,
-    net::SocketAddr,
+    net::{Ipv6Addr, SocketAddr},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -394,7 +394,12 @@ impl NodeStarter<'_> {
         if towards.is_some() {
             return Ok(Some(host(listen)));
         }
-        match default_route(listen).await {
+        let mut route = default_route(listen).await;
+        if route.is_err() {
+            // The manager listens on both families, and the machine may have only IPv6.
+            route = default_route(Ipv6Addr::UNSPECIFIED.into()).await.or(route);
+        }
+        match route {
             Ok(ip) => Ok(Some(host(ip))),
             Err(error) => Err(NodeError::Advertise {
                 reason: format!("the machine has no default route: {error}"),

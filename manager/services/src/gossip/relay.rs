@@ -60,7 +60,7 @@ pub async fn serve(listener: Listener, store: Store) {
                 continue;
             }
         };
-        let hosts = hosts(store.view().all::<Node>().map(Arc::as_ref), peer.ip().to_canonical());
+        let hosts = hosts(store.view().all::<Node>().map(Arc::as_ref), peer.ip());
         exchanges.spawn(async move {
             let _permit = permit;
             if let Err(error) = timeout(EXCHANGE_LIMIT, connect_to_member(newcomer, hosts)).await {

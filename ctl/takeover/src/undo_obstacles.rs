@@ -1,7 +1,8 @@
-//! Tasks that Skep holds back, and that a stock leader would start on the wrong data.
+//! Tasks that a stock leader would start on the wrong data, or could not start at all.
 //!
 //! A stock leader knows no schedules, pins or locks. It starts each job whose current run lacks a
-//! completed task, and gives each pending task any node that suits it.
+//! completed task, and gives each pending task any node that suits it. It cannot allocate every
+//! network that Skep can.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,7 +11,7 @@ use skep_diagnosis::finding::command;
 use skep_objects::{
     constraint::Constraints,
     cron::{is_scheduled, is_suspended},
-    node::{is_paired_daemon, runs_tasks},
+    node::{engine_version, is_paired_daemon, runs_tasks},
     settings::ServiceSettings,
     task::{is_alive, state},
     volumes::{is_per_task, mounts},
@@ -21,7 +22,9 @@ use skep_proto::{
     local_data::is_local_data,
     skep::LocalVolume,
     sticky::pinned_node,
-    swarmkit::{Mount, Node, Service, ServiceSpec, Task, TaskState, mount, service_spec::Mode},
+    swarmkit::{
+        Mount, Network, Node, Service, ServiceSpec, Task, TaskState, mount, service_spec::Mode,
+    },
 };
 
 use crate::inventory::Inventory;
@@ -35,7 +38,7 @@ pub struct Obstacle {
     pub command: String,
 }
 
-/// One obstacle for each service that has any. `pinned` are the pinned volumes.
+/// One obstacle for each service and network that has any. `pinned` are the pinned volumes.
 pub fn obstacles(inventory: &Inventory, tasks: &[Task], pinned: &[LocalVolume]) -> Vec<Obstacle> {
     let mut by_service: HashMap<&str, Vec<&Task>> = HashMap::new();
     for task in tasks {
@@ -45,7 +48,29 @@ pub fn obstacles(inventory: &Inventory, tasks: &[Task], pinned: &[LocalVolume]) 
         let tasks = by_service.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
         of_job(service, tasks, &inventory.nodes, pinned).or_else(|| of_waiting(service, tasks))
     };
-    inventory.services.iter().filter_map(of_service).collect()
+    let of_networks =
+        inventory.networks.iter().filter_map(|network| of_network(network, inventory));
+    inventory.services.iter().filter_map(of_service).chain(of_networks).collect()
+}
+
+/// A stock leader allocates all networks again when it starts. Engine 20.10 can do that for an IPv6
+/// subnet, but later ones fail (moby#52469), and then start no task on the network.
+fn of_network(network: &Network, inventory: &Inventory) -> Option<Obstacle> {
+    // A network that each engine creates for itself has no subnets here.
+    let subnets = &network.ipam.as_ref()?.configs;
+    let subnet = &subnets.iter().find(|config| config.subnet.contains(':'))?.subnet;
+    let mut versions = inventory.nodes.iter().filter_map(engine_version);
+    if versions.all(|(major, _)| major < 23) {
+        return None;
+    }
+    let name = network.name();
+    Some(Obstacle {
+        text: format!(
+            "a stock leader would start no task on network {name}, because it has the IPv6 subnet \
+             {subnet}; move its services to a network without one, and remove it:"
+        ),
+        command: command(["skep", "network", "rm", name]),
+    })
 }
 
 /// The first volume or bind mount that a suspended job writes to; `None` for any other service.
@@ -148,8 +173,8 @@ fn of_waiting(service: &Service, tasks: &[&Task]) -> Option<Obstacle> {
 mod tests {
     use skep_objects::labels::{CRON, CRON_SUSPEND, STOP_VOLUME_USERS};
     use skep_proto::swarmkit::{
-        Annotations, ContainerSpec, JobStatus, ReplicatedJob, TaskSpec, TaskStatus, Version,
-        task_spec::Runtime,
+        Annotations, ContainerSpec, IpamConfig, IpamOptions, JobStatus, ReplicatedJob, TaskSpec,
+        TaskStatus, Version, task_spec::Runtime,
     };
 
     use super::*;
@@ -235,6 +260,29 @@ mod tests {
         assert!(found(job(&[], true), &[], &["a"]).contains("on a node without volume data"));
         assert_eq!(found(job(&[], false), &[], &["a", "b"]), "");
         assert_eq!(found(job(&[], false), &[], &[]), "");
+    }
+
+    #[test]
+    fn an_ipv6_subnet_blocks_unless_all_engines_can_allocate_it() {
+        for (subnets, version, blocks) in [
+            (&["10.1.0.0/24", "fd00::/64"][..], "28.5.2", true),
+            (&["10.1.0.0/24", "fd00::/64"], "20.10.24", false),
+            (&["10.1.0.0/24"], "28.5.2", false),
+            (&[], "28.5.2", false),
+        ] {
+            let swarm = Sample::default().worker("a").engine_version("20.10.24");
+            let mut inventory = swarm.worker("b").engine_version(version).inventory();
+            let config =
+                |subnet: &&str| IpamConfig { subnet: (*subnet).into(), ..Default::default() };
+            let configs = subnets.iter().map(config).collect();
+            let ipam = Some(IpamOptions { configs, ..Default::default() });
+            inventory.networks.push(Network { ipam, ..Default::default() });
+            assert_eq!(
+                !obstacles(&inventory, &[], &[]).is_empty(),
+                blocks,
+                "{subnets:?} {version}"
+            );
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod machines;
 mod progress_timeout;
 mod start;
+mod starting_tasks;
 
 use std::{
     collections::BTreeSet,
@@ -149,6 +150,9 @@ impl Runner {
                 continue;
             }
             if self.performed.as_ref() != Some(&step) {
+                if self.is_handover_to_stock(&step, &view) {
+                    self.wait_for_starting_tasks().await?;
+                }
                 self.progress_timeout.progress();
                 // An abort arrives only here, and a job can fail while an undo runs.
                 self.check_data(&view).await?;

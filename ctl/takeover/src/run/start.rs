@@ -11,6 +11,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{backup::save, cluster::pinned_volumes, task};
 use skep_diagnosis::{Severity, finding::counted};
+use skep_objects::cluster_volumes;
 use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request::Filters};
 use skep_shapes::words;
 use tonic::Code;
@@ -139,8 +140,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Refuses to continue an undo while a stock leader would start tasks on the wrong data. If one
-    /// leads already, a refusal would prevent nothing.
+    /// Refuses to continue an undo while a stock leader would start tasks on the wrong data, or not
+    /// at all. If one leads already, a refusal would prevent nothing.
     pub(super) async fn check_data(&mut self, view: &SwarmView) -> Result<(), Failure> {
         let is_undo = self.wanted.direction == Direction::Undo && view.local == Local::Manager;
         if !is_undo || view.leader().is_some_and(|leader| leader.kind == Kind::Stock) {
@@ -173,7 +174,9 @@ impl Runner {
             let found = async {
                 let inventory = Inventory::gather(&connection).await?;
                 let lifted = lift_workers_only(&inventory);
-                let conflict = goal.back_to.iter().find_map(|id| port_conflict(&inventory, id));
+                let conflict = goal.back_to.iter().find_map(|id| {
+                    port_conflict(&inventory, id).or_else(|| volume_conflict(&inventory, id))
+                });
                 let node_ids = goal.back_to.iter().cloned().collect();
                 let service_ids = lifted.iter().map(|removal| removal.service_id.clone()).collect();
                 let filters = Filters { node_ids, service_ids, ..Filters::default() };
@@ -367,7 +370,34 @@ impl Runner {
     }
 }
 
+/// Why the engine of this node could not store the swarm's cluster volumes as a manager.
+fn volume_conflict(inventory: &Inventory, node_id: &str) -> Option<String> {
+    let volume = cluster_volumes::name(inventory.volumes.first()?);
+    let node = inventory.nodes.iter().find(|node| node.id == node_id)?;
+    let too_old = cluster_volumes::check_manager(node).err()?;
+    Some(format!("the swarm has the cluster volume {volume}, and {too_old}"))
+}
+
 /// Whether trying again is no use.
 fn is_refusal(code: Code) -> bool {
     matches!(code, Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::Volume;
+
+    use super::*;
+    use crate::check::samples::Sample;
+
+    #[test]
+    fn an_engine_before_23_is_not_promoted_in_a_swarm_with_cluster_volumes() {
+        for (version, volumes, is_refused) in
+            [("20.10.24", 1, true), ("23.0.1", 1, false), ("20.10.24", 0, false)]
+        {
+            let mut inventory = Sample::default().worker("a").engine_version(version).inventory();
+            inventory.volumes = vec![Volume::default(); volumes];
+            assert_eq!(volume_conflict(&inventory, "id-a").is_some(), is_refused, "{version}");
+        }
+    }
 }

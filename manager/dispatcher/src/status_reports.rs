@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use skep_objects::{
-    swarm_images::Name,
+    swarm_images,
     task::{has_ended, is_new_status},
 };
 use skep_proto::{
@@ -129,10 +129,12 @@ pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     status
 }
 
-/// An engine does not report why a pull has failed. For an image of the swarm, the likely cause is
-/// known.
+/// For a task that was rejected for an image of the swarm, the likely cause is known. The words
+/// around the image's name do not count: since 29.7 they are those of the pull's own error.
 pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h str) -> TaskStatus {
-    if status.err.strip_prefix("No such image: ").and_then(Name::of).is_some() {
+    if status.state() == TaskState::Rejected
+        && status.err.contains(&format!("{}/", swarm_images::HOST))
+    {
         let host = host();
         status.err += &format!("; check that skepd runs on {host}, and see 'skep image ls'");
     }
@@ -178,11 +180,18 @@ mod tests {
 
     #[test]
     fn only_a_missing_image_of_the_swarm_gets_advice() {
-        let advised = |err: &str| {
-            with_pull_advice(TaskStatus { err: err.into(), ..Default::default() }, || "one").err
-        };
-        assert!(advised("No such image: 127.0.0.1:377/shop/web").contains("skepd runs on one"));
-        assert_eq!(advised("No such image: nginx"), "No such image: nginx");
+        use TaskState::*;
+        for (state, error, has_advice) in [
+            (Rejected, "No such image: 127.0.0.1:377/shop/web", true),
+            (Rejected, r#"failed to resolve reference "127.0.0.1:377/shop/web:1": refused"#, true),
+            (Rejected, "No such image: nginx", false),
+            (Rejected, "No such image: 127.0.0.1:3770/web", false),
+            (Failed, "cannot run 127.0.0.1:377/shop/web", false),
+        ] {
+            let reported = TaskStatus { err: error.into(), ..status(state, "") };
+            let advised = with_pull_advice(reported, || "one").err;
+            assert_eq!(advised.contains("skepd runs on one"), has_advice, "{error}");
+        }
     }
 
     #[test]

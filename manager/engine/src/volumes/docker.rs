@@ -206,8 +206,9 @@ impl Docker {
                 .last()
                 .unwrap_or(last);
         }
-        let why =
-            last["error"].as_str().or(last["message"].as_str()).unwrap_or("the pull broke off");
+        // `error` is deprecated, and `message` is that of a refused request.
+        let texts = [&last["errorDetail"]["message"], &last["error"], &last["message"]];
+        let why = texts.into_iter().find_map(Value::as_str).unwrap_or("the pull broke off");
         inspect()
             .await
             .map(drop)

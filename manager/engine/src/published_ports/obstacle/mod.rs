@@ -69,13 +69,19 @@ impl Machine {
 
     fn missing_filter_rules(&self) -> Option<PortObstacle> {
         let blocks_host_ports = self.is_dropped(HOST_CHAIN);
-        let blocks_ingress_ports = self.is_dropped(INGRESS_CHAIN);
+        let blocks_ingress_ports = self.is_dropped(self.ingress_chain());
         (blocks_host_ports || blocks_ingress_ports).then(|| PortObstacle {
             cause: Cause::FilterRulesMissing.into(),
             blocks_host_ports,
             blocks_ingress_ports,
             ..Default::default()
         })
+    }
+
+    /// Engines after 29.7 have no chain for ingress ports, and publish them like the others.
+    fn ingress_chain(&self) -> &'static str {
+        let has_own = self.engine_rules().is_some_and(|rules| rules.has_nat_chain(INGRESS_CHAIN));
+        if has_own { INGRESS_CHAIN } else { HOST_CHAIN }
     }
 
     /// The sysctl that stops requests at the uplink, or the answers at each of these bridges.

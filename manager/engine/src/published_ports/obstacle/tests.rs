@@ -93,6 +93,15 @@ fn missing_filter_rules_matter_only_if_nothing_else_accepts_visitors() {
 }
 
 #[test]
+fn an_engine_without_a_chain_for_ingress_ports_is_judged_by_the_other_one() {
+    let in_host_chain =
+        |rules: &str| without(rules, "-j DOCKER-INGRESS").replace("-A DOCKER-INGRESS", "-A DOCKER");
+    let (filter, nat) = (in_host_chain(FILTER), in_host_chain(NAT));
+    assert_eq!(verdict(&machine("DROP", &filter, &nat)), "none");
+    assert_eq!(verdict(&machine("DROP", "", &nat)), "FilterRulesMissing host ingress");
+}
+
+#[test]
 fn a_machine_without_ports_needs_no_filter_rule() {
     assert_eq!(verdict(&machine("DROP", "", &without(NAT, "DNAT"))), "none");
 }

@@ -143,3 +143,26 @@ async fn write(
 ) -> Written {
     store.batch_of_any_size(ids, |tx, id| update(tx, id)).await.into_iter().collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Placement, TaskSpec, TaskStatus};
+
+    use super::*;
+
+    #[test]
+    fn a_task_that_was_assigned_meanwhile_keeps_its_spec() {
+        for (state, is_changed) in [(TaskState::Pending, true), (TaskState::Assigned, false)] {
+            let constraints = vec!["node.role==manager".to_owned()];
+            let placement = Some(Placement { constraints, ..Default::default() });
+            let before = Task {
+                spec: Some(TaskSpec { placement, ..Default::default() }.into()),
+                status: Some(TaskStatus { state: state.into(), ..Default::default() }),
+                ..Default::default()
+            };
+            let mut after = before.clone();
+            translate_task(&mut after, Form::Label);
+            assert_eq!(after != before, is_changed, "{state:?}");
+        }
+    }
+}

@@ -161,7 +161,11 @@ async fn daemon(
     );
     let (daemon, actor) = Daemon::start(config, Clock::system(), shutdown.clone())?;
     let mut tasks = JoinSet::new();
-    tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
+    if options.dev_manager {
+        dev::exit_with_parent();
+    } else {
+        tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
+    }
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
     if let Some(schedule) = schedule {
         let daemon = daemon.clone();

@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum, builder::BoolishValueParser};
+use serde::{Deserialize, Serialize};
 use skep_backups::state::BackupOptions;
 use skep_engine::socket_mounts::helper;
 use skep_input::{InvalidValue, trimmed};
@@ -15,6 +16,8 @@ use skep_node::{config::MANAGER_PORT, logging::LogFormat};
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";
 /// Where operators reach a daemon.
 pub const DEFAULT_CONTROL: &str = "/run/skep/control.sock";
+/// The most managers of `skepd dev`.
+pub const DEV_MANAGERS_MAX: u8 = 9;
 
 /// The control plane of a container swarm: manager daemon.
 ///
@@ -39,7 +42,7 @@ pub struct Options {
 /// Subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a cluster on loopback, in one process and a temporary folder.
+    /// Run a cluster on loopback, with real managers and simulated workers, in a temporary folder.
     Dev(DevOptions),
     /// Replace the socket in a container. The daemon runs this itself.
     #[command(name = helper::SUBCOMMAND, hide = true)]
@@ -59,6 +62,13 @@ pub struct DaemonOptions {
     /// Folder for the node's certificate, keys and raft state.
     #[arg(long, env = "SKEP_STATE_DIR", value_name = "DIR", default_value = DEFAULT_STATE_DIR)]
     pub state_dir: PathBuf,
+    /// For several daemons on one machine: keep the state and the sockets in this folder. By
+    /// default, the node has the folder's name, and listens on a free port of 127.0.0.1.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["state_dir", "control"])]
+    pub dir: Option<PathBuf>,
+    /// Run as a manager of `skepd dev`, which simulates the engine and owns standard input.
+    #[arg(long, hide = true, requires = "dir")]
+    pub dev_manager: bool,
     /// Listen address for other nodes [default: 0.0.0.0 and the port that this node had before,
     /// else 2377; 2378 if 2377 is in use when it joins].
     #[arg(long, env = "SKEP_LISTEN", value_name = "ADDR", value_parser = listen)]
@@ -233,9 +243,13 @@ fn docker_address(text: &str) -> Result<DockerAddress, InvalidValue> {
 
 /// Options of `skepd dev`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct DevOptions {
+    /// What to do to the swarm that runs in another terminal.
+    #[command(subcommand)]
+    pub action: Option<DevAction>,
     /// Managers to start.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DEV_MANAGERS_MAX)))]
     pub managers: u8,
     /// Workers to start; they simulate their tasks.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=10_000))]
@@ -249,6 +263,30 @@ pub struct DevOptions {
     /// Log level: error, warn, info, debug or trace, also per module as in `info,skep_raft=debug`.
     #[arg(long, env = "SKEP_LOG_LEVEL", value_name = "LEVEL", default_value = "warn")]
     pub log_level: String,
+}
+
+/// The subcommands of `skepd dev`. They find the swarm through `SKEP_SOCKET`.
+#[derive(Debug, Deserialize, Serialize, Subcommand)]
+pub enum DevAction {
+    /// Kill a manager of the running swarm with SIGKILL, and wait for the leader.
+    Kill {
+        /// Its name [default: the leader].
+        name: Option<String>,
+    },
+    /// Start a killed manager again.
+    Start {
+        /// Its name [default: all that do not run].
+        name: Option<String>,
+    },
+    /// Start another manager, which joins with the token.
+    Add,
+    /// Demote and remove a manager, and try its raft ID and its certificate afterwards.
+    Remove {
+        /// Its name [default: the newest one].
+        name: Option<String>,
+    },
+    /// Call the raft services with a worker's certificate, and print the refusals.
+    CallAsWorker,
 }
 
 /// An address to listen on for other nodes; the port may be left out.

@@ -41,6 +41,16 @@ async fn three_managers_survive_a_killed_leader_and_refuse_a_worker() {
         let message = ProcessRaftMessageRequest::default();
         let sent = RaftClient::new(worker).process_raft_message(message).await;
         assert_eq!(sent.unwrap_err().code(), Code::PermissionDenied);
+        let logged = manager.wait_for("the refusal in the log", SETTLE_LIMIT, async |manager| {
+            let log = manager.log();
+            let mut refusals = log.lines().filter(|line| line.contains("call refused"));
+            if refusals.any(|line| line.contains(fleet.workers()[0].id())) {
+                Ok(())
+            } else {
+                Err(log)
+            }
+        });
+        logged.await.unwrap();
     }
 }
 

@@ -127,7 +127,18 @@ impl Worker {
         answer: link::Answer,
         seed: u64,
     ) -> impl Future<Output = ()> + use<> {
-        let dial = Arc::new(connect::Dial::new(self.security.client_config(), PeerName::Manager));
+        self.link_as(&self.security, reports, answer, seed)
+    }
+
+    /// Like [`link`](Self::link), in the name of the daemon that this worker is paired with.
+    pub fn link_as(
+        &self,
+        daemon: &SecurityConfig,
+        reports: watch::Receiver<NodeReport>,
+        answer: link::Answer,
+        seed: u64,
+    ) -> impl Future<Output = ()> + use<> {
+        let dial = Arc::new(connect::Dial::new(daemon.client_config(), PeerName::Manager));
         link::run(self.remotes.watch(), LinkConfig { dial, reports, answer, seed })
     }
 

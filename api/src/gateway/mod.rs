@@ -11,6 +11,7 @@ mod await_leader;
 mod forward;
 mod forwarded_body;
 mod leader_change;
+mod refused_calls;
 mod size_limit;
 mod until_sent;
 
@@ -41,6 +42,7 @@ pub use authorize::{Denied, FormerManagers, authorize};
 pub use await_leader::NO_LEADER;
 pub use forward::{FORWARD_TIMEOUT, MAX_UNARY_BYTES, STREAM_RETRY_TIMEOUT};
 pub use leader_change::is_leader_lost;
+pub use refused_calls::RefusedCalls;
 pub use size_limit::MAX_MESSAGE_BYTES;
 pub use until_sent::UntilSent;
 
@@ -63,6 +65,7 @@ struct GatewayState {
     context: GatewayContext,
     stop: Option<CancellationToken>,
     probe: leader_change::LeaderProbe,
+    refused: Arc<RefusedCalls>,
 }
 
 impl std::ops::Deref for GatewayState {
@@ -93,7 +96,12 @@ impl<S> Gateway<S> {
     }
 
     fn of(listener: Listener, context: GatewayContext, services: S) -> Self {
-        let state = GatewayState { context, stop: None, probe: Default::default() };
+        let state = GatewayState {
+            context,
+            stop: None,
+            probe: Default::default(),
+            refused: Arc::default(),
+        };
         Self { listener, context: Arc::new(state), services }
     }
 
@@ -105,6 +113,11 @@ impl<S> Gateway<S> {
         self.context =
             Arc::new(GatewayState { stop: Some(stop), ..GatewayState::clone(&self.context) });
         self
+    }
+
+    /// The calls that this gateway and its clones have not authorized.
+    pub fn refused_calls(&self) -> Arc<RefusedCalls> {
+        self.context.refused.clone()
     }
 
     /// Authorizes a request, and stores the effective caller in its extensions. [`Service::call`]
@@ -129,12 +142,7 @@ impl<S> Gateway<S> {
                 let (access, former) = (route.method.access, self.former_managers(route));
                 authorize(access, &peer, claim, &own, &*self.context.blacklist, former)
                     .inspect_err(|denied| {
-                        tracing::debug!(
-                            method = route.method.path,
-                            node = &*peer.node_id,
-                            from = &*peer.remote_addr,
-                            "call refused: {denied}"
-                        );
+                        self.context.refused.record(route.method.path, &peer, denied)
                     })?
             }
         };

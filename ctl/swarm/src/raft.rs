@@ -99,6 +99,7 @@ fn print_status(output: &mut Output, status: &GetRaftStatusResponse) -> Result<(
     let writes = match (status.role.as_str(), status.serving_writes) {
         (_, true) => "accepted here",
         ("leader", false) => "starting: applying the log from before the election",
+        _ if status.leader_raft_id == 0 => "paused until there is a leader",
         _ => "forwarded to the leader",
     };
     let timing = if status.swarmkit_compatible { "SwarmKit's" } else { "fast" };

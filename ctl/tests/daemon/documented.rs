@@ -39,6 +39,31 @@ fn the_examples_in_simulated_swarm_work() {
     examples_hold("docs/start/simulated-swarm.md", &Daemon::with_workers(3));
 }
 
+/// Kills the daemons that a page has started in the background, also after a failure.
+struct BackgroundDaemons<'d>(&'d Daemon);
+
+impl Drop for BackgroundDaemons<'_> {
+    fn drop(&mut self) {
+        self.0.run("kill -9 $(cat *.pid)");
+    }
+}
+
+#[test]
+fn the_examples_in_control_plane_work_and_have_the_steps_that_the_demo_prints() {
+    let page = "docs/start/control-plane.md";
+    let daemon = Daemon::dev(3, &["--managers", "3", "--demo"]);
+    let _background = BackgroundDaemons(&daemon);
+    examples_hold(page, &daemon);
+
+    let printed = daemon.said().iter().filter_map(|line| Some(line.trim().split_once("  ")?.0));
+    let steps: Vec<&str> = printed.take_while(|step| *step != "skep dashboard").collect();
+    let examples = examples(&document(page));
+    assert_eq!(steps.len(), 6, "{steps:?}");
+    for step in steps {
+        assert!(examples.iter().any(|(command, _)| command == step), "{page} lacks {step}");
+    }
+}
+
 #[test]
 fn the_examples_in_services_work() {
     examples_hold("docs/guides/services.md", &Daemon::with_workers(3));

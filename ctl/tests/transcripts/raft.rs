@@ -103,6 +103,16 @@ fn status_can_be_printed_as_json() {
 }
 
 #[test]
+fn without_a_leader_writes_are_paused() {
+    let daemon = group();
+    daemon.world().raft.role = "candidate".into();
+    daemon.world().raft.serving_writes = false;
+    daemon.world().raft.leader_raft_id = 0;
+    let shown = daemon.skep(&["raft", "status"]);
+    assert!(shown.contains("Writes:         paused until there is a leader\n"), "{shown}");
+}
+
+#[test]
 fn a_follower_does_not_show_the_lag_of_others() {
     let daemon = group();
     daemon.world().raft.raft_id = 2;

@@ -185,6 +185,13 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
     let Some(manager) = manager else { return };
     let (status, view) = (manager.raft_status(), manager.view());
     register_manager(registry, &status, &view, manager.leader_services());
+    let refused = Counter::<u64>::default();
+    refused.inc_by(manager.refused_calls());
+    registry.register(
+        "skep_node_refused_calls",
+        "Calls of nodes that were not authorized",
+        refused,
+    );
     backups(registry, daemon.schedule_status().get());
 }
 

@@ -2,15 +2,28 @@
 
 use std::{env, ffi::OsStr, path::Path};
 
-use super::{Swarm, demo, usage};
+use super::{Workers, demo, group::Group, usage};
 use crate::docker_api;
 
+/// What shows the raft group at work.
+const MANAGER_STEPS: &str = "\
+The managers are real processes, and agree by Raft:
+
+    skep raft status                list the members with their IDs
+    skepd dev kill                  kill the leader; see the next one, and the pause
+    skepd dev start                 bring it back, with the log on its disk
+    skepd dev add                   let another manager join by token
+    skepd dev remove                remove that one, and see its ID refused
+    skepd dev call-as-worker        see a worker refused by the raft services
+";
+
 /// `compose_file` is that of the demo.
-pub fn print(swarm: &Swarm, workers: usize, compose_file: Option<&Path>) {
-    let socket = &swarm.members[0].control;
-    let count = swarm.members.len() + workers;
+pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
+    let socket = &group.folder.control_socket();
+    let [engines, others] = workers.fleets.each_ref().map(|fleet| fleet.workers().len());
+    let count = engines + others;
     println!(
-        "A swarm of {count} nodes is up on loopback, {workers} of them simulated workers. In another \
+        "A swarm of {count} nodes is up on loopback, {others} of them simulated workers. In another \
          terminal:\n\n    \
          export SKEP_SOCKET={}\n    \
          export SKEP_RESOLVE_IMAGE=never",
@@ -19,7 +32,7 @@ pub fn print(swarm: &Swarm, workers: usize, compose_file: Option<&Path>) {
     if let Some(file) = compose_file {
         println!("    export COMPOSE_FILE={}", quoted(file));
     }
-    let program = env::current_exe().unwrap_or_default().with_file_name("skep");
+    let program = group.launcher.program.with_file_name("skep");
     let search = env::var_os("PATH").unwrap_or_default();
     if let Some(line) = client_setup(&program, &search, env::var_os("CARGO").is_some()) {
         println!("    {line}");
@@ -33,14 +46,17 @@ pub fn print(swarm: &Swarm, workers: usize, compose_file: Option<&Path>) {
          docker swarm join --token {token} {addr}\n\n\
          Control sockets:",
         docker = quoted(&docker_api::default_socket(socket)),
-        token = swarm.worker_token,
-        addr = swarm.addr,
+        token = workers.token,
+        addr = workers.addr,
     );
-    for member in &swarm.members {
-        println!("    {}", member.control.display());
+    for manager in &group.managers {
+        println!("    {}", manager.control_socket().display());
     }
     if count > usage::NODES_MAX {
         println!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
+    }
+    if group.managers.len() > 1 {
+        print!("\n{MANAGER_STEPS}");
     }
     if compose_file.is_some() {
         print!("\n{}", demo::NEXT_STEPS);
@@ -52,7 +68,8 @@ pub fn print(swarm: &Swarm, workers: usize, compose_file: Option<&Path>) {
 fn client_setup(beside: &Path, search: &OsStr, is_run_by_cargo: bool) -> Option<String> {
     if is_run_by_cargo {
         return Some(
-            "alias skep='cargo skep'    # in this checkout; the first call builds it".into(),
+            "alias skep='cargo skep' skepd='cargo -q skepd'    # in this checkout; the first call builds skep"
+                .into(),
         );
     }
     let mut found = env::split_paths(search).map(|folder| folder.join("skep"));

@@ -4,11 +4,10 @@ use std::{collections::HashMap, f64::consts::TAU, sync::Arc, time::Duration};
 
 use skep_agent::{
     fleet::Worker,
-    link::{self, LinkConfig, REPORT_INTERVAL},
+    link::{self, REPORT_INTERVAL},
     simulated::TaskInfo,
 };
-use skep_ca::{PeerName, connect};
-use skep_node::daemon::{Daemon, State};
+use skep_ca::SecurityConfig;
 use skep_proto::{
     skep::{NodeReport, ResourceUsage, TaskUsage},
     swarmkit::TaskState,
@@ -26,25 +25,16 @@ pub const NODES_MAX: usize = 200;
 /// The load of a service rises and falls once in this time.
 const LOAD_PERIOD: Duration = Duration::from_secs(10 * 60);
 
-/// Reports for the first [`NODES_MAX`] workers. They begin with the engines of these `managers`,
-/// for which the daemon reports. Never returns.
-pub async fn report(managers: &[Daemon], workers: impl Iterator<Item = &Worker>) {
+/// Reports for the first [`NODES_MAX`] workers. They begin with the engines of these `daemons`,
+/// which report in their engine's place. Never returns.
+pub async fn report(daemons: &[SecurityConfig], workers: impl Iterator<Item = &Worker>) {
     let (mut links, mut nodes, started) = (JoinSet::new(), Vec::new(), Instant::now());
     for (index, worker) in workers.take(NODES_MAX).enumerate() {
         let (sender, reports) = watch::channel(NodeReport::default());
         let answer: link::Answer =
             Arc::new(|command, _, channel| Box::pin(commands::answer(command, channel)));
-        let seed = rand::random();
-        if let Some(State::Active(node)) = managers.get(index).map(Daemon::state) {
-            let dial =
-                Arc::new(connect::Dial::new(node.security().client_config(), PeerName::Manager));
-            links.spawn(link::run(
-                node.watch_known_managers(),
-                LinkConfig { dial, reports, answer, seed },
-            ));
-        } else {
-            links.spawn(worker.link(reports, answer, seed));
-        }
+        let reporter = daemons.get(index).unwrap_or(worker.security());
+        links.spawn(worker.link_as(reporter, reports, answer, rand::random()));
         nodes.push((worker, sender));
     }
     loop {

@@ -23,6 +23,7 @@ use std::{
 use futures::FutureExt as _;
 use skep_api::{
     ChannelPool, Gateway,
+    gateway::RefusedCalls,
     raft_transport::{Refusal, RefusalReason},
 };
 use skep_backups::state::{BackupSource, ScheduleStatus};
@@ -137,8 +138,7 @@ pub struct Manager {
     access: Arc<Access>,
     user_port: Arc<UserPort>,
     images: skep_images::Images,
-    /// Cancelled if no other manager will be left to lead when this one stops.
-    handover: CancellationToken,
+    refused_calls: Arc<RefusedCalls>,
 }
 
 /// The task behind a [`Manager`].
@@ -170,11 +170,6 @@ impl Drop for ManagerTask {
 }
 
 impl Manager {
-    /// Lets it stop without handing its leadership over.
-    pub(super) fn skip_handover(&self) {
-        self.handover.cancel();
-    }
-
     /// Brings a manager up: listens, gets into the raft group, and serves. Returns when the raft
     /// node runs; see [`ready`](Self::ready) for when the cluster's objects are here.
     pub async fn start(
@@ -407,6 +402,11 @@ impl Manager {
     pub fn advertised_addr(&self) -> Option<String> {
         let status = self.raft.status();
         status.members.get(status.own).map(|member| member.addr.clone())
+    }
+
+    /// How many calls of other nodes it has refused since its start.
+    pub fn refused_calls(&self) -> u64 {
+        self.refused_calls.count()
     }
 
     /// The address at which this machine reaches the listener.

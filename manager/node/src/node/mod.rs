@@ -258,7 +258,6 @@ pub struct Node {
     remotes: Arc<Remotes>,
     manager: watch::Receiver<Option<Arc<Manager>>>,
     agent: watch::Receiver<skep_agent::AgentState>,
-    agent_stop: CancellationToken,
     /// Why the manager of this node does not run.
     manager_error: watch::Receiver<Option<String>>,
     advertise: String,
@@ -279,17 +278,6 @@ impl Node {
             tracing::warn!("no session with a manager yet; continuing in the background");
         }
         registered
-    }
-
-    /// Call this on all nodes before a whole swarm stops. It ends the node's session, which would
-    /// otherwise look for another manager, and the manager will not wait for a successor.
-    pub async fn prepare_swarm_stop(&self) {
-        if let Some(manager) = self.manager() {
-            manager.skip_handover();
-        }
-        self.agent_stop.cancel();
-        // An error means that the agent has ended too.
-        let _ = self.agent.clone().wait_for(|state| state.session_id.is_none()).await;
     }
 
     /// The certificate, key and roots.

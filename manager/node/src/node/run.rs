@@ -44,14 +44,13 @@ impl SettingsSync {
 }
 
 /// Runs until the manager ends: the control loops while it leads, and the sync of settings.
-/// At `stop`, a leader hands its leadership over, unless `handover` was cancelled.
+/// At `stop`, a leader hands its leadership over.
 pub async fn run(
     following: SettingsSync,
     context: LeaderContext,
     mut leadership: watch::Receiver<Leadership>,
     watchdog: Watchdog,
     stop: CancellationToken,
-    handover: CancellationToken,
 ) -> ManagerExit {
     let raft = following.raft.clone();
     let leading = async {
@@ -83,9 +82,7 @@ pub async fn run(
     let ended = raft.stopped();
     let reason = tokio::select! {
         reason = ended => reason,
-        () = stop.cancelled() => {
-            if handover.is_cancelled() { raft.stop(false).await } else { hand_over(&raft).await }
-        }
+        () = stop.cancelled() => hand_over(&raft).await,
         () = async { tokio::join!(following.run(), leading, watchdog.feed()); } => raft.stopped().await,
     };
     stop.cancel();

@@ -30,8 +30,8 @@ Two other services wait for you:
     skep service explain mailer     find out why this one fails
     skep service promote search     finish an update that has one canary
 
-The managers are real. Containers are simulated, with their logs and their load: the site answers
-no request, and the volume has no files. 'skep exec' and backups of volumes need real engines.
+Containers are simulated, with their logs and their load: the site answers no request, and the
+volume has no files. 'skep exec' and backups of volumes need real engines.
 ";
 
 /// Starts all of it, and returns the project's Compose file, which is below `folder`.

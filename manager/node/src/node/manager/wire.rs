@@ -4,7 +4,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_api::{ChannelPool, Gateway, GatewayContext, Health, routes::Listener};
+use skep_api::{
+    ChannelPool, Gateway, GatewayContext, Health, gateway::RefusedCalls, routes::Listener,
+};
 use skep_backups::{
     Backups, StockRestic,
     state::{BackupService, BackupSource},
@@ -68,6 +70,7 @@ pub struct Frontend {
     services: DeferredServices,
     leader: DeferredLeader,
     listen_addr: SocketAddr,
+    refused_calls: Arc<RefusedCalls>,
     has_fallback_port: bool,
     listener: ListenerTask,
 }
@@ -122,6 +125,7 @@ impl Frontend {
         let own =
             OwnManager { node_id: security.identity().node_id.to_string(), listen: listen_addr };
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
+        let refused_calls = remote_gateway.refused_calls();
         let relay =
             Relay::new(own, skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
         let user_port = Arc::<UserPort>::default();
@@ -142,6 +146,7 @@ impl Frontend {
             services,
             leader,
             listen_addr,
+            refused_calls,
             has_fallback_port,
             listener: ListenerTask { listening, task },
             raft_runtime,
@@ -284,7 +289,7 @@ impl Frontend {
             access: access.clone(),
             user_port: self.user_port,
             images: context.images.clone(),
-            handover: Default::default(),
+            refused_calls: self.refused_calls,
         });
         let settings = SettingsSync {
             raft,
@@ -306,8 +311,7 @@ impl Frontend {
         let watchdog = Watchdog::default();
         let watching = watchdog.clone().watch(context.manager.group.clone());
         self.raft_runtime.spawn(stop.clone().run_until_cancelled_owned(watching));
-        let running =
-            run(settings, context, leadership, watchdog, stop.clone(), manager.handover.clone());
+        let running = run(settings, context, leadership, watchdog, stop.clone());
         let listener = self.listener;
         let task = tokio::spawn(async move {
             let exit = running.await;

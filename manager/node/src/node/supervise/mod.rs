@@ -127,7 +127,6 @@ pub async fn start(
         remotes: Arc::clone(remotes),
         manager,
         agent: agent.watch(),
-        agent_stop: supervisor.agent_stop.clone(),
         leaving: supervisor.leaving.clone(),
         manager_error,
         advertise: advertise.clone(),

@@ -44,6 +44,7 @@ mod services;
 mod site_health;
 mod sites;
 mod socket_mounts;
+mod task_names;
 mod volumes;
 mod workloads;
 
@@ -112,6 +113,7 @@ const CHECKS: &[Check] = &[
     overlays::overlays,
     networks::addresses,
     name_conflicts::name_conflicts,
+    task_names::unnamed_tasks,
     services::replicas,
     rollouts::paused_updates,
     rollouts::blocked_updates,

@@ -47,6 +47,7 @@ pub fn ending(kind: Id) -> String {
         Id::ManagerVersions => "the versions of the managers no longer differ",
         Id::Memory => "memory is no longer low",
         Id::MixedManagers => "the managers no longer disagree about paired managers",
+        Id::TaskName => "a running task no longer lacks its DNS name",
         Id::NameConflict => "another stack no longer takes the lookups of a name",
         Id::NetworkAddresses => "the network no longer lacks addresses",
         Id::NoLeader => "there is a leader again",

@@ -56,6 +56,7 @@ string_enum! {
         Memory = "memory",
         MixedManagers = "mixed-managers",
         NameConflict = "name-conflict",
+        TaskName = "task-name",
         NetworkAddresses = "network-addresses",
         NetworkDriver = "network-driver",
         NftablesFirewall = "nftables-firewall",

@@ -7647,6 +7647,9 @@ pub struct DiagnosisReportRequest {
     /// Whether to include the metrics.
     #[prost(bool, tag = "2")]
     pub metrics: bool,
+    /// Whether to look for unnamed_tasks, which takes a call to the engine for each network.
+    #[prost(bool, tag = "3")]
+    pub task_names: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiagnosisReport {
@@ -7711,6 +7714,9 @@ pub struct DiagnosisReport {
     /// Whether this manager has changed its address, and some node has not connected since.
     #[prost(bool, tag = "22")]
     pub has_new_address: bool,
+    /// The IDs of running tasks on the local engine whose DNS names it has not published.
+    #[prost(string, repeated, tag = "23")]
+    pub unnamed_tasks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Only in a swarm with receivers of notifications.
     #[prost(message, optional, tag = "30")]
     pub leader_gap: ::core::option::Option<LeaderGap>,

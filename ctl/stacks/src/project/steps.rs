@@ -66,6 +66,7 @@ impl ComposeOptions {
     ) -> Result<Context, Failure> {
         let connection = &session.connection;
         warn_of_files(project.files());
+        warn_of_engine(connection).await;
         let running = running(connection, project.name()).await?;
         let volumes = volumes::list(connection, project.name()).await?;
         if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
@@ -182,6 +183,17 @@ fn print_notes(translation: &mut Translation, known: &[u64]) {
     }
     for note in &translation.warnings {
         eprintln!("Warning: {}", one_line(&note.to_string()));
+    }
+}
+
+/// An engine that is not in the swarm runs no tasks, and the scheduler cannot say why.
+async fn warn_of_engine(connection: &Connection) {
+    // The calls of the deployment report a daemon that does not answer.
+    if let Ok(status) = connection.status().await
+        && status.engine_node_id.is_empty()
+        && !status.engine_problem.is_empty()
+    {
+        eprintln!("Warning: {}", one_line(&status.engine_problem));
     }
 }
 

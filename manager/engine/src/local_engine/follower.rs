@@ -107,6 +107,7 @@ impl Follower {
             Step::Pair => self.pair(&info).await,
             // After a restore it knows only former managers.
             Step::Refuse if is_stored => self.pair(&info).await,
+            Step::Join if self.follows() && info.live_restore_enabled => Err(Problem::LiveRestore),
             Step::Join if self.follows() => {
                 let options = options.lock().clone();
                 self.join(&status, options).await

@@ -8,6 +8,7 @@
 mod addresses;
 mod follower;
 mod join;
+mod names;
 mod pair;
 mod problem;
 mod repair;
@@ -16,6 +17,7 @@ mod step;
 pub(crate) mod unit;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::PathBuf,
     sync::{
@@ -38,9 +40,10 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
-use crate::{containers, machine::Machine, pace::Pace, plugins::EnginePlugins};
+use crate::{
+    containers, machine::Machine, pace::Pace, plugins::EnginePlugins, published_ports::Dockerd,
+};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -212,6 +215,18 @@ impl LocalEngine for PairedEngine {
     async fn addresses(&self) -> Option<EngineAddresses> {
         let info = follower::engine_info(&Engine::new(&self.config.socket)).await.ok()?;
         addresses::read(&info).await
+    }
+
+    async fn default_advertise_addr(&self) -> Option<String> {
+        let read = || Dockerd::find()?.default_advertise_addr();
+        let addr = skep_host::spawn_blocking(read).await.ok()??;
+        // An engine that is in a swarm has its address already, as in a takeover.
+        let info = follower::engine_info(&Engine::new(&self.config.socket)).await.ok()?;
+        info.swarm.is_inactive().then_some(addr)
+    }
+
+    async fn named_tasks(&self, network_id: &str) -> Option<BTreeSet<String>> {
+        names::named_tasks(&Engine::new(&self.config.socket), network_id).await
     }
 
     async fn is_manager(&self) -> Option<bool> {

@@ -34,6 +34,10 @@ pub enum Problem {
         "The Docker Engine is not in the swarm, and only managers know the join token. Join it: docker -H unix://{socket} swarm join --token TOKEN MANAGER"
     )]
     NoToken { socket: PathBuf },
+    #[error(
+        "The Docker Engine cannot join a swarm while its option live-restore is on, so this machine runs no tasks. Set \"live-restore\": false in /etc/docker/daemon.json, and run: systemctl reload docker"
+    )]
+    LiveRestore,
     #[error("The Docker Engine cannot join: no manager accepts connections at {addrs}")]
     NoManager { addrs: String },
     #[error("The Docker Engine cannot join: {0}")]

@@ -12,6 +12,7 @@ pub struct EngineInfo {
     pub swarm: EngineSwarm,
     pub docker_root_dir: PathBuf,
     pub logging_driver: String,
+    pub live_restore_enabled: bool,
     pub containers_running: u64,
     pub containers_paused: u64,
 }

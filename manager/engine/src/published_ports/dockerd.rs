@@ -1,4 +1,4 @@
-//! The engine's process, and its options for published ports and logs. Its API does not show them.
+//! The engine's process, and those of its options that its API does not show.
 
 use std::{fs, io::ErrorKind};
 
@@ -54,6 +54,11 @@ impl Dockerd {
         self.read(has_no_log_limit) == Some(true)
     }
 
+    /// The address or interface that it advertises in a swarm, unless it is given another.
+    pub fn default_advertise_addr(self) -> Option<String> {
+        self.read(default_advertise_addr)?
+    }
+
     /// Parses its arguments and its configuration file.
     fn read<T>(self, parse: fn(&[&str], &Value) -> T) -> Option<T> {
         let command_line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid)).ok()?;
@@ -96,6 +101,12 @@ fn has_no_log_limit(arguments: &[&str], config: &Value) -> bool {
     !arguments.iter().any(|word| is_limit(word)) && !stored.any(|name| is_limit(name))
 }
 
+fn default_advertise_addr(arguments: &[&str], config: &Value) -> Option<String> {
+    let flag = text_flag(arguments, "--swarm-default-advertise-addr");
+    let addr = flag.or(config["swarm-default-advertise-addr"].as_str())?;
+    (!addr.is_empty()).then(|| addr.to_owned())
+}
+
 /// The value of `--name=value` or `--name value`.
 fn text_flag<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
     let joined = arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
@@ -113,6 +124,19 @@ mod tests {
         assert!(has_no_log_limit(&["dockerd"], &json!({ "log-opts": { "tag": "a" } })));
         assert!(!has_no_log_limit(&["--log-opt", "max-size=1g"], &Value::Null));
         assert!(!has_no_log_limit(&[], &json!({ "log-opts": { "max-size": "1g" } })));
+    }
+
+    #[test]
+    fn the_default_address_comes_from_a_flag_or_from_the_file() {
+        for (flags, config, expected) in [
+            ("--swarm-default-advertise-addr eth1", Value::Null, Some("eth1")),
+            ("", json!({ "swarm-default-advertise-addr": "192.0.2.1" }), Some("192.0.2.1")),
+            ("", json!({ "swarm-default-advertise-addr": "" }), None),
+            ("", Value::Null, None),
+        ] {
+            let flags: Vec<&str> = flags.split(' ').collect();
+            assert_eq!(default_advertise_addr(&flags, &config).as_deref(), expected, "{config}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The handle on a daemon: passes requests to the actor, and lets the paired engine follow them.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use skep_backups::state::{LocalManager, ScheduleStatus};
@@ -16,7 +16,7 @@ use super::{
     request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest, SetAddressOptions},
 };
 use crate::{
-    config::Config,
+    config::{Address, Config, advertised, names_interface},
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
     node::{Node, NodeError},
 };
@@ -97,6 +97,9 @@ impl Daemon {
             return Err(DaemonError::EngineInSwarm);
         }
         options.listen.check(&self.config)?;
+        if let Some((addr, is_interface)) = self.engine_default_addr(&options.advertise).await? {
+            (options.advertise, options.advertises_interface) = (Some(addr), is_interface);
+        }
         let for_engine = EngineJoinOptions {
             listen_ip: options.listen.ip,
             data_path_addr: options.data_path_addr.clone(),
@@ -114,6 +117,9 @@ impl Daemon {
     /// Joins a cluster. Continues if the future is dropped.
     pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
         options.listen.check(&self.config)?;
+        if let Some((addr, _)) = self.engine_default_addr(&options.advertise).await? {
+            options.advertise = Some(addr);
+        }
         let for_engine = EngineJoinOptions {
             availability: options.availability.unwrap_or_default(),
             listen_ip: options.listen.ip,
@@ -134,6 +140,9 @@ impl Daemon {
 
     /// Restores a cluster from a backup. Continues if the future is dropped.
     pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
+        if let Some((addr, _)) = self.engine_default_addr(&request.advertise).await? {
+            request.advertise = Some(addr);
+        }
         self.prepare_engine(&mut request.availability, EngineJoinOptions::default())?;
         // The saved listen address was lost with the state folder, but the engine has it.
         let ip = self.engine_addresses().await.and_then(|member| member.listen_ip);
@@ -163,6 +172,31 @@ impl Daemon {
         // Only an engine that was seen in this swarm leaves with the daemon.
         self.wait_for_engine().await;
         self.ask_with_engine(|reply| Request::Leave { force, reply }).await
+    }
+
+    /// The address that the engine is configured to advertise, and whether it names an interface.
+    /// As in Docker, it applies to a new node that is given no address.
+    async fn engine_default_addr(
+        &self,
+        given: &Option<Address>,
+    ) -> Result<Option<(Address, bool)>, DaemonError> {
+        let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) else {
+            return Ok(None);
+        };
+        if given.is_some() || self.config.advertise.is_some() {
+            return Ok(None);
+        }
+        let Some(text) = engine.default_advertise_addr().await else { return Ok(None) };
+        // The engine accepts no host names, so a name here is an interface that is missing.
+        match advertised(&text) {
+            Ok(addr) if addr.host.parse::<IpAddr>().is_ok() => {
+                Ok(Some((addr, names_interface(&text))))
+            }
+            _ => Err(DaemonError::InvalidArgument(format!(
+                "the Docker Engine has the option swarm-default-advertise-addr {text:?}, which is \
+                 neither an IP address nor an interface with one address; give --advertise-addr"
+            ))),
+        }
     }
 
     /// With an engine, the availability is that of the engine's node, which gets the tasks.

@@ -14,6 +14,7 @@ mod connections;
 mod last_log_line;
 mod report;
 mod service;
+mod task_names;
 
 pub use report::{ManagerParts, Reporter};
 pub use service::DiagnosisService;

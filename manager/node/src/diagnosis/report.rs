@@ -22,7 +22,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::connections;
+use super::{connections, task_names};
 use crate::{
     address::AddressStatus,
     engine::EngineHandle,
@@ -83,11 +83,12 @@ impl Reporter {
     pub async fn report(&self, request: &DiagnosisReportRequest) -> DiagnosisReport {
         let raft = self.manager.as_ref().map(|manager| manager.raft.status());
         let others = self.others(raft.as_ref());
-        let (is_engine_manager, machine, connections, socket_mounts) = tokio::join!(
+        let (is_engine_manager, machine, connections, socket_mounts, unnamed_tasks) = tokio::join!(
             self.is_engine_manager(),
             self.machine(),
             connections::check(&others),
-            self.engine.socket_mounts.report()
+            self.engine.socket_mounts.report(),
+            self.unnamed_tasks(request)
         );
         let backups = self.backups.get();
         let address = self.address.get();
@@ -97,6 +98,7 @@ impl Reporter {
             machine: Some(machine),
             connections,
             socket_mounts,
+            unnamed_tasks,
             lost_address: address.lost,
             has_new_address: address.awaits_nodes,
             is_engine_manager: is_engine_manager == Some(true),
@@ -142,6 +144,17 @@ impl Reporter {
     async fn is_engine_manager(&self) -> Option<bool> {
         let Some(engine) = self.engine.get() else { return Some(false) };
         timeout(MACHINE_TIMEOUT, engine.is_manager()).await.ok()?
+    }
+
+    async fn unnamed_tasks(&self, request: &DiagnosisReportRequest) -> Vec<String> {
+        let (Some(manager), Some(engine)) = (&self.manager, self.engine.get()) else {
+            return Vec::new();
+        };
+        if !request.task_names {
+            return Vec::new();
+        }
+        let expected = task_names::expected(&manager.store.view(), &self.node_id());
+        timeout(MACHINE_TIMEOUT, task_names::missing(engine, expected)).await.unwrap_or_default()
     }
 
     fn others(&self, raft: Option<&GetRaftStatusResponse>) -> Vec<ManagerPeer> {

@@ -25,7 +25,7 @@ impl DiagnosisService {
     /// Asks all managers, and says what is wrong. Takes some seconds at most.
     pub async fn diagnose(&self, request: DiagnoseRequest) -> Result<DiagnoseResponse, Status> {
         let DiagnoseRequest { log_bytes_max, metrics } = request;
-        let request = DiagnosisReportRequest { log_bytes_max, metrics };
+        let request = DiagnosisReportRequest { log_bytes_max, metrics, task_names: true };
         self.refresh().await;
         let managers = collect(&self.reporter, &request).await;
         let answer = |facts: &Facts<'_>| DiagnoseResponse {

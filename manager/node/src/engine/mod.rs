@@ -4,6 +4,7 @@ mod join_options;
 mod socket_mounts;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{Arc, OnceLock},
 };
@@ -25,6 +26,13 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
 
     /// The addresses of the engine, if it is in a swarm and they can be read.
     async fn addresses(&self) -> Option<EngineAddresses>;
+
+    /// The engine's `--swarm-default-advertise-addr`, if it has one and is in no swarm.
+    async fn default_advertise_addr(&self) -> Option<String>;
+
+    /// The IDs of the tasks whose names the engine resolves in an overlay network; `None` if it
+    /// does not say.
+    async fn named_tasks(&self, network_id: &str) -> Option<BTreeSet<String>>;
 
     /// Whether the engine says now that it runs a manager; `None` if it does not answer.
     async fn is_manager(&self) -> Option<bool>;

@@ -45,6 +45,11 @@ impl Machine {
         engines(count).await.map(Machine::on)
     }
 
+    /// Like [`start`](Self::start), with further arguments for the engine of each machine.
+    pub async fn start_with(arguments: &[&[&str]]) -> Option<Vec<Machine>> {
+        engines_with(arguments).await.map(Machine::on)
+    }
+
     /// Like [`start`](Self::start). The first engine has the containerd image store, the second
     /// the classic one, and so on.
     pub async fn start_with_both_stores(count: usize) -> Option<Vec<Machine>> {

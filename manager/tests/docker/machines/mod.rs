@@ -17,6 +17,7 @@ mod https;
 mod images;
 mod logs;
 mod machine;
+mod membership;
 mod new_address;
 pub mod new_swarm;
 mod one_offs;

@@ -98,7 +98,8 @@ async fn a_start_continues_through_a_takeover_a_cancelled_drain_and_an_undo() {
     for addition in ["max-size", "org.skep.stop", "/run/skep/docker.sock"] {
         assert!(container.contains(addition), "{addition}: {container}");
     }
-    machine.sh("skep takeover undo --yes");
+    let printed = machine.sh("skep takeover undo --yes");
+    assert!(printed.contains("a task of plain is still starting"), "{printed}");
     swarm.docker = ENGINE;
     // A new stock leader interrupts the attached tasks that a stock leader has started.
     swarm.finish_start(&["undone", "plain"], "drained");
@@ -131,4 +132,30 @@ async fn a_start_continues_through_the_upgrade_from_0_5() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_continues_through_the_upgrade_from_0_6() {
     upgrade_from("1cac41c7").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_finds_a_task_whose_start_an_older_release_has_interrupted() {
+    let Some(release) = release("1cac41c7") else { return };
+    let Some(machines) = Machine::start_stock_swarm(1).await else { return };
+    let machine = &machines[0];
+    let mut swarm = Swarm::new(machine, ENGINE);
+    swarm.create_starting("hidden", ADDITIONS);
+    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.sh("skep takeover run --yes");
+    swarm.docker = SKEP;
+    machine.sh_until(&swarm.status("hidden"), "Running");
+
+    machine.stop_skepd();
+    machine.start_skepd(&[]);
+    let found = machine.sh_until("skep doctor", "a task of hidden runs, but");
+    assert!(found.contains("skep service update --force hidden"), "{found}");
+    assert!(!found.contains("a task of client"), "{found}");
+
+    machine.sh("skep service update --force hidden --detach");
+    machine.sh_until(&swarm.status("hidden"), "Starting");
+    machine.sh_until(&exec("hidden", "touch /ready && echo done"), "done");
+    machine.sh_until(&exec("client", "nslookup -type=a hidden. 127.0.0.11"), "Address: 10.");
+    let (_, found) = machine.try_sh("skep doctor");
+    assert!(!found.contains("has not published"), "{found}");
 }

@@ -24,6 +24,7 @@ pub mod order;
 pub mod output;
 pub mod page;
 pub mod ports;
+pub mod question;
 pub mod remote;
 pub mod resolve;
 pub mod session;

@@ -4,17 +4,24 @@
 //! 2. Build the images, if asked, and send them to the managers.
 //! 3. Make the objects. The translation of a Compose project also pins its images.
 //! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
-//! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and give the
-//!    others the files that have changed.
+//! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and send the
+//!    files that have changed to the nodes of the others.
 //! 6. Submit the request and follow the rollout, or show the plan of a dry run.
+
+use std::collections::BTreeMap;
 
 use skep_ctl_base::{
     console::{is_captured, was_interrupted},
     errors::{Failure, one_line},
     session::Session,
 };
-use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
-use skep_stack::{ComposeProject, Objects, Project, Translation};
+use skep_objects::volumes::spec_name;
+use skep_proto::{
+    skep::{ChangeAction, DeploymentRequest, deployment_request::Source},
+    swarmkit::ServiceSpec,
+};
+use skep_resources::image_updates::image_of;
+use skep_stack::{ComposeProject, FileMerge, Objects, Project, Translation};
 
 use crate::{
     project::{ComposeOptions, anonymous, merges::Merges, seed::seed, volumes},
@@ -53,6 +60,7 @@ impl Sequence {
 
     /// Deploys the files, or shows what would change.
     pub async fn run(self, session: &mut Session, mut input: Input) -> Result<(), Failure> {
+        let mut running = BTreeMap::new();
         let (stack, translation) = match &mut input {
             Input::Stack(project, options) => {
                 let stack = options.check(&self, project)?;
@@ -62,6 +70,7 @@ impl Sequence {
             }
             Input::Compose(project, options) => {
                 let mut context = options.check(session, project).await?;
+                running.clone_from(&context.running);
                 options.build(&self, &session.connection, project, &mut context).await?;
                 let translation =
                     options.translate(&self, &session.connection, project, context).await?;
@@ -83,17 +92,23 @@ impl Sequence {
             images::check_login(&mut objects)?;
         }
 
-        let (files, ignored, record) = match &input {
-            Input::Stack(project, _) => (&**project, Vec::new(), None),
-            Input::Compose(project, options) => {
-                (project.files(), options.ignored.clone(), Some(record))
-            }
+        let (files, ignored, record, seen_project) = match &input {
+            Input::Stack(project, _) => (&**project, Vec::new(), None, None),
+            Input::Compose(project, options) => (
+                project.files(),
+                options.ignored.clone(),
+                Some(record),
+                options.memory.record().cloned(),
+            ),
         };
         let seeds = std::mem::take(&mut objects.seeds);
         let lists = merges.iter().map(|merge| merge.wanted.clone()).collect();
         let request = DeploymentRequest {
             files: Some(kept_files(files, ignored, lists)),
             project: record,
+            seen_project,
+            kept_images: with_same_image(&objects, &running),
+            file_changes: merges.iter().map(FileMerge::change).collect(),
             ..self.request(&stack, files, objects)
         };
         // The translation is worth reading also if the plan is refused.
@@ -105,17 +120,27 @@ impl Sequence {
                 session.output.line("")?;
             }
         }
-        if let (Input::Compose(..), Some(Source::File(file))) = (&input, &request.source) {
+        self.rollout.confirm(&session.connection, &request).await?;
+        if let (Input::Compose(_, options), Some(Source::File(file))) = (&input, &request.source) {
             volumes::check_unused(session, &stack, file, empty_paths).await?;
             anonymous::check(&session.connection, &request).await?;
-            let merges = Merges::check(&session.connection, merges).await?;
+            let mut merges = Merges::check(&session.connection, merges).await?;
             if self.rollout.is_dry_run() {
                 merges.preview(session)?;
+                // After a restore, files change although no spec does.
+                let mut services = planned.iter().flatten().flat_map(|plan| &plan.services);
+                let is_planned = matches!(planned, Some(Ok(_)));
+                if is_planned
+                    && merges.changing().next().is_some()
+                    && services.all(|it| it.action() == ChangeAction::Keep)
+                {
+                    return Err(Failure::Changes);
+                }
             } else if !seeds.is_empty() || !merges.is_empty() {
                 // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
                 let deployed = async {
-                    merges.apply(session).await?;
+                    merges.send(session, options.memory.leader_changes_files()).await?;
                     seed(session, &stack, &seeds, file).await?;
                     self.rollout.run(session, request.clone()).await
                 };
@@ -145,4 +170,17 @@ impl Sequence {
             ..DeploymentRequest::default()
         }
     }
+}
+
+/// The services that have the image which they ran when the swarm was read. An update may have
+/// replaced it since, as during a long build.
+fn with_same_image(objects: &Objects, running: &BTreeMap<String, ServiceSpec>) -> Vec<String> {
+    let specs = objects.services.iter().map(|service| &service.spec);
+    let same = specs.filter(|spec| {
+        let before = running.get(spec_name(spec));
+        before.is_some_and(|before| {
+            image_of(before.task.as_deref()) == image_of(spec.task.as_deref())
+        })
+    });
+    same.map(|spec| spec_name(spec).to_owned()).collect()
 }

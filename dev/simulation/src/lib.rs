@@ -5,8 +5,8 @@
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
 //! one service gets one command after the other, `users` those of a deployer, and
-//! `maintenance` those with new images and reboots. [`backups`] has a smaller world of its own,
-//! in which months pass.
+//! `maintenance` those with new images and reboots. [`backups`] and [`releases`] have smaller
+//! worlds of their own, with `one_leader`.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
@@ -17,9 +17,11 @@ mod client;
 mod faults;
 mod invariants;
 mod maintenance;
+mod one_leader;
 mod operator;
 mod plan;
 mod power_cuts;
+pub mod releases;
 mod rollouts;
 pub mod timeline;
 mod users;

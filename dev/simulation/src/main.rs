@@ -88,6 +88,9 @@ struct Options {
     /// Simulate months of backups, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
     backups: bool,
+    /// Simulate a project that several checkouts deploy, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "reference_size"])]
+    releases: bool,
 }
 
 impl Options {
@@ -101,6 +104,7 @@ impl Options {
             (self.https, "--https"),
             (self.maintenance, "--maintenance"),
             (self.backups, "--backups"),
+            (self.releases, "--releases"),
         ];
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
     }
@@ -130,7 +134,7 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     abort_if_hung(folder.path().to_owned());
 
     let is_reference = options.reference_size;
-    let is_of_backups = options.backups;
+    let (is_of_backups, is_of_releases) = (options.backups, options.releases);
     let plan_of = if options.users {
         Plan::with_users
     } else if options.volumes {
@@ -148,6 +152,9 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     let running = thread::Builder::new().stack_size(64 << 20).spawn(move || {
         if is_of_backups {
             return skep_simulation::backups::run(seed);
+        }
+        if is_of_releases {
+            return skep_simulation::releases::run(seed);
         }
         let plan = plan_of(seed);
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })

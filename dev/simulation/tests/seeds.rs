@@ -23,6 +23,11 @@ fn a_few_histories_of_backups_keep_all_rules() {
 }
 
 #[test]
+fn a_few_histories_of_releases_keep_all_rules() {
+    assert!(run(&["--releases", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
+}
+
+#[test]
 fn proxies_get_their_routes_and_certificates_amid_faults() {
     let text = run(&["--https", "--seed", "1"]);
     assert!(text.contains("is issued") && text.contains("gets a new file"), "{text}");
@@ -77,6 +82,12 @@ mod slow {
     fn random_histories_of_backups_keep_all_rules() {
         let text =
             run(&["--backups", "--twice", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
+    fn random_histories_of_releases_keep_all_rules() {
+        let text = run(&["--releases", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
         assert!(text.contains(" 0 failed"), "{text}");
     }
 

@@ -202,6 +202,7 @@ impl Visible for Deployment {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         self.credentials.clear();
         self.submitter = None;
+        self.file_changes.clear();
         let troubles = self.progress.iter_mut().map(|progress| &mut progress.trouble);
         troubles
             .chain(&mut self.warnings)

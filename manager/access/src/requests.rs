@@ -71,6 +71,7 @@ checks! {
     skep::GetDeploymentFilesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::GetProjectRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
     skep::SetVariablesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
+    skep::StopServiceRequest: |request, scope| scope.object::<Service>(Operate, &request.service_id).map(drop);
     skep::MergeFilesRequest: |request, scope| merge(scope, request);
     skep::RestoreFilesRequest: |request, scope| scope.require(Operate, Some(&request.stack));
     skep::ListStackVolumesRequest: |request, scope| scope.require(Deploy, Some(&request.stack));
@@ -391,6 +392,10 @@ fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<()
     };
     scope.require(Deploy, Some(stack))?;
     let checker = Checker::new(scope.tables, stack);
+    let changed = request.file_changes.iter().flat_map(|change| &change.wanted);
+    for list in changed.chain(request.files.iter().flat_map(|files| &files.volume_files)) {
+        checker.written_volume(&list.volume)?;
+    }
     for spec in &file.networks {
         // A network that exists is not changed.
         if declared::<Network>(scope, stack, spec.annotations.as_ref())?.is_none() {

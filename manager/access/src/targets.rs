@@ -139,6 +139,7 @@ targets! {
     skep::SetVariablesRequest: |request, _| variables(request);
     skep::MergeFilesRequest: |request, _| merged_files(request);
     skep::RestoreFilesRequest: |request, _| stack(&request.stack).with(&format!("deployment {}", request.deployment)).flag(request.dry_run, "dry run");
+    skep::StopServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id);
     skep::CreateOneOffRequest: |request, tables| one_off(tables, request);
     skep::StartOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);
     skep::WaitOneOffRequest: |request, tables| stored::<Service>(tables, &request.job_id);

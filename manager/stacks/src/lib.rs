@@ -5,6 +5,8 @@
 //! 2. `run` has a controller for each stack, which takes its deployments in turn, step by step.
 //! 3. `apply` makes the writes of each step. A new leader continues from what is stored.
 //!
+//! `files` gives volumes the files of the releases that run, and `sites` reads what visitors get.
+//! `stop` stops a service with the release that works.
 //! `revocation` ends the deployments of users who lose their rights. `one_offs` serves `skep run`.
 //! `projects` has the records that `skep up` and `skep env` use.
 
@@ -12,12 +14,15 @@
 
 mod apply;
 mod audit;
+mod files;
 mod one_offs;
 mod projects;
 pub mod revocation;
 mod run;
 mod service;
+mod sites;
 mod stacks;
+mod stop;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -33,9 +38,12 @@ use skep_control::control::service_status;
 use skep_deployer::Swarm;
 use skep_proto::{prost_types::Timestamp, swarmkit::Service};
 use skep_store::{Store, Tables};
+use skep_volumes::Volumes;
 
-pub use self::service::DeploymentsService;
-pub use self::service::REQUEST_BYTES_MAX;
+pub use self::{
+    projects::get as project,
+    service::{DeploymentsService, REQUEST_BYTES_MAX},
+};
 
 /// What the service and the control loop share. Cheap to clone.
 #[derive(Clone)]
@@ -46,13 +54,28 @@ pub struct Deployer {
     rng: Arc<Mutex<StdRng>>,
     stacks: Arc<stacks::Stacks>,
     leases: Arc<one_offs::Leases>,
+    /// The way to the nodes. Without it, no file changes and no site is checked.
+    volumes: Option<Volumes>,
 }
 
 impl Deployer {
     /// Creates the deployer of one manager.
     pub fn new(store: Store, clock: Clock, rng: StdRng) -> Deployer {
         let rng = Arc::new(Mutex::new(rng));
-        Deployer { store, clock, rng, stacks: Arc::default(), leases: Arc::default() }
+        Deployer {
+            store,
+            clock,
+            rng,
+            stacks: Arc::default(),
+            leases: Arc::default(),
+            volumes: None,
+        }
+    }
+
+    /// Lets deployments change the files in these volumes, and read the reports of their nodes.
+    #[must_use]
+    pub fn with_volumes(self, volumes: Volumes) -> Deployer {
+        Deployer { volumes: Some(volumes), ..self }
     }
 
     fn now(&self) -> Timestamp {
@@ -62,10 +85,12 @@ impl Deployer {
     fn fork_rng(&self) -> StdRng {
         StdRng::from_rng(&mut *self.rng.lock())
     }
-}
 
-/// Calls `decide` with the swarm in these tables.
-fn with_swarm<R>(tables: &Tables, decide: impl FnOnce(Swarm<'_>) -> R) -> R {
-    let desired_tasks = |service: &Service| service_status(tables, &service.id).desired_tasks;
-    decide(Swarm { tables, desired_tasks: &desired_tasks })
+    /// Calls `decide` with the swarm in these tables.
+    fn with_swarm<R>(&self, tables: &Tables, decide: impl FnOnce(Swarm<'_>) -> R) -> R {
+        let desired_tasks = |service: &Service| service_status(tables, &service.id).desired_tasks;
+        let reports = self.volumes.as_ref().map(|volumes| &volumes.reports);
+        let sites = sites::Sites::new(tables, reports, self.now().seconds);
+        decide(Swarm { tables, desired_tasks: &desired_tasks, sites: &|service| sites.of(service) })
+    }
 }

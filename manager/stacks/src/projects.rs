@@ -1,7 +1,9 @@
 //! What `skep up` reads before it translates a project, and the variables of `skep env`.
 
 use prost::Message as _;
+use skep_deployer::release::files;
 use skep_objects::node::{engine_version, is_ours, machines};
+use skep_placement::pins;
 use skep_proto::{
     pairing::{self, DAEMON_LABEL},
     skep::{
@@ -28,7 +30,8 @@ pub(crate) enum VariablesError {
     Record(#[from] RecordError),
 }
 
-pub(crate) fn get(
+/// What the swarm remembers of a project.
+pub fn get(
     tables: &Tables,
     GetProjectRequest { stack, folder_id }: &GetProjectRequest,
 ) -> Result<GetProjectResponse, ReadError> {
@@ -40,11 +43,16 @@ pub(crate) fn get(
     let is_unknown = record.is_none() && !folder_id.is_empty();
     let workers = || machines(tables).filter(|node| !is_ours(node.description.as_ref()));
     let versions = workers().filter_map(|node| Some(engine_version(node)?.0));
+    let mut volume_files = volume_files::of_stack(tables, stack)?;
+    for list in &mut volume_files {
+        list.is_replaced = pins::replaced_at(tables, &list.volume)? != list.replaced_at;
+    }
     Ok(GetProjectResponse {
         stack_of_folder: is_unknown.then(of_folder).flatten().unwrap_or_default().stack,
         record,
         variables: skep_resources::get(tables, &[stack])?,
-        volume_files: volume_files::of_stack(tables, stack)?,
+        volume_files,
+        changes_files: files::all_managers_can(tables),
         newest_engine: versions.max().unwrap_or(0),
         has_plain_workers: workers().any(|node| pairing::label(node, DAEMON_LABEL).is_none()),
     })

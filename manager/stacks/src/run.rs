@@ -9,12 +9,17 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use skep_deployer::{Controller, Now, Write, history::state_word, stack_of};
+use skep_deployer::{
+    Controller, Now, Write,
+    history::state_word,
+    release::files::{self, Running},
+    stack_of,
+};
 use skep_proto::{
     skep::{Deployment, DeploymentState},
-    swarmkit::Config,
+    swarmkit::{Config, Service},
 };
-use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Tx, Watcher};
+use skep_store::{Action, Change, Commit, Event, Kind, Lagged, Select, Selector, Tx, Watcher};
 use skep_work::Activity;
 use tokio::{
     sync::Notify,
@@ -23,7 +28,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use crate::{Deployer, apply::Writer, revocation::check_not_cancelled, with_swarm};
+use crate::{Deployer, apply::Writer, files::NoFiles, revocation::check_not_cancelled};
 
 /// How often running deployments look at their services. It is cheaper than following each change
 /// of a task.
@@ -38,6 +43,18 @@ const REST_FACTOR: u32 = 4;
 
 /// The delay after a refused write, in case the outcome of the deployment is refused too.
 const REFUSED_DELAY: Duration = Duration::from_secs(1);
+
+/// The delay before another attempt to give a volume the files of the release that runs.
+const FILES_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// What the loop of one stack remembers.
+struct Control {
+    controller: Controller,
+    /// When to check whether the volumes have the files of the releases that run.
+    files_due_at: Option<Instant>,
+    /// The number of the deployment that waits for its files, and since when.
+    waiting: Option<(u64, Instant)>,
+}
 
 /// The running controllers. They end when this is dropped.
 struct Controllers {
@@ -97,7 +114,7 @@ impl Deployer {
             let (_, watcher) = self.store.watch(Selector::any([
                 deployments,
                 removed(Kind::Config),
-                removed(Kind::Service),
+                Select::kind(Kind::Service),
             ]));
             for stack in self.migrate_all().await {
                 controllers.wake(&stack);
@@ -139,33 +156,61 @@ impl Deployer {
         }
     }
 
-    /// Runs the deployments of a stack until none is left. Returns its name.
+    /// Runs the deployments of a stack until none is left, and its volumes have their files.
+    /// Returns its name.
     async fn control(self, stack: String, changed: Arc<Notify>) -> String {
-        let mut controller = Controller::new(&stack);
+        let controller = if self.volumes.is_some() {
+            Controller::with_files(&stack)
+        } else {
+            Controller::new(&stack)
+        };
+        let mut control = Control { controller, files_due_at: Some(Instant::now()), waiting: None };
         let shared = self.stacks.get(&stack);
         let mut changed_at = Instant::now();
         loop {
             let mut rest = Duration::ZERO;
-            let has_more = self.step(&stack, &mut controller, &mut rest).await;
-            *shared.replaceable.lock() = controller.replaceable(Instant::now());
+            let has_more = self.step(&stack, &mut control, &mut rest).await;
+            *shared.replaceable.lock() = control.controller.replaceable(Instant::now());
             sleep(rest).await;
-            if !has_more {
+            if !has_more && control.files_due_at.is_none() {
                 return stack;
             }
             let interval = changed_at.elapsed() / STEP_INTERVAL_DIVISOR;
             let interval = interval.clamp(STEP_INTERVAL_MIN, STEP_INTERVAL_MAX);
             if timeout(interval, changed.notified()).await.is_ok() {
                 changed_at = Instant::now();
+                control.files_due_at = Some(changed_at);
+            }
+        }
+    }
+
+    /// Gives the deployment that waits for its files another attempt, or fails it.
+    async fn step_files(&self, stack: &str, control: &mut Control, rest: &mut Duration) {
+        let (Some(volumes), Some(number)) = (&self.volumes, control.controller.number()) else {
+            return;
+        };
+        control.waiting.take_if(|(waiting, _)| *waiting != number);
+        let (_, since) = control.waiting.get_or_insert((number, Instant::now()));
+        match self.give_files(volumes, stack, number, since.elapsed()).await {
+            Ok(()) => control.waiting = None,
+            Err(NoFiles::Later) => *rest += REFUSED_DELAY,
+            Err(NoFiles::Failed(why)) => {
+                control.waiting = None;
+                control.controller.fail(why);
             }
         }
     }
 
     /// Makes one step, and adds to the time that the loop must `rest`. Returns whether the stack
     /// has more to do.
-    async fn step(&self, stack: &str, controller: &mut Controller, rest: &mut Duration) -> bool {
+    async fn step(&self, stack: &str, control: &mut Control, rest: &mut Duration) -> bool {
         let _lock = self.stacks.lock(stack).await;
+        if control.files_due_at.is_some_and(|due_at| due_at <= Instant::now()) {
+            let must_retry = self.follow_releases(stack, Running::Continues).await;
+            control.files_due_at = must_retry.then(|| Instant::now() + FILES_RETRY_DELAY);
+        }
         let now = Now { instant: Instant::now(), time: self.now() };
-        let step = with_swarm(&self.store.view(), |swarm| controller.step(swarm, now));
+        let step = self.with_swarm(&self.store.view(), |swarm| control.controller.step(swarm, now));
         *rest += now.instant.elapsed() * REST_FACTOR;
         let writes = match step {
             Ok(Some(writes)) => writes,
@@ -175,6 +220,15 @@ impl Deployer {
                 return false;
             }
         };
+        if control.controller.needs_files() {
+            self.step_files(stack, control, rest).await;
+            return true;
+        }
+        let controller = &mut control.controller;
+        if controller.has_failed() {
+            // When the client learns of the failure, the files are back already.
+            self.follow_releases(stack, Running::HasFailed).await;
+        }
         let number = controller.number();
         let check =
             |tx: &Tx| number.map_or(Ok(()), |number| check_not_cancelled(tx, stack, number));
@@ -201,7 +255,9 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
     for event in &commit.events {
         let stack = match event {
             Event::Config(change) => change.object().and_then(|config| stack_of(&**config)),
-            Event::Service(change) => change.object().and_then(|service| stack_of(&**service)),
+            Event::Service(change) if change.new.is_none() || has_files(change) => {
+                change.object().and_then(|service| stack_of(&**service))
+            }
             _ => None,
         };
         stack.inspect(|stack| controllers.wake(stack));
@@ -215,6 +271,12 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
             }
         }
     }
+}
+
+/// Whether the change of a service may make its volumes need other files.
+fn has_files(change: &Change<Service>) -> bool {
+    let mut versions = change.old.iter().chain(&change.new);
+    versions.any(|service| files::label(service.task_spec()).is_some())
 }
 
 fn log_state(deployment: &Deployment) {

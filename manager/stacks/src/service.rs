@@ -18,8 +18,8 @@ use skep_proto::skep::{
     DeploymentPlan, DeploymentRequest, DeploymentRequestPart, GetDeploymentFilesRequest,
     GetDeploymentFilesResponse, GetProjectRequest, GetProjectResponse, ImageUpdate,
     SetVariablesRequest, SetVariablesResponse, StartOneOffRequest, StartOneOffResponse,
-    WaitDeploymentRequest, WaitDeploymentResponse, WaitOneOffRequest, WaitOneOffResponse,
-    deployments_server::Deployments,
+    StopServiceRequest, StopServiceResponse, WaitDeploymentRequest, WaitDeploymentResponse,
+    WaitOneOffRequest, WaitOneOffResponse, deployments_server::Deployments,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use crate::{Deployer, apply::Writer, audit, projects, revocation, validate, with_swarm};
+use crate::{Deployer, apply::Writer, audit, projects, revocation, validate};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
@@ -70,14 +70,11 @@ impl DeploymentsService {
 
 impl Deployer {
     /// Plans and validates a request. That can take seconds, for the digests of new secrets.
-    pub(crate) async fn plan(
-        &self,
-        author: Author,
-        request: DeploymentRequest,
-    ) -> Result<Plan, Status> {
+    pub async fn plan(&self, author: Author, request: DeploymentRequest) -> Result<Plan, Status> {
         let view = self.store.view();
         let now = self.now();
         let mut rng = self.fork_rng();
+        let deployer = self.clone();
         let planning = skep_host::spawn_blocking(move || {
             let is_restricted = author
                 .if_restricted(&view, now, |scope| skep_access::Request::check(&request, scope))?
@@ -85,10 +82,11 @@ impl Deployer {
             let submitter = revocation::submitter(&view, &author, &request, now)?;
             let stack = request.stack.clone();
             let author = skep_deployer::Author { name: author.name().to_owned(), is_restricted };
-            let mut plan = with_swarm(&view, |swarm| {
-                skep_deployer::plan_submitted(author, submitter, swarm, request, now, &mut rng)
-            })
-            .map_err(refused)?;
+            let mut plan = deployer
+                .with_swarm(&view, |swarm| {
+                    skep_deployer::plan_submitted(author, submitter, swarm, request, now, &mut rng)
+                })
+                .map_err(refused)?;
             if is_restricted {
                 validate::allowed(&view, &stack, &plan)?;
             }
@@ -101,7 +99,7 @@ impl Deployer {
     }
 
     /// Queues a deployment.
-    pub(crate) async fn submit(
+    pub async fn submit(
         &self,
         author: Author,
         request: DeploymentRequest,
@@ -123,7 +121,7 @@ impl Deployer {
         let stale = skep_deployer::remove_stale(&self.store.view(), &update.stack);
         self.write(&stale.map_err(refused)?).await?;
         let plan = |swarm: Swarm<'_>| skep_deployer::plan_images(swarm, update, self.now());
-        let planned = with_swarm(&self.store.view(), plan).map_err(refused)?;
+        let planned = self.with_swarm(&self.store.view(), plan).map_err(refused)?;
         self.write(&planned.writes).await.map(|()| planned.number)
     }
 
@@ -251,6 +249,14 @@ impl Deployments for DeploymentsService {
             UpdateError::Refused(refusal) => ControlError::Refused(refusal).into(),
             UpdateError::Unknown => ControlError::from(UpdateError::Unknown).into(),
         })
+    }
+
+    async fn stop_service(
+        &self,
+        request: Request<StopServiceRequest>,
+    ) -> Result<Response<StopServiceResponse>, Status> {
+        self.check_leader(&request)?;
+        Ok(Response::new(self.deployer.stop(&Author::of(&request), request.get_ref()).await?))
     }
 
     async fn create_one_off(

@@ -259,7 +259,7 @@ pub fn service(name: &str, image: &str) -> Wanted {
         mode,
         ..Default::default()
     };
-    Wanted(StackService { spec: Some(spec), after: Vec::new() })
+    Wanted(StackService { spec: Some(spec), ..Default::default() })
 }
 
 impl Wanted {
@@ -314,6 +314,7 @@ impl Wanted {
             service: service.into(),
             condition: condition.into(),
             optional,
+            restart: false,
         });
         self
     }

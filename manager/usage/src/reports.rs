@@ -81,6 +81,10 @@ impl Reports {
         });
         report.site_failures.truncate(SITES_MAX);
         report.site_failures.shrink_to_fit();
+        if let Some(answering) = &mut report.answering_sites {
+            answering.revisions.truncate(TASKS_MAX);
+            answering.revisions.shrink_to_fit();
+        }
         if let Some(shared) = &mut report.proxy_shared_address {
             for text in [&mut shared.address, &mut shared.detail] {
                 *text = text.chars().take(TEXT_CHARS_MAX).collect();

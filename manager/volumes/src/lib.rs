@@ -57,6 +57,7 @@ pub use self::{
         create as create_operation, new as new_operation,
     },
     rights::Rights,
+    stacks::MergeOptions,
 };
 
 /// The volumes of a swarm. Cheap to clone.

@@ -47,6 +47,50 @@ pub fn has_data(spec: &ServiceSpec) -> bool {
     spec_needs_local_data(spec) || mounts.any(|mount| mount.r#type() == Type::Cluster)
 }
 
+/// What an image says about the format of its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataFormat {
+    /// The image cannot be read.
+    Unknown,
+    /// It is no known database.
+    NoDatabase,
+    /// Such as "PostgreSQL 17".
+    Database(String),
+}
+
+/// Why data must not get a new image unasked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FormatRisk {
+    /// The image has another major version of the database.
+    Changes {
+        /// The version that has written the data.
+        old: String,
+        /// That of the new image.
+        new: String,
+    },
+    /// That cannot be ruled out.
+    CannotTell,
+}
+
+impl DataFormat {
+    /// The format of an image that was read, and has this version of a database.
+    pub fn of(database_version: Option<String>) -> DataFormat {
+        database_version.map_or(DataFormat::NoDatabase, DataFormat::Database)
+    }
+
+    /// The risk of running the `new` image on data that this one has written.
+    pub fn risk_of(self, new: DataFormat) -> Option<FormatRisk> {
+        use DataFormat::{Database, Unknown};
+        match (self, new) {
+            (Database(old), Database(new)) if old != new => Some(FormatRisk::Changes { old, new }),
+            (Unknown, Database(_) | Unknown) | (Database(_), Unknown) => {
+                Some(FormatRisk::CannotTell)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// The tag of a service with data, if that names no version and no label accepts this.
 pub fn unversioned_tag(spec: &ServiceSpec) -> Option<&str> {
     let image = &spec.container()?.image;
@@ -104,6 +148,20 @@ mod tests {
             ("app:v2", None),
         ] {
             assert_eq!(unversioned_tag(&database(image, &[])), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn a_database_is_at_risk_unless_both_images_show_the_same_version() {
+        use DataFormat::{NoDatabase, Unknown};
+        let version = |number: u32| DataFormat::Database(format!("PostgreSQL {number}"));
+        assert!(matches!(version(17).risk_of(version(18)), Some(FormatRisk::Changes { .. })));
+        for (old, new) in [(Unknown, version(17)), (version(17), Unknown), (Unknown, Unknown)] {
+            assert_eq!(old.risk_of(new), Some(FormatRisk::CannotTell));
+        }
+        for (old, new) in [(version(17), version(17)), (Unknown, NoDatabase), (NoDatabase, Unknown)]
+        {
+            assert_eq!(old.risk_of(new), None);
         }
     }
 

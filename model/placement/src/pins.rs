@@ -31,6 +31,19 @@ pub fn of_volume(tables: &Tables, name: &str) -> Result<Vec<VolumePin>, ReadErro
     Ok(pins)
 }
 
+/// Changes whenever the volume's data is replaced; 0 if it never was.
+pub fn replaced_at(tables: &Tables, name: &str) -> Result<u64, ReadError> {
+    Ok(of_volume(tables, name)?.iter().map(|pin| pin.replaced_at).max().unwrap_or(0))
+}
+
+/// Records that the volume gets other data, so that the project's files in it are compared again.
+pub fn note_replacement(tx: &mut Tx, name: &str) -> Result<(), RecordError> {
+    for pin in of_volume(tx, name)? {
+        update(tx, &VolumePin { replaced_at: tx.version(), ..pin })?;
+    }
+    Ok(())
+}
+
 /// Whether the volume has a pin, readable or not.
 pub fn is_pinned(tables: &Tables, name: &str) -> bool {
     list::<VolumePin>(tables, &[name]).next().is_some()

@@ -1,9 +1,12 @@
 //! What a volume has got from a project's folder, and the changes from one such list to another.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use skep_folder_copy::merge::{self, Change};
-use skep_proto::skep::{VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_proto::skep::{MountedPath, VolumeFile, VolumeFiles, volume_file::Kind};
 use skep_store::Tables;
 
 use crate::{ReadError, Typed};
@@ -22,6 +25,62 @@ impl Typed for VolumeFiles {
 pub fn of_stack(tables: &Tables, stack: &str) -> Result<Vec<VolumeFiles>, ReadError> {
     let all = crate::list(tables, &[stack]);
     all.filter(|found| !matches!(found, Err(ReadError::Damaged(_)))).collect()
+}
+
+/// Whether a path of the volume is data: the nearest mounted path at or above it is.
+pub fn is_data(list: &VolumeFiles, path: &str) -> bool {
+    mounted_above(list, path).is_some_and(|(_, mounted)| mounted.is_data)
+}
+
+/// A path of the volume as the Compose file would have it, as far as the list knows that.
+pub fn shown(list: &VolumeFiles, path: &str) -> String {
+    match mounted_above(list, path) {
+        Some((rest, mounted)) if rest.as_os_str().is_empty() => mounted.shown.clone(),
+        Some((rest, mounted)) => Path::new(&mounted.shown).join(rest).display().to_string(),
+        None => path.to_owned(),
+    }
+}
+
+/// The nearest mounted path, and the rest of `path` below it.
+fn mounted_above<'l, 'p>(
+    list: &'l VolumeFiles,
+    path: &'p str,
+) -> Option<(&'p Path, &'l MountedPath)> {
+    Path::new(path).ancestors().find_map(|above| {
+        let mounted = list.paths.get(above.to_str()?)?;
+        Some((Path::new(path).strip_prefix(above).ok()?, mounted))
+    })
+}
+
+/// The list of a volume whose data was replaced, as by a restore. Each path of code may then be
+/// missing, or have the content of any `earlier` list. The next merge compares them all.
+pub fn after_replacement(
+    current: &[VolumeFile],
+    wanted: &VolumeFiles,
+    earlier: &[Vec<VolumeFile>],
+) -> Vec<VolumeFile> {
+    // The user has chosen to keep what the volume has at these.
+    let declined: BTreeSet<&str> = (wanted.files.iter())
+        .filter(|file| !file.declined_digest.is_empty())
+        .map(|file| file.path.as_str())
+        .collect();
+    let mut files: BTreeMap<_, _> = current.iter().map(|file| (&file.path, file.clone())).collect();
+    for file in earlier.iter().flatten().chain(current) {
+        if !matches!(file.kind(), Kind::File | Kind::Link)
+            || is_data(wanted, &file.path)
+            || declined.contains(file.path.as_str())
+        {
+            continue;
+        }
+        let new = || VolumeFile { path: file.path.clone(), ..VolumeFile::default() };
+        let possible = &mut files.entry(&file.path).or_insert_with(new).pending_digests;
+        for digest in [Default::default(), file.digest.clone()] {
+            if !possible.contains(&digest) {
+                possible.push(digest);
+            }
+        }
+    }
+    files.into_values().collect()
 }
 
 /// The changes that give a volume the `wanted` files, without their content.

@@ -105,6 +105,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Deployments/PlanDeployment", client_streaming: true, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/SetVariables", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/StartOneOff", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Deployments/StopService", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/SubmitDeployment", client_streaming: true, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/WaitDeployment", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/WaitOneOff", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

@@ -2301,9 +2301,21 @@ pub struct ProjectRecord {
     /// Random. It keeps the digests in labels from revealing the content of files.
     #[prost(bytes = "bytes", tag = "9")]
     pub salt: ::prost::bytes::Bytes,
-    /// Some of the files that became configs or secrets and that Git does not track, each with its checkout.
+    /// The files that became configs or secrets and that Git does not track, each with its checkout. A folder stands for all its files.
     #[prost(btree_map = "string, fixed64", tag = "10")]
     pub untracked_files: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// The checkout that was deployed. Clients before 0.7 set neither this field nor the next ones.
+    #[prost(fixed64, tag = "11")]
+    pub checkout: u64,
+    /// Those of `variables` that came from the stored ones.
+    #[prost(string, repeated, tag = "12")]
+    pub stored_variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A salted digest of the value of each of `variables`.
+    #[prost(btree_map = "string, fixed64", tag = "13")]
+    pub variable_digests: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         u64,
     >,
@@ -2399,9 +2411,34 @@ pub struct VolumeFiles {
     /// Whether files were changed after the first copy.
     #[prost(bool, tag = "6")]
     pub has_changed: bool,
-    /// The checkout from which --seed has copied data, until another one is deployed; or 0.
+    /// Not 0 if a client of 0.6 has copied data into it with --seed.
     #[prost(fixed64, tag = "7")]
     pub seed_checkout: u64,
+    /// What the project mounts of it, by the path in the volume. Clients before 0.7 do not set it.
+    #[prost(btree_map = "string, message", tag = "8")]
+    pub paths: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MountedPath,
+    >,
+    /// The digest of the release whose files the leader has given it. Empty if a client has changed them since, and the leader
+    /// then leaves them alone until the next deployment.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub release: ::prost::bytes::Bytes,
+    /// The `replaced_at` of its pin when the files were last compared.
+    #[prost(uint64, tag = "10")]
+    pub replaced_at: u64,
+    /// Whether its data was replaced since then. Only GetProject sets it.
+    #[prost(bool, tag = "11")]
+    pub is_replaced: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MountedPath {
+    /// As the Compose file has it.
+    #[prost(string, tag = "1")]
+    pub shown: ::prost::alloc::string::String,
+    /// Data is seeded once. Code follows each release.
+    #[prost(bool, tag = "2")]
+    pub is_data: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeFile {
@@ -2508,6 +2545,9 @@ pub struct GetProjectResponse {
     /// Whether a node with an engine has no current skepd, and so can get no files.
     #[prost(bool, tag = "6")]
     pub has_plain_workers: bool,
+    /// Whether each possible leader changes the files in volumes as a step of a deployment.
+    #[prost(bool, tag = "7")]
+    pub changes_files: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2554,6 +2594,9 @@ pub struct MergeFilesRequest {
     /// A request without this message is incomplete.
     #[prost(bool, tag = "7")]
     pub is_end: bool,
+    /// Whether the nodes only keep the content, for a later deployment. It needs `dry_run`, which is all that older leaders do.
+    #[prost(bool, tag = "8")]
+    pub is_staged: bool,
 }
 /// What a merge has found in one volume.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2571,6 +2614,9 @@ pub struct MergedFiles {
     /// The paths whose content was not sent, and that the node has not kept.
     #[prost(string, repeated, tag = "5")]
     pub unavailable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether all nodes have staged the content. Those before 0.7 cannot.
+    #[prost(bool, tag = "6")]
+    pub is_staged: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreFilesRequest {
@@ -2857,6 +2903,9 @@ pub struct VolumePin {
     /// changes the pin; the node's mark then restores it.
     #[prost(message, optional, tag = "7")]
     pub data: ::core::option::Option<PinnedData>,
+    /// The version of the store at which the data was last replaced, as by a restore; or 0.
+    #[prost(uint64, tag = "8")]
+    pub replaced_at: u64,
 }
 /// The data that the node of a pin must have.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4636,6 +4685,15 @@ pub struct NodeReport {
     /// Older versions do not set it.
     #[prost(message, optional, tag = "43")]
     pub machine: ::core::option::Option<MachineReport>,
+    /// Set while the node requests sites through its proxy. Older versions do not set it.
+    #[prost(message, optional, tag = "44")]
+    pub answering_sites: ::core::option::Option<AnsweringSites>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnsweringSites {
+    /// The revisions of the services whose sites have all answered their last requests.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub revisions: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineReport {
@@ -6399,6 +6457,20 @@ pub struct DeploymentRequest {
     /// Replaces the record of a project of 'skep up'. Older leaders ignore it.
     #[prost(message, optional, tag = "9")]
     pub project: ::core::option::Option<ProjectRecord>,
+    /// Whether the rollback undoes only what users have deployed: services keep the images that updates have given them, and an
+    /// unchanged one stays stopped. `rollback_to` 0 implies it. Older leaders ignore this field and the next ones.
+    #[prost(bool, tag = "10")]
+    pub is_undo: bool,
+    /// The services of `file` that have the image which they ran when the client read them. They keep the digest that they have
+    /// when the deployment starts.
+    #[prost(string, repeated, tag = "11")]
+    pub kept_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The files of each volume that has some of the project. MergeFiles must have staged their content.
+    #[prost(message, repeated, tag = "12")]
+    pub file_changes: ::prost::alloc::vec::Vec<FileChange>,
+    /// The record that the client has compared the project with. Only `variables` and `untracked_files` count.
+    #[prost(message, optional, tag = "13")]
+    pub seen_project: ::core::option::Option<ProjectRecord>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -6408,10 +6480,29 @@ pub mod deployment_request {
     pub enum Source {
         #[prost(message, tag = "2")]
         File(super::StackFile),
-        /// The number of a deployment to return to; 0 for the last one that worked. Cancels unfinished deployments.
+        /// The number of a deployment to return to; 0 to undo the user's last one. Cancels the user's unfinished deployments.
         #[prost(uint64, tag = "3")]
         RollbackTo(u64),
     }
+}
+/// What a deployment does with the files in one volume.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FileChange {
+    /// In a stored deployment, the files are in the content instead.
+    #[prost(message, optional, tag = "1")]
+    pub wanted: ::core::option::Option<VolumeFiles>,
+    /// The paths that are written or removed whatever the volume has there.
+    #[prost(string, repeated, tag = "2")]
+    pub forced: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The paths that the client has seen in the volume, and wants removed.
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The paths of `wanted` that do not come from the client's checkout. They stay as they are when the deployment starts.
+    #[prost(string, repeated, tag = "4")]
+    pub foreign: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether that holds for all paths, because the client has no checkout.
+    #[prost(bool, tag = "5")]
+    pub keeps_all: bool,
 }
 /// Secrets and configs that keep the data which they had in an earlier deployment.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6591,12 +6682,22 @@ pub struct StackContent {
     #[prost(string, repeated, tag = "4")]
     pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// The release of one service. The leader sets the fields from 3 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StackService {
     #[prost(message, optional, tag = "1")]
     pub spec: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
     #[prost(message, repeated, tag = "2")]
     pub after: ::prost::alloc::vec::Vec<ServiceDependency>,
+    /// The files of the project that its volumes have. Only `volume` and `files` are set.
+    #[prost(message, repeated, tag = "3")]
+    pub volume_files: ::prost::alloc::vec::Vec<VolumeFiles>,
+    /// The image that a user has deployed, if updates have replaced it since.
+    #[prost(string, tag = "4")]
+    pub deployed_image: ::prost::alloc::string::String,
+    /// For a service that the deployment leaves alone, and that did not work then: its last release that did.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub last_good: ::core::option::Option<::prost::alloc::boxed::Box<StackService>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceDependency {
@@ -6607,6 +6708,9 @@ pub struct ServiceDependency {
     /// Continue without the service if it fails.
     #[prost(bool, tag = "3")]
     pub optional: bool,
+    /// Restart the dependent service whenever a deployment replaces the tasks of this one.
+    #[prost(bool, tag = "4")]
+    pub restart: bool,
 }
 /// One deployment of a stack. Stored as a resource.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6687,6 +6791,28 @@ pub struct Deployment {
     /// Names of the services that it prunes when its steps have succeeded. If older managers drop it, they stay.
     #[prost(string, repeated, tag = "30")]
     pub pending_removals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Managers before 0.7 drop the following fields. Numbers are indexes in the content.
+    /// As in the request.
+    #[prost(bool, tag = "41")]
+    pub is_undo: bool,
+    /// The services that keep the digest which they have when it starts.
+    #[prost(uint32, repeated, tag = "42")]
+    pub kept_images: ::prost::alloc::vec::Vec<u32>,
+    /// The services that get their release, and stay stopped.
+    #[prost(uint32, repeated, tag = "43")]
+    pub stopped: ::prost::alloc::vec::Vec<u32>,
+    /// What it has yet to do with the files in volumes, before it changes any service.
+    #[prost(message, repeated, tag = "44")]
+    pub file_changes: ::prost::alloc::vec::Vec<FileChange>,
+    /// The services that see changed files, and so restart also if their specs are unchanged.
+    #[prost(uint32, repeated, tag = "45")]
+    pub restarted: ::prost::alloc::vec::Vec<u32>,
+    /// A line for each change of files that it has made.
+    #[prost(string, repeated, tag = "46")]
+    pub file_reports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The services whose sites have stopped answering with this content.
+    #[prost(string, repeated, tag = "47")]
+    pub broken_sites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The rights by which a deployment runs. It is cancelled when they are revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6721,6 +6847,12 @@ pub struct AppliedService {
     /// Whether it is a step that this deployment does not run.
     #[prost(bool, tag = "3")]
     pub is_skipped: bool,
+    /// Whether the service's sites had no failure before.
+    #[prost(bool, tag = "4")]
+    pub had_working_sites: bool,
+    /// Whether the service had tasks, and gets new ones.
+    #[prost(bool, tag = "5")]
+    pub replaces_tasks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceProgress {
@@ -6778,6 +6910,12 @@ pub struct DeploymentPlan {
     /// The number of the deployment that must end before this one starts; 0 for none.
     #[prost(uint64, tag = "8")]
     pub waits_for: u64,
+    /// Those of `warnings` that say that a service's data gets an older image. A person should confirm them.
+    #[prost(string, repeated, tag = "9")]
+    pub older_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether each possible leader changes the files in volumes itself. If not, the client calls RestoreFiles before a rollback.
+    #[prost(bool, tag = "10")]
+    pub changes_files: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkChange {
@@ -6874,6 +7012,17 @@ pub struct ClearDeploymentsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearDeploymentsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopServiceRequest {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopServiceResponse {
+    /// Whether the service has given up the spec of a failed update.
+    #[prost(bool, tag = "1")]
+    pub has_reverted: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateOneOffRequest {
     #[prost(string, tag = "1")]
@@ -7063,6 +7212,8 @@ crate::grpc::impl_wire!(GetProjectRequest);
 crate::grpc::impl_wire!(GetProjectResponse);
 crate::grpc::impl_wire!(SetVariablesRequest);
 crate::grpc::impl_wire!(SetVariablesResponse);
+crate::grpc::impl_wire!(StopServiceRequest);
+crate::grpc::impl_wire!(StopServiceResponse);
 crate::grpc::impl_wire!(CreateOneOffRequest);
 crate::grpc::impl_wire!(CreateOneOffResponse);
 crate::grpc::impl_wire!(StartOneOffRequest);
@@ -7170,6 +7321,15 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/SetVariables", request.into_request())
                 .await
         }
+        /// Scales a service to 0. After a failed update, it also gets back the spec of the tasks that run, so that those start again later.
+        pub async fn stop_service(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StopServiceRequest>,
+        ) -> Result<tonic::Response<super::StopServiceResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/StopService", request.into_request())
+                .await
+        }
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         pub async fn create_one_off(
@@ -7248,6 +7408,11 @@ pub mod deployments_server {
             &self,
             request: tonic::Request<super::SetVariablesRequest>,
         ) -> Result<tonic::Response<super::SetVariablesResponse>, tonic::Status>;
+        /// Scales a service to 0. After a failed update, it also gets back the spec of the tasks that run, so that those start again later.
+        async fn stop_service(
+            &self,
+            request: tonic::Request<super::StopServiceRequest>,
+        ) -> Result<tonic::Response<super::StopServiceResponse>, tonic::Status>;
         /// Creates a job with one task of a service. The task is prepared, and then waits for StartOneOff, so that the client can
         /// attach to it first. The client removes the job with RemoveService.
         async fn create_one_off(
@@ -7331,6 +7496,9 @@ pub mod deployments_server {
                 "/skep.v1.Deployments/SetVariables" => {
                     self.0
                         .unary(request, |service, call| T::set_variables(service, call))
+                }
+                "/skep.v1.Deployments/StopService" => {
+                    self.0.unary(request, |service, call| T::stop_service(service, call))
                 }
                 "/skep.v1.Deployments/CreateOneOff" => {
                     self.0

@@ -12,7 +12,7 @@ use skep_store::{By, Tables};
 
 use crate::{
     Write,
-    content::payload_names,
+    content::{payload_names, specs},
     history::{FILE_ORIGIN, History, is_copy},
     names::file_name_of,
     payload::{Kind, Payload, StoredPayload},
@@ -84,9 +84,8 @@ impl Unused {
             .networks
             .iter()
             .filter_map(|spec| Some(spec.annotations.as_ref()?.name.clone()));
-        let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
         let needed: BTreeSet<_> =
-            declared.chain(specs.flat_map(|spec| names_used(spec).networks)).collect();
+            declared.chain(specs(content).flat_map(|spec| names_used(spec).networks)).collect();
         self.networks.retain(|network| !needed.contains(name_of(&**network)));
     }
 

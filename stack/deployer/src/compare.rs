@@ -13,6 +13,7 @@ use skep_proto::{
         ContainerSpec, Service, ServiceSpec, container_spec::PullOptions, service_spec::Mode,
     },
 };
+use skep_resources::proven_spec::containers_digest;
 use skep_shapes::{HealthConfig, Mount, image::ImageReference};
 use skep_store::Tables;
 
@@ -69,13 +70,6 @@ fn is_done_anyway(
     own == wanted && is_working(swarm, live)
 }
 
-/// Whether the service has this spec, apart from what no file can say.
-pub fn has_spec(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> bool {
-    let (own, mut wanted) = (written_spec(tables, service), wanted.clone());
-    keep_what_files_lack(&mut wanted, &own);
-    own == wanted
-}
-
 /// Whether the service has the task of this spec. Others may have labelled it, or scaled it if it
 /// is no job; but not to 0.
 pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> bool {
@@ -85,6 +79,17 @@ pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
     keep_what_files_lack(&mut wanted, &own);
     let is_scaled = matches!(own.mode, Some(Mode::Replicated(scaled)) if scaled.replicas > 0);
     own.task == wanted.task && (own.mode == wanted.mode || is_scaled)
+}
+
+/// Whether the containers of the two specs differ, so that an update replaces the tasks.
+pub fn has_other_containers(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    one.task.as_deref().map(containers_digest) != other.task.as_deref().map(containers_digest)
+}
+
+/// Makes an update with this spec replace all tasks.
+pub fn force_update(spec: &mut ServiceSpec) {
+    let task = spec.task.get_or_insert_default();
+    task.force_update = task.force_update.wrapping_add(1);
 }
 
 /// Whether a service that is no job has tasks that exited with code 0, and nothing but these and
@@ -138,7 +143,10 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
 /// there are new ones, and what a registry has said about the same image unless it was asked again.
 /// Dropping any of them would restart the tasks.
 pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
-    autoscale::keep_replicas(spec, autoscale::replicas(live));
+    let stays_stopped = [&*spec, live].map(autoscale::replicas) == [Some(0); 2];
+    if !stays_stopped {
+        autoscale::keep_replicas(spec, autoscale::replicas(live));
+    }
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };
     task.force_update = live_task.force_update;
     let (Some(container), Some(live)) = (container(task), live_task.container()) else { return };

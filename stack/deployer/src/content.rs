@@ -9,7 +9,7 @@ use skep_proto::{
     swarmkit::{ServiceSpec, restart_policy::RestartCondition},
 };
 
-use crate::{Refused, payload::Kind, references};
+use crate::{Refused, payload::Kind, references, release::with_last_good};
 
 /// The name of a service by its spec.
 pub fn name(spec: Option<&ServiceSpec>) -> &str {
@@ -22,10 +22,15 @@ pub(crate) fn can_complete(spec: &ServiceSpec) -> bool {
     is_job_spec(spec) || policy.is_some_and(|policy| policy.condition() != RestartCondition::Any)
 }
 
+/// All specs that a rollback to the content may deploy.
+pub(crate) fn specs(content: &StackContent) -> impl Iterator<Item = &ServiceSpec> {
+    content.services.iter().flat_map(with_last_good).filter_map(|release| release.spec.as_ref())
+}
+
 /// The secrets and configs that the content declares or uses.
 pub(crate) fn payload_names(content: &StackContent) -> BTreeSet<(Kind, String)> {
     let (mut secrets, mut configs) = (content.secrets.clone(), content.configs.clone());
-    for spec in content.services.iter().filter_map(|service| service.spec.as_ref()) {
+    for spec in specs(content) {
         let used = references::names_used(spec);
         secrets.extend(used.secrets);
         configs.extend(used.configs);
@@ -111,6 +116,7 @@ mod tests {
         StackService {
             spec: Some(ServiceSpec { annotations, ..ServiceSpec::default() }),
             after: names.iter().map(after).collect(),
+            ..StackService::default()
         }
     }
 

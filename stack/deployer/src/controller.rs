@@ -15,7 +15,10 @@ use crate::{
     Author, Refused, Swarm, Write,
     cleanup::{Unused, removes_all_unused},
     content::name,
-    history::{History, Packed, Record, configs, deployments, is_removed, is_unfinished},
+    history::{
+        History, IMAGE_ORIGIN, Packed, Record, configs, deployments, is_removed, is_unfinished,
+    },
+    release::Releases,
     remove_stale,
     rollout::{Outcome, Rollout, finished},
     swarm::{lasting_services, name_of},
@@ -42,6 +45,8 @@ pub struct Now {
 pub struct Controller {
     stack: String,
     running: Option<Running>,
+    /// Whether its caller changes the files in volumes.
+    waits_for_files: bool,
 }
 
 struct Running {
@@ -50,12 +55,23 @@ struct Running {
     author: Author,
     rollout: Rollout,
     stored_at: Instant,
+    /// Whether its releases were resolved when its turn came.
+    is_resolved: bool,
+    /// Whether the last step has waited for the files.
+    needs_files: bool,
+    /// Whether the last step has ended it without success.
+    has_failed: bool,
 }
 
 impl Controller {
     /// The controller of the stack with this name.
     pub fn new(stack: &str) -> Controller {
-        Controller { stack: stack.to_owned(), running: None }
+        Controller { stack: stack.to_owned(), running: None, waits_for_files: false }
+    }
+
+    /// The same for a caller that makes the `file_changes` of deployments, and then removes them.
+    pub fn with_files(stack: &str) -> Controller {
+        Controller { waits_for_files: true, ..Controller::new(stack) }
     }
 
     /// Returns the next writes, or `None` if the stack has nothing more to do. Call it again when
@@ -75,8 +91,17 @@ impl Controller {
         let successor = unfinished.next().map(|next| next.number);
         let mut deployment = stored.clone();
         let mut writes = Vec::new();
-        let running = match self.running_for(swarm, &stored, now.instant) {
-            Ok(running) => running,
+        let waits_for_files = self.waits_for_files;
+        let begun = self.running_for(swarm, &stored, now.instant).and_then(|running| {
+            let changes = if running.is_resolved { Vec::new() } else { resolve(swarm, &stored)? };
+            Ok((running, changes))
+        });
+        let running = match begun {
+            Ok((running, changes)) if changes.is_empty() => running,
+            Ok((_, changes)) => {
+                self.running = None;
+                return Ok(Some(changes));
+            }
             Err(Refused(error)) => {
                 return finish(
                     tables,
@@ -87,9 +112,18 @@ impl Controller {
                 .map(Some);
             }
         };
+        running.is_resolved = true;
+        running.needs_files =
+            waits_for_files && !stored.file_changes.is_empty() && !running.rollout.is_refused();
+        if running.needs_files {
+            running.rollout.restart_deadline(now.instant);
+            return Ok(Some(writes));
+        }
+        deployment.file_changes.clear();
         if let Some(outcome) =
             running.rollout.step(swarm, &mut deployment, successor, now.instant, &mut writes)
         {
+            running.has_failed = outcome.state != DeploymentState::Complete;
             writes.extend(finish(tables, deployment, outcome, now.time)?);
             return Ok(Some(writes));
         }
@@ -119,6 +153,16 @@ impl Controller {
         self.running.as_ref().map(|Running { id: (number, _), .. }| *number)
     }
 
+    /// Whether that deployment waits until its `file_changes` are made.
+    pub fn needs_files(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.needs_files)
+    }
+
+    /// Whether the writes of the last step store the failure of that deployment.
+    pub fn has_failed(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.has_failed)
+    }
+
     /// The author of the deployment that the last step was for.
     pub fn author(&self) -> Author {
         self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()
@@ -127,8 +171,13 @@ impl Controller {
     /// Fails the running deployment, because managers have refused `write` for a reason that a
     /// retry does not change.
     pub fn refused(&mut self, write: &Write, why: &str) {
+        self.fail(format!("cannot {}: {why}", write.describe()));
+    }
+
+    /// Fails the running deployment at its next step.
+    pub fn fail(&mut self, why: String) {
         if let Some(running) = &mut self.running {
-            running.rollout.refuse(format!("cannot {}: {why}", write.describe()));
+            running.rollout.refuse(why);
         }
     }
 
@@ -155,11 +204,41 @@ impl Controller {
                     },
                     rollout: Rollout::new(swarm, deployment, &content, now)?,
                     stored_at: now,
+                    is_resolved: deployment.state() != DeploymentState::Queued,
+                    needs_files: false,
+                    has_failed: false,
                 }
             }
         };
         Ok(self.running.insert(running))
     }
+}
+
+/// Resolves a deployment whose turn has come against the stack as it is now. Returns no writes if
+/// the plan still holds.
+fn resolve(swarm: Swarm<'_>, stored: &Deployment) -> Result<Vec<Write>, Refused> {
+    let (tables, stack) = (swarm.tables, &stored.stack);
+    let history = History::read(tables, stack)?;
+    let Some(planned) = history.find(stack, stored.number)?.content(tables) else {
+        return Ok(Vec::new());
+    };
+    let (mut deployment, mut content) = (stored.clone(), planned.clone());
+    content.services.truncate(planned.services.len().saturating_sub(stored.left.len()));
+    let releases = Releases::new(tables, stack, &history);
+    releases.resolve(swarm, &mut deployment, &mut content.services)?;
+    // A tag that its publisher has moved back is followed after a backup of its own.
+    if deployment.origin != IMAGE_ORIGIN {
+        for warning in releases.older_images(swarm, &content.services) {
+            if !deployment.warnings.contains(&warning) {
+                deployment.warnings.push(warning);
+            }
+        }
+    }
+    releases.carry_over(swarm, &mut deployment, &mut content);
+    if deployment == *stored && content == *planned {
+        return Ok(Vec::new());
+    }
+    history.replacement(tables, &Record::new(deployment, content))
 }
 
 /// A deployment may have rested for months under a leader that does not run them. It must not undo
@@ -210,7 +289,7 @@ fn finish(
         // It stays active until the last write, so that it is not dropped.
         record.deployment.has_worked = deployment.has_worked;
     }
-    let dropped = history.take_oldest();
+    let dropped = history.take_oldest(tables);
     writes.extend(history.removals(tables, &dropped));
     let content = history
         .records

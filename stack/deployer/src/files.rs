@@ -13,7 +13,7 @@ use skep_proto::{
 use skep_resources::{ReadError, Typed as _};
 use skep_store::Tables;
 
-use crate::{Refused, Write, history::History};
+use crate::{Refused, Write, history::History, release::Releases};
 
 /// Each manager has the files of ten deployments of each stack in its memory.
 pub const FILES_BYTES_MAX: usize = 256 << 10;
@@ -56,8 +56,8 @@ pub fn get(
     if let Some(why) = omission(&files) {
         return Err(not_kept(&why));
     }
-    let has_changed_since =
-        record.deployment.state() == DeploymentState::Complete && !record.is_live(tables);
+    let has_changed_since = record.deployment.state() == DeploymentState::Complete
+        && !Releases::new(tables, stack, &history).are_those_of(record);
     Ok(GetDeploymentFilesResponse { number, files: Some(files), has_changed_since })
 }
 

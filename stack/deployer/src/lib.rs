@@ -1,9 +1,9 @@
 //! Deployments of stacks, as pure functions of the swarm's objects and the time.
 //!
-//! [`plan()`] checks a request, says what it changes, and returns the writes that queue it. A
-//! [`Controller`] then runs the deployments of one stack, one at a time: each of its steps returns
-//! the next writes. All that it needs to continue is stored, and a write is decided from what is
-//! there, so it can be stopped and replaced at any time.
+//! [`release`] says what should run. [`plan()`] checks a request, says what it changes, and returns
+//! the writes that queue it. A [`Controller`] then runs the deployments of one stack, one at a
+//! time: each of its steps returns the next writes. All that it needs to continue is stored, and a
+//! write is decided from what is there, so it can be stopped and replaced at any time.
 //!
 //! The leader applies the writes in transactions. Under a stock or older leader, the command line
 //! lists the objects, runs the same code, and sends the writes through the Control service.
@@ -26,6 +26,7 @@ mod plan;
 mod ports;
 mod project;
 pub mod references;
+pub mod release;
 mod rollout;
 pub mod steps;
 mod swarm;
@@ -43,7 +44,7 @@ pub use plan::{
     plan, plan_for, plan_submitted, spec_change,
 };
 pub use rollout::describe;
-pub use swarm::{Swarm, stack_of};
+pub use swarm::{SiteState, Swarm, stack_of};
 pub use write::Write;
 
 /// Why a deployment is not possible. Nothing was changed.

@@ -55,7 +55,7 @@ pub fn cancel_one(
 /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
 pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let mut history = History::read(tables, stack)?;
-    let content = live_content(tables, stack, history.records.first());
+    let content = live_content(tables, stack, &history, history.records.first());
     let dropped: Vec<Record> =
         history.records.extract_if(.., |record| !record.is_active()).collect();
     let mut writes = history.stale_removals(tables);

@@ -10,20 +10,36 @@ use crate::{Refused, Write};
 /// A resource must fit into one entry of the log, with room to spare.
 const RECORD_BYTES_MAX: usize = 768 << 10;
 
-/// `None` if the stack has this record already.
+/// `None` if the stack has this record already. `seen` is the one that the client has read.
 pub(crate) fn write(
     tables: &Tables,
     stack: &str,
     record: ProjectRecord,
+    seen: Option<&ProjectRecord>,
 ) -> Result<Option<Write>, Refused> {
     let record = ProjectRecord { stack: stack.to_owned(), ..record };
     if record.encoded_len() > RECORD_BYTES_MAX {
         return Err(Refused("the project has too many services and mounts; split it".into()));
     }
-    if projects::record(tables, stack)?.as_ref() == Some(&record) {
+    let stored = projects::record(tables, stack)?;
+    if stored.as_ref() == Some(&record) {
         return Ok(None);
     }
+    if let Some((stored, seen)) = stored.as_ref().zip(seen)
+        && !has_same_inputs(stored, seen)
+        && !has_same_inputs(stored, &record)
+    {
+        return Err(Refused(format!(
+            "somebody has deployed {stack} with other variables or files while this command ran; \
+             run it again"
+        )));
+    }
     Ok(Some(Write::Resource(skep_resources::repair(tables, &record)?)))
+}
+
+/// Whether the client's check that it takes nothing away has the same result for both records.
+fn has_same_inputs(one: &ProjectRecord, other: &ProjectRecord) -> bool {
+    one.variables == other.variables && one.untracked_files.keys().eq(other.untracked_files.keys())
 }
 
 /// Removes the record with the stack's history, unless the project has left data.

@@ -60,16 +60,53 @@ pub(crate) fn complete(swarm: Swarm<'_>, services: &mut [StackService]) -> Resul
     for steps in pairs.chunk_by(|one, other| one.0 == other.0) {
         let mut service = services[steps[0].0].spec.clone().unwrap_or_default();
         keep_from_live(swarm, &mut service);
-        let mut digests = Vec::new();
         for (_, index) in steps {
             let step = services[*index].spec.get_or_insert_default();
             share_image(&mut service, step);
             keep_from_live(swarm, step);
-            digests.push(digest(step));
         }
+        let done = label(steps.iter().map(|(_, index)| &services[*index]));
         let spec = services[steps[0].0].spec.get_or_insert_default();
         let labels = &mut spec.annotations.get_or_insert_default().labels;
-        labels.insert(PRE_START_DONE.to_owned(), digests.join(","));
+        labels.insert(PRE_START_DONE.to_owned(), done);
+    }
+    Ok(())
+}
+
+/// The steps of a service.
+pub(crate) fn of<'s>(
+    service: &str,
+    all: &'s [StackService],
+) -> impl Iterator<Item = &'s StackService> {
+    all.iter().filter(move |step| step.spec.as_ref().and_then(service_of) == Some(service))
+}
+
+/// The label of a service for which these steps have run.
+pub(crate) fn label<'s>(steps: impl IntoIterator<Item = &'s StackService>) -> String {
+    let specs = steps.into_iter().filter_map(|step| step.spec.as_ref());
+    specs.map(digest).collect::<Vec<_>>().join(",")
+}
+
+/// Completes the steps of one service again, after it has got another digest.
+pub(crate) fn follow_image(
+    swarm: Swarm<'_>,
+    service: &str,
+    all: &mut [StackService],
+) -> Result<(), Refused> {
+    let is_concerned = |release: &&mut StackService| {
+        let spec = release.spec.as_ref();
+        spec.and_then(service_of).unwrap_or(name(spec)) == service
+    };
+    let mut concerned: Vec<_> = all.iter_mut().filter(is_concerned).collect();
+    let mut completed: Vec<_> = concerned.iter().map(|release| (**release).clone()).collect();
+    complete(swarm, &mut completed)?;
+    for (release, mut new) in concerned.iter_mut().zip(completed) {
+        // The login that completing takes from the stored job is no part of a deployment's content.
+        let login = release.spec.as_mut().and_then(take_credentials);
+        if let Some(container) = new.spec.as_mut().and_then(ServiceSpec::container_mut) {
+            container.pull_options = login;
+        }
+        **release = new;
     }
     Ok(())
 }

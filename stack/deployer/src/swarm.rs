@@ -27,6 +27,21 @@ pub struct Swarm<'s> {
     pub tables: &'s Tables,
     /// How many tasks a global service or job should have.
     pub desired_tasks: &'s (dyn Fn(&Service) -> u64 + Sync),
+    /// What visitors get from the sites of a service.
+    pub sites: &'s (dyn Fn(&Service) -> SiteState + Sync),
+}
+
+/// What the nodes get when they request the sites of a service through their proxies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SiteState {
+    /// The service has no site, or no node requests it.
+    Unchecked,
+    /// The present tasks have not answered yet.
+    Pending,
+    /// They have.
+    Answers,
+    /// A node has confirmed this failure, such as `shop.example.org answers 500`.
+    Fails(String),
 }
 
 impl<'s> Swarm<'s> {

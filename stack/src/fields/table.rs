@@ -76,7 +76,10 @@ pub const FIELDS: &[Field] = &[
         "`service_started`, `service_healthy` or `service_completed_successfully`",
     ),
     more("services.*.depends_on.*.required", ""),
-    not("services.*.depends_on.*.restart", "a service is not restarted when its dependency is", ""),
+    more(
+        "services.*.depends_on.*.restart",
+        "the service restarts with that one, in a deployment and in `skep restart`",
+    ),
     same("services.*.deploy.endpoint_mode"),
     same("services.*.deploy.labels"),
     same("services.*.deploy.mode"),

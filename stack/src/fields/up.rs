@@ -25,7 +25,6 @@ const HARMLESS: &[&str] = &[
     "services.*.cpu_percent",
     "services.*.cpu_shares",
     "services.*.cpuset",
-    "services.*.depends_on.*.restart",
     "services.*.networks.*.priority",
     "services.*.oom_kill_disable",
     "services.*.pull_refresh_after",

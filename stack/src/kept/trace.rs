@@ -28,8 +28,10 @@ pub struct Noted {
     pub unset: BTreeSet<String>,
     /// The values of `set`, by name. Included projects may give one name several.
     pub values: BTreeMap<String, BTreeMap<ValueSource, String>>,
-    /// The stored variables that are the content of secrets or configs.
-    pub stored_payloads: BTreeSet<String>,
+    /// The variables that had no value, and a default that is not empty.
+    pub defaulted: BTreeSet<String>,
+    /// The variables that are the content of secrets or configs. They are not kept.
+    pub payload_values: BTreeMap<String, (ValueSource, Zeroizing<String>)>,
     /// The files that were read for variables.
     pub env_files: BTreeSet<ValueSource>,
     /// The absolute bound paths that depend on the working directory.

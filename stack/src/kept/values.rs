@@ -59,7 +59,9 @@ impl Noted {
     pub fn stored_variables(&self) -> Vec<String> {
         let used =
             self.values.iter().filter(|(_, values)| values.contains_key(&ValueSource::Stored));
-        let names = used.map(|(name, _)| name).chain(&self.stored_payloads);
+        let payloads =
+            self.payload_values.iter().filter(|(_, (source, _))| *source == ValueSource::Stored);
+        let names = used.map(|(name, _)| name).chain(payloads.map(|(name, _)| name));
         Vec::from_iter(BTreeSet::from_iter(names.cloned()))
     }
 }

@@ -11,6 +11,15 @@ pub struct Dependency {
     pub condition: Condition,
     /// If false, the dependent service starts even if this one fails.
     pub required: bool,
+    /// Whether the dependent service restarts when a deployment replaces the tasks of this one.
+    pub restart: bool,
+}
+
+impl Dependency {
+    /// A dependency that must be met, and that restarts nothing.
+    pub fn required(service: String, condition: Condition) -> Dependency {
+        Dependency { service, condition, required: true, restart: false }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,12 +46,12 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Dependency>, Error> {
                 service: stack.service_name(name),
                 condition: entry.read_or_default("condition", condition)?,
                 required: entry.read("required", Entry::boolean)?.unwrap_or(true),
+                restart: entry.read_or_default("restart", Entry::boolean)?,
             });
         }
     } else {
         for name in dependencies.texts()?.iter().filter(|name| exists(name)) {
-            let service = stack.service_name(name);
-            all.push(Dependency { service, condition: Condition::Started, required: true });
+            all.push(Dependency::required(stack.service_name(name), Condition::Started));
         }
     }
     Ok(all)

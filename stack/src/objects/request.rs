@@ -19,6 +19,7 @@ fn service(service: Service) -> StackService {
     StackService {
         after: service.after.into_iter().map(dependency).collect(),
         spec: Some(service.spec),
+        ..StackService::default()
     }
 }
 
@@ -32,5 +33,6 @@ fn dependency(dependency: Dependency) -> ServiceDependency {
         service: dependency.service,
         condition: condition.into(),
         optional: !dependency.required,
+        restart: dependency.restart,
     }
 }

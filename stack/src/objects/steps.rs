@@ -41,8 +41,7 @@ pub fn add(stack: &Stack, services: &[(&str, Entry)], objects: &mut Objects) -> 
             let spec = job(stack, &service.spec, name.clone(), &step)?;
             // The step waits for all that its service does, so also for the steps before it.
             let after = service.after.clone();
-            let condition = Condition::Completed;
-            service.after.push(Dependency { service: name, condition, required: true });
+            service.after.push(Dependency::required(name, Condition::Completed));
             objects.services.insert(at, Service { spec, after });
             at += 1;
         }

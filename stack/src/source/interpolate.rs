@@ -20,6 +20,8 @@ pub struct Interpolated {
     pub text: String,
     /// Variables that are not set and have no default.
     pub unset: IndexSet<String>,
+    /// Variables that have no value, and whose default is not empty.
+    pub defaulted: IndexSet<String>,
 }
 
 /// Why the variables in a string cannot be substituted.
@@ -124,7 +126,15 @@ impl Interpolator<'_, '_> {
         let operand = chars.as_str();
         match (operator, is_set) {
             (Some('-' | '?'), true) => self.variable(name),
-            (Some('-'), false) | (Some('+'), true) => self.expand(operand, depth + 1),
+            (Some('-'), false) => {
+                let start = self.out.text.len();
+                self.expand(operand, depth + 1)?;
+                if self.out.text.len() > start {
+                    self.out.defaulted.insert(name.to_owned());
+                }
+                Ok(())
+            }
+            (Some('+'), true) => self.expand(operand, depth + 1),
             (Some('+'), false) => Ok(()),
             (Some('?'), false) => {
                 self.out.text.clear();

@@ -44,6 +44,9 @@ impl LoadState {
         let error =
             |cause: InterpolationError| Error::on_line(file, line, format!("{field}: {cause}"));
         let result = interpolate(text, lookup, &mut self.budget).map_err(error)?;
+        if !result.defaulted.is_empty() {
+            self.trace.lock().defaulted.extend(result.defaulted);
+        }
         for name in result.unset {
             let reason =
                 format!("the variable {name} is not set, so it is replaced by an empty string");

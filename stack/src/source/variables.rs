@@ -58,10 +58,14 @@ impl Variables {
     /// Like [`Variables::get`], for the content of a secret or config, which is not kept.
     pub fn get_payload(&self, name: &str) -> Option<&str> {
         let (source, value) = self.find(name)?;
-        if *source == ValueSource::Stored {
-            self.trace.lock().stored_payloads.insert(name.to_owned());
-        }
+        let noted = (source.clone(), value.to_owned().into());
+        self.trace.lock().payload_values.insert(name.to_owned(), noted);
         Some(value)
+    }
+
+    /// The value that the swarm has, also if another one comes before it.
+    pub fn stored(&self, name: &str) -> Option<&str> {
+        self.stored.get(name).map(String::as_str)
     }
 
     /// Like [`Variables::get`], for a variable that an edit does not need again.

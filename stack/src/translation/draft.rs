@@ -78,8 +78,7 @@ impl<'t> Draft<'t> {
     /// Starts the service after another, unless `depends_on` says how.
     pub fn start_after(&mut self, service: &str) {
         if service != self.name() && self.after.iter().all(|after| after.service != service) {
-            let service = service.to_owned();
-            self.after.push(Dependency { service, condition: Condition::Started, required: true });
+            self.after.push(Dependency::required(service.to_owned(), Condition::Started));
         }
     }
 

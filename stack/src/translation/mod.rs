@@ -79,8 +79,11 @@ pub struct Context {
     pub kept: Vec<PathBuf>,
     pub replaced: Vec<PathBuf>,
     /// The paths that take the data of their former names. Here and in `replaced`, an anonymous
-    /// volume is named `SERVICE:/PATH`.
+    /// volume is named `SERVICE:/PATH`. `replaced` may also have the names of variables.
     pub renamed: Vec<PathBuf>,
+    /// The paths that the user has declared as code, and as data.
+    pub code: Vec<PathBuf>,
+    pub data: Vec<PathBuf>,
     pub checkout: Checkout,
     /// The volumes of the stack that have or had data.
     pub volumes: BTreeSet<String>,
@@ -156,11 +159,6 @@ impl ComposeProject {
         &mut self.project
     }
 
-    /// Whether a service mounts a path of the project.
-    pub fn has_own_paths(&self) -> bool {
-        !self.own_paths.is_empty()
-    }
-
     /// The base of the relative paths in the files.
     pub fn folder(&self) -> &std::path::Path {
         &self.folder
@@ -193,6 +191,11 @@ impl ComposeProject {
         });
         variables::check(self, context, &mut report);
         report.into_translation(objects)
+    }
+
+    /// Whether it is an edit or lacks services, and so does not read all that the project has.
+    fn is_partial(&self) -> bool {
+        self.project.file_system.edit().is_some() || !self.project.inactive_services.is_empty()
     }
 
     fn services(&self) -> Result<Vec<(&str, Entry<'_>)>, Error> {
@@ -239,6 +242,7 @@ impl ComposeProject {
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
+            variables::check_env_files_of(self, draft, context, report);
             payload_modes::keep(stack, draft, context, report);
             anonymous::name(stack, draft, &earlier, context, report);
             volumes::check_host_paths(self, stack, draft, &earlier, context, report);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt::Display};
 
 use indexmap::IndexSet;
-use skep_proto::skep::ProjectRecord;
+use skep_proto::skep::{MountedPath, ProjectRecord};
 
 use super::{Context, FileMerge, Translation};
 use crate::{Error, Note, Objects, forms::Entry, grouped};
@@ -17,6 +17,8 @@ pub struct Report<'r> {
     empty_paths: Vec<String>,
     /// The paths of the project that do not exist, and become new volumes.
     pub missing_paths: BTreeSet<String>,
+    /// The paths that become code or data with this deployment.
+    pub decided_paths: Vec<MountedPath>,
     pub merges: Vec<FileMerge>,
     pub record: ProjectRecord,
     pub postponed: BTreeSet<String>,
@@ -32,6 +34,7 @@ impl<'r> Report<'r> {
             refusals: Vec::new(),
             empty_paths: Vec::new(),
             missing_paths: BTreeSet::new(),
+            decided_paths: Vec::new(),
             merges: Vec::new(),
             record: ProjectRecord { salt: context.record.salt.clone(), ..Default::default() },
             postponed: BTreeSet::new(),

@@ -27,6 +27,7 @@ services:
         service: service.into(),
         condition,
         required,
+        restart: false,
     };
     assert_eq!(
         objects.services[0].after,

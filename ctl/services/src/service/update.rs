@@ -1,7 +1,12 @@
 //! `skep service update`, `scale` and `rollback`.
 
 use skep_ctl_base::{
-    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
+    connect::Connection,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    question,
+    resolve::resolve,
+    session::Session,
     stored,
 };
 use skep_ctl_operations::{
@@ -81,6 +86,9 @@ pub struct RollBack {
     /// Number of the revision in 'skep service history'
     #[arg(long, value_name = "NUMBER")]
     to: Option<u64>,
+    /// Do not ask before a service with data gets an older image
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
@@ -103,7 +111,7 @@ impl Update {
                 return Err(Failure::Usage(text.into()));
             }
             let Update { wait, dry_run, service, .. } = self;
-            return RollBack { to: None, wait, dry_run, service }.run(session).await;
+            return RollBack { yes: false, to: None, wait, dry_run, service }.run(session).await;
         }
         let image = match (&self.image, self.registry.requester(&connection).await?) {
             (Some(name), Some(requester)) => {
@@ -269,6 +277,14 @@ impl RollBack {
         if let Some(target) = &target {
             warnings::print_losses(&service, target);
             warnings::print_second_writers(&session.connection, Some(&service), target).await;
+            if let Some(warning) =
+                warnings::of_older_image(&session.connection, &service, target).await
+            {
+                if !self.yes && !self.dry_run.is_asked() {
+                    question::confirm(&warning)?;
+                }
+                eprintln!("Warning: {}", one_line(&warning));
+            }
         }
         if let Some(number) = self.to {
             if self.dry_run.is_asked() {

@@ -1,8 +1,9 @@
 //! Warnings about the spec of a service that is created or changed.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
-use skep_deployer::losses;
+use skep_deployer::{losses, release::older_image_warning};
 use skep_objects::{
+    auto_update::has_data,
     backups::BackupPolicy,
     https_route::removed_protection,
     labels,
@@ -15,9 +16,13 @@ use skep_objects::{
 };
 use skep_placement::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use skep_proto::{
-    skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest, PlanWritersRequest},
+    skep::{
+        ListImageUpdatesRequest, ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest,
+        PlanWritersRequest,
+    },
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
+use skep_resources::image_updates::image_of;
 use tonic::Code;
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader
@@ -128,6 +133,29 @@ pub fn print_second_rollback(service: &Service) {
              may have failed; choose another with 'skep service history {name}' and 'rollback --to'"
         );
     }
+}
+
+/// The warning if a rollback to `target` gives the service's data an older image. A rollback of a
+/// rollback returns to the newer one.
+pub async fn of_older_image(
+    connection: &Connection,
+    service: &Service,
+    target: &ServiceSpec,
+) -> Option<String> {
+    let (current, older) = (image_of(service.task_spec()), image_of(target.task.as_deref()));
+    if !has_data(target) || current == older || UpdatePhase::of(service).is_rollback() {
+        return None;
+    }
+    // Only the name of the backup is lost if the updates cannot be read.
+    let reply = connection
+        .maintenance()
+        .list_image_updates(connection.request(ListImageUpdatesRequest {}))
+        .await;
+    let updates = reply.map(|reply| reply.into_inner().updates).unwrap_or_default();
+    let update = updates.iter().rfind(|update| {
+        update.services.iter().any(|updated| updated.id == service.id && updated.old_image == older)
+    });
+    Some(older_image_warning(service.name(), older, current, update))
 }
 
 /// Warns of the host names and volumes that a rollback to `target` takes away.

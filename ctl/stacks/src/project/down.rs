@@ -5,6 +5,7 @@ use std::time::Duration;
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    question::is_declined,
     session::Session,
 };
 use skep_ctl_operations::dry_run::DryRun;
@@ -12,7 +13,7 @@ use skep_input::duration::duration;
 use skep_objects::labels::{self, COMPOSE};
 use skep_stack::{is_path_volume, project_name};
 
-use super::{files::ProjectOptions, memory::Memory, question::is_declined, volumes};
+use super::{files::ProjectOptions, memory::Memory, volumes};
 use crate::stack::{files::invalid, list::services, remove::Removal};
 
 const HEADING: &str = "Data";

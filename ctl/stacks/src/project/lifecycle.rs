@@ -6,6 +6,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     objects::Stored as _,
+    resolve::resolve,
     session::Session,
     stored::all_done,
 };
@@ -15,14 +16,21 @@ use skep_ctl_operations::{
     wait::{Operation, WaitOptions},
 };
 use skep_deployer::{content::name, history::History};
-use skep_objects::{service::is_job, task::is_alive, update_phase::UpdatePhase};
+use skep_objects::{
+    autoscale::replicas,
+    cron::{is_scheduled, is_suspended},
+    service::is_job,
+    task::is_alive,
+    update_phase::UpdatePhase,
+};
 use skep_proto::{
-    skep::StackService,
+    skep::{StackService, StopServiceRequest},
     swarmkit::{Service, ServiceSpec, list_tasks_request::Filters, service_spec::Mode},
 };
+use tonic::Code;
 
 use super::choice::{Chosen, ServiceChoice, key};
-use crate::stack::fallback;
+use crate::stack::{fallback, list};
 
 /// Stop the services of a project, and keep their settings and data
 #[derive(Debug, clap::Args)]
@@ -90,8 +98,20 @@ impl Restart {
 
 impl Options {
     async fn run(self, mut session: Session, verb: Verb) -> Result<(), Failure> {
-        let Chosen { stack, services, is_named } = self.choice.find(&session.connection).await?;
+        let Chosen { stack, mut services, is_named } =
+            self.choice.find(&session.connection).await?;
         let deployed = last_deployed(&session.connection, &stack).await?;
+        match verb {
+            Verb::Restart if is_named => {
+                add_dependents(
+                    &mut services,
+                    list::services(&session.connection, &stack).await?,
+                    &deployed,
+                );
+            }
+            Verb::Stop if !is_named => warn_of_schedules(&services),
+            _ => {}
+        }
         let mut waves = BTreeMap::<isize, Vec<Service>>::new();
         let mut failures = Vec::new();
         for service in services {
@@ -107,6 +127,15 @@ impl Options {
         for wave in waves.into_values() {
             let mut changed = Vec::new();
             for service in &wave {
+                if verb == Verb::Stop
+                    && let Some(result) = self.stop(&session.connection, service).await.transpose()
+                {
+                    match result {
+                        Ok(service) => changed.push(service),
+                        Err(failure) => failures.push(failure),
+                    }
+                    continue;
+                }
                 let edit = async |current: &Service, spec: &mut ServiceSpec| {
                     let has_ended =
                         verb == Verb::Start && !has_tasks(&session.connection, current).await?;
@@ -128,6 +157,61 @@ impl Options {
             }
         }
         all_done(failures)
+    }
+
+    /// Returns the stopped service; `None` under an older leader, where it must be scaled.
+    async fn stop(
+        &self,
+        connection: &Connection,
+        service: &Service,
+    ) -> Result<Option<Service>, Failure> {
+        let name = one_line(service.name());
+        let call = async || {
+            let request = connection.request(StopServiceRequest { service_id: service.id.clone() });
+            match connection.deployments().stop_service(request).await {
+                Ok(reply) => Ok(Some(reply.into_inner())),
+                Err(status) if status.code() == Code::Unimplemented => Ok(None),
+                Err(status) => Err(Failure::call(format!("stop service {name}"))(status)),
+            }
+        };
+        let Some(reply) = self.wait.start().retry(call).await? else { return Ok(None) };
+        if reply.has_reverted {
+            eprintln!(
+                "Note: the last update of {name} has not succeeded, so 'skep start' runs the release before it"
+            );
+        }
+        resolve(connection, &service.id).await.map(Some)
+    }
+}
+
+/// Adds the running services that depend on one of the `chosen` with `restart: true`.
+fn add_dependents(chosen: &mut Vec<Service>, mut others: Vec<Service>, deployed: &[StackService]) {
+    others.retain(|other| {
+        !is_job(other)
+            && other.spec.as_ref().and_then(replicas) != Some(0)
+            && chosen.iter().all(|service| service.id != other.id)
+    });
+    let mut next = 0;
+    while let Some(restarted) = chosen.get(next).map(|service| service.name().to_owned()) {
+        chosen.extend(others.extract_if(.., |other| {
+            let release =
+                deployed.iter().filter(|release| name(release.spec.as_ref()) == other.name());
+            release
+                .flat_map(|release| &release.after)
+                .any(|after| after.restart && after.service == restarted)
+        }));
+        next += 1;
+    }
+}
+
+fn warn_of_schedules(services: &[Service]) {
+    for service in services {
+        if is_scheduled(service) && !service.spec.as_ref().is_some_and(is_suspended) {
+            let name = one_line(service.name());
+            eprintln!(
+                "Warning: {name} still runs on its schedule; to hold it, run 'skep service update --cron-suspend {name}'"
+            );
+        }
     }
 }
 
@@ -193,11 +277,4 @@ fn former_replicas(service: &Service, deployed: &[StackService]) -> u64 {
     let in_file = specs.find(|spec| name(Some(spec)) == service.name()).and_then(replicas);
     let previous = service.previous_spec.as_ref().and_then(replicas);
     previous.filter(|count| *count > 0 && in_file != Some(0)).or(in_file).unwrap_or(1)
-}
-
-fn replicas(spec: &ServiceSpec) -> Option<u64> {
-    match &spec.mode {
-        Some(Mode::Replicated(mode)) => Some(mode.replicas),
-        _ => None,
-    }
 }

@@ -52,6 +52,11 @@ impl Memory {
         self.0.as_ref()?.record.as_ref()
     }
 
+    /// Whether each possible leader changes the files in volumes itself.
+    pub fn leader_changes_files(&self) -> bool {
+        self.0.as_ref().is_some_and(|found| found.changes_files)
+    }
+
     /// The stack that was deployed from the same folder, if this one is new.
     pub fn stack_of_folder(&self) -> Option<&str> {
         Some(self.0.as_ref()?.stack_of_folder.as_str()).filter(|stack| !stack.is_empty())

@@ -1,8 +1,10 @@
-//! Gives the volumes of a project the files that have changed in its checkout.
+//! Sends the files that have changed in a checkout to the nodes of their volumes.
 //!
 //! 1. Ask for each volume what would change. A file that a task has changed too refuses them all.
-//! 2. Send each list with the content of its changed files. That of a new volume is only stored.
-//! 3. If the deployment fails, undo the merges that no service has got, as after a failed step.
+//! 2. Stage the content there. The leader changes the files when the deployment has its turn.
+//!
+//! Older managers and nodes cannot do that. Their volumes get the files at once, and lose them
+//! again if the deployment fails before it has changed their services.
 
 use std::collections::BTreeSet;
 
@@ -14,35 +16,43 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_deployer::{content::listed, history::Record};
-use skep_folder_copy::merge::Kind;
 use skep_objects::{
     labels::FILES_DIGEST,
     one_off,
     volumes::{mounts, spec_name},
 };
 use skep_proto::{
-    skep::{MergeFilesRequest, MergedFiles, RestoreFilesRequest, StackFile},
+    skep::{DeploymentPlan, MergeFilesRequest, MergedFiles, RestoreFilesRequest, StackFile},
     swarmkit::ServiceSpec,
 };
 use skep_resources::volume_files::changes;
 use skep_stack::{FileMerge, MergeBase};
 use tonic::Code;
 
-use super::volumes::{failed, slow_request};
+use super::{
+    memory,
+    volumes::{failed, slow_request},
+};
 use crate::stack::{deployments, list::services};
 
 const PART_BYTES: usize = 256 << 10;
 
-/// The merges that change something, each with what its dry run has found.
-pub struct Merges(Vec<(FileMerge, MergedFiles)>);
+/// The merges that may change something, each with what its dry run has found.
+pub struct Merges {
+    checked: Vec<(FileMerge, MergedFiles)>,
+    /// The volumes whose files this process has changed.
+    changed_directly: BTreeSet<String>,
+}
 
 impl Merges {
     /// Refuses if a change of the checkout cannot reach its volume.
     pub async fn check(connection: &Connection, merges: Vec<FileMerge>) -> Result<Merges, Failure> {
         let (mut checked, mut refusals) = (Vec::new(), Vec::new());
-        for mut merge in merges {
+        for merge in merges {
             let found = match &merge.base {
-                MergeBase::Known(list) if *list == merge.wanted && merge.forced.is_empty() => {
+                MergeBase::Known(list)
+                    if *list == merge.wanted && merge.forced.is_empty() && !list.is_replaced =>
+                {
                     continue;
                 }
                 MergeBase::New => Ok(MergedFiles::default()),
@@ -50,7 +60,7 @@ impl Merges {
                     .await
                     .and_then(|found| without_conflict(&merge, found)),
                 MergeBase::Unknown => match dry_run(connection, &merge).await {
-                    Ok(found) => first_comparison(&mut merge, found),
+                    Ok(found) => first_comparison(&merge, found),
                     // It may be on a node that can get no files, and has worked without them.
                     Err(failure) if merge.forced.is_empty() => {
                         eprintln!("Warning: changed files are not deployed: {failure}");
@@ -64,57 +74,74 @@ impl Merges {
                 Err(refusal) => refusals.push(refusal),
             }
         }
-        skep_ctl_base::stored::all_done(refusals).map(|()| Merges(checked))
+        skep_ctl_base::stored::all_done(refusals)?;
+        Ok(Merges { checked, changed_directly: BTreeSet::new() })
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.checked.is_empty()
+    }
+
+    /// The merges that write or remove a file.
+    pub fn changing(&self) -> impl Iterator<Item = &FileMerge> {
+        let all = self.checked.iter();
+        all.filter(|(_, found)| !found.written.is_empty() || !found.removed.is_empty())
+            .map(|(merge, _)| merge)
     }
 
     /// Prints what would change.
     pub fn preview(&self, session: &mut Session) -> Result<(), Failure> {
-        self.0
+        self.checked
             .iter()
             .try_for_each(|(merge, found)| print(session, found, true, |path| merge.shown(path)))
     }
 
-    /// An interrupted merge is completed by the next one.
-    pub async fn apply(&self, session: &mut Session) -> Result<(), Failure> {
-        for (merge, _) in &self.0 {
-            let is_present = !matches!(merge.base, MergeBase::Known(_));
-            let mut messages = vec![MergeFilesRequest { is_present, ..first_message(merge) }];
-            messages.extend(contents(merge)?);
-            let merged = without_conflict(merge, send(&session.connection, messages).await?)?;
-            if !merged.unavailable.is_empty() {
-                let (paths, _) = merge.describe(&merged.unavailable, "");
-                let text = format!(
-                    "files have changed while they were read: {paths}; run the command again"
-                );
-                return Err(Failure::Invalid(one_line(&text)));
+    /// Stages the content if `may_stage`, and else changes the files. A volume without a list gets
+    /// its first one. An interrupted merge is completed by the next one.
+    pub async fn send(&mut self, session: &mut Session, may_stage: bool) -> Result<(), Failure> {
+        for (merge, found) in &self.checked {
+            let contents = contents(merge, found)?;
+            let with_contents = |first| [vec![first], contents.clone()].concat();
+            let has_list = merge.base.list().is_some();
+            if may_stage && has_list {
+                let first =
+                    MergeFilesRequest { dry_run: true, is_staged: true, ..first_message(merge) };
+                let staged = send(&session.connection, with_contents(first)).await?;
+                if staged.is_staged {
+                    check_complete(merge, staged)?;
+                    continue;
+                }
             }
+            self.changed_directly.insert(merge.wanted.volume.clone());
+            let first = MergeFilesRequest { is_present: !has_list, ..first_message(merge) };
+            let merged =
+                check_complete(merge, send(&session.connection, with_contents(first)).await?)?;
             print(session, &merged, false, |path| merge.shown(path))?;
         }
         Ok(())
     }
 
-    /// After a failure, gives a volume its earlier files if all its services have their earlier
-    /// specs.
+    /// After a failure, says which volumes have their earlier files again. One that this process
+    /// has changed gets them if all its services have their earlier specs.
     pub async fn undo(
         &self,
         connection: &Connection,
         stack: &str,
         file: &StackFile,
     ) -> Result<(), Failure> {
-        let changed = self
-            .0
-            .iter()
-            .filter(|(_, found)| !found.written.is_empty() || !found.removed.is_empty());
-        let changed = Vec::from_iter(changed.map(|(merge, _)| merge));
-        if changed.is_empty()
-            || deployments::records(connection, stack).await?.iter().any(Record::is_active)
-        {
+        if self.changing().next().is_none() {
             return Ok(());
         }
+        let records = deployments::records(connection, stack).await?;
+        if records.iter().any(Record::is_active) {
+            return Ok(());
+        }
+        let has_written =
+            records.first().is_some_and(|last| !last.deployment.file_reports.is_empty());
+        let lists = memory::get(connection, stack, "")
+            .await
+            .map_err(Failure::call("read the project"))?
+            .volume_files;
         let live = services(connection, stack).await?;
         let digest = |spec: &ServiceSpec| spec.container()?.labels.get(FILES_DIGEST).cloned();
         let is_applied = |spec: &ServiceSpec| {
@@ -123,9 +150,17 @@ impl Merges {
                 spec_name(stored) == spec_name(spec) && digest(stored) == digest(spec)
             })
         };
-        for merge in changed {
-            let MergeBase::Known(earlier) = &merge.base else { continue };
+        for earlier in self.changing().filter_map(|merge| merge.base.list()) {
             let volume = &earlier.volume;
+            if !self.changed_directly.contains(volume) {
+                let now = lists.iter().find(|list| list.volume == *volume);
+                if has_written
+                    && now.is_some_and(|now| changes(&now.files, &earlier.files, &[]).is_empty())
+                {
+                    eprintln!("Volume {} has its earlier files again", one_line(volume));
+                }
+                continue;
+            }
             let specs = file.services.iter().filter_map(|service| service.spec.as_ref());
             let mut users = specs.filter(|spec| {
                 one_off::purpose(spec).is_none()
@@ -161,32 +196,34 @@ fn without_conflict(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles
     ))))
 }
 
-/// For a volume without a list, nothing says which side has changed a file, unless no service can
-/// write to it. The volume keeps its files until the user chooses.
-fn first_comparison(merge: &mut FileMerge, mut found: MergedFiles) -> Result<MergedFiles, Failure> {
-    let mut different = std::mem::take(&mut found.conflicts);
-    different.extend(found.written.extract_if(.., |path| !merge.forced.contains(path)));
+/// Refuses if a merge with content has met an obstacle.
+fn check_complete(merge: &FileMerge, merged: MergedFiles) -> Result<MergedFiles, Failure> {
+    let mut merged = without_conflict(merge, merged)?;
+    // The deployment names what a restore has changed, and only another checkout has.
+    merged.unavailable.retain(|path| merge.has_content_of(path));
+    if merged.unavailable.is_empty() {
+        return Ok(merged);
+    }
+    let (paths, _) = merge.describe(&merged.unavailable, "");
+    let text = format!("files have changed while they were read: {paths}; run the command again");
+    Err(Failure::Invalid(one_line(&text)))
+}
+
+/// For a volume without a list, nothing says which side has changed a file of code.
+fn first_comparison(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles, Failure> {
+    let unasked = found.written.iter().filter(|path| !merge.forced.contains(path));
+    let mut different: Vec<String> = unasked.chain(&found.conflicts).cloned().collect();
     if different.is_empty() {
         return Ok(found);
     }
     different.sort();
     let [(paths, keep), (_, replace)] =
         ["keep", "replace"].map(|option| merge.describe(&different, option));
-    let text = format!(
-        "the volume {} does not have this checkout's {paths}: to deploy that, add {replace}",
+    let reason = if merge.is_written { ", which a container may have changed" } else { "" };
+    Err(Failure::Invalid(one_line(&format!(
+        "the volume {} does not have this checkout's {paths}: to deploy that, add {replace}; to keep the volume's{reason}, add {keep}",
         found.volume
-    );
-    if !merge.is_written {
-        return Err(Failure::Invalid(one_line(&format!(
-            "{text}; to keep the volume's, add {keep}"
-        ))));
-    }
-    eprintln!("Warning: {}", one_line(&text));
-    let different = BTreeSet::from_iter(different);
-    for file in merge.wanted.files.iter_mut().filter(|file| different.contains(&file.path)) {
-        file.declined_digest = file.digest.clone();
-    }
-    Ok(found)
+    ))))
 }
 
 fn first_message(merge: &FileMerge) -> MergeFilesRequest {
@@ -198,26 +235,16 @@ fn first_message(merge: &FileMerge) -> MergeFilesRequest {
 }
 
 /// The messages with the content of the changed files.
-fn contents(merge: &FileMerge) -> Result<Vec<MergeFilesRequest>, Failure> {
-    let base = match &merge.base {
-        MergeBase::Known(list) => list,
-        MergeBase::New | MergeBase::Unknown => &merge.wanted,
-    };
+fn contents(merge: &FileMerge, found: &MergedFiles) -> Result<Vec<MergeFilesRequest>, Failure> {
+    let paths: BTreeSet<&String> = found.written.iter().chain(&merge.forced).collect();
     let mut messages = Vec::new();
-    for change in changes(&base.files, &merge.wanted.files, &merge.forced) {
-        if !matches!(change.kind(), Kind::File | Kind::Link) {
-            continue;
-        }
-        let unreadable = |source| Failure::Input { what: merge.shown(&change.path), source };
-        let mut rest = Bytes::from(merge.read(&change.path).map_err(unreadable)?);
+    for path in paths.into_iter().filter(|path| merge.has_content_of(path)) {
+        let unreadable = |source| Failure::Input { what: merge.shown(path), source };
+        let mut rest = Bytes::from(merge.read(path).map_err(unreadable)?);
         // An empty file needs a message too.
         for _ in 0..rest.len().div_ceil(PART_BYTES).max(1) {
             let data = rest.split_to(rest.len().min(PART_BYTES));
-            messages.push(MergeFilesRequest {
-                path: change.path.clone(),
-                data,
-                ..Default::default()
-            });
+            messages.push(MergeFilesRequest { path: path.clone(), data, ..Default::default() });
         }
     }
     Ok(messages)
@@ -239,15 +266,19 @@ async fn send(
     Ok(reply.map_err(failed(doing))?.into_inner())
 }
 
-/// Gives the volumes of a stack the files of the deployment that a rollback returns to.
+/// Shows which files a rollback would change. Changes them only if the leader may not do that.
 pub async fn restore(
     session: &mut Session,
     stack: &str,
-    deployment: u64,
+    plan: &DeploymentPlan,
     dry_run: bool,
 ) -> Result<(), Failure> {
+    if plan.changes_files && !dry_run {
+        return Ok(());
+    }
     let connection = &session.connection;
-    let request = RestoreFilesRequest { stack: stack.to_owned(), deployment, dry_run };
+    let request =
+        RestoreFilesRequest { stack: stack.to_owned(), deployment: plan.rollback_to, dry_run };
     let restored = match connection.volumes().restore_files(slow_request(connection, request)).await
     {
         Ok(reply) => reply.into_inner(),

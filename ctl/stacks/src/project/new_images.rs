@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    question::is_declined,
 };
 use skep_ctl_services::service::registry::{Pinned, look_up, look_up_configs};
 use skep_deployer::content::listed;
+use skep_objects::auto_update::{DataFormat, FormatRisk};
 use skep_proto::{
     local_data::spec_needs_local_data,
     skep::{ListImageUpdatesRequest, image_update::Phase},
@@ -18,7 +20,6 @@ use tonic::Code;
 
 use super::{
     images::{Images, previous},
-    question::is_declined,
     volumes,
 };
 
@@ -90,16 +91,16 @@ pub async fn review(
     let compared =
         BTreeSet::from_iter(with_data.flat_map(|change| [&*change.old.image, &change.new]));
     let configs = look_up_configs(compared, &images.requester).await;
-    // `None` if it is unknown. A name without a digest would show the new image.
-    let version = |image: &str| {
-        let config = configs.get(image).filter(|_| image.contains('@'))?;
-        Some(config.as_ref().ok()?.database_version())
+    let format = |image: &str| match configs.get(image) {
+        // A name without a digest would show the new image.
+        Some(Ok(config)) if image.contains('@') => DataFormat::of(config.database_version()),
+        _ => DataFormat::Unknown,
     };
 
     for (name, Change { old, new, services, with_data }) in changes {
         let digest = new.split_once('@').map_or("", |(_, digest)| digest);
         let (all, with_data) = (listed(services, ", "), listed(with_data, ", "));
-        let stays = match (version(&old.image), version(&new)) {
+        let stays = match format(&old.image).risk_of(format(&new)) {
             _ if failed.contains(digest) => {
                 warn(&format!(
                     "{all} keeps its image, because an update to the new {name} has failed; to try it again, add --pull always"
@@ -107,19 +108,19 @@ pub async fn review(
                 true
             }
             _ if with_data.is_empty() || is_asked_for => false,
-            (Some(Some(old)), Some(Some(new))) if old != new => {
+            Some(FormatRisk::Changes { old, new }) => {
                 warn(&format!(
                     "{name} is {new} now, and {with_data} has data of {old}, so it keeps its image; write a tag with that version, or back up and upgrade with --pull always"
                 ));
                 true
             }
-            (None, None | Some(Some(_))) | (Some(Some(_)), None) => {
+            Some(FormatRisk::CannotTell) => {
                 warn(&format!(
                     "{with_data} has data and keeps its image, because the new {name} may be another major version of a database; back up and update with --pull always"
                 ));
                 true
             }
-            _ => {
+            None => {
                 warn(&format!(
                     "{with_data} has data, and {name} is a new image, {digest}; to keep the running one, give the service 'pull_policy: never'"
                 ));

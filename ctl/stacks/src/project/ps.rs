@@ -100,7 +100,7 @@ impl Ps {
     }
 }
 
-async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
+pub async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
     let request = connection.request(ListServiceHealthRequest::default());
     let reply = connection.diagnosis().list_service_health(request).await;
     Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner().services)
@@ -121,7 +121,7 @@ fn point_to_causes(services: &[Service], health: &[ServiceHealth]) {
     }
 }
 
-fn status(service: &Service, health: &ServiceHealth) -> String {
+pub fn status(service: &Service, health: &ServiceHealth) -> String {
     let ServiceHealth { summary, running_tasks, desired_tasks, .. } = health;
     if is_job(service) || *desired_tasks == 0 {
         summary.clone()

@@ -33,11 +33,12 @@ use crate::{
 pub struct ComposeOptions {
     pub ignored: Vec<String>,
     pub seed: Vec<PathBuf>,
+    pub code: Vec<PathBuf>,
+    pub data: Vec<PathBuf>,
     pub keep: Vec<PathBuf>,
     pub replace: Vec<PathBuf>,
     pub renamed: Vec<PathBuf>,
     pub pull: Option<PullPolicy>,
-    pub yes: bool,
     pub memory: Memory,
     /// That of the project's folder, if the project is named after it.
     pub folder_id: Option<String>,
@@ -75,6 +76,8 @@ impl ComposeOptions {
         Ok(Context {
             ignored: self.ignored.clone(),
             seeded: self.seed.clone(),
+            code: self.code.clone(),
+            data: self.data.clone(),
             kept: self.keep.clone(),
             replaced: self.replace.clone(),
             renamed: self.renamed.clone(),
@@ -130,7 +133,7 @@ impl ComposeOptions {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }
-        new_images::review(&mut images, connection, &context, !self.yes && !is_dry_run).await?;
+        new_images::review(&mut images, connection, &context, sequence.rollout.may_ask()).await?;
         images.read_configs(connection, &mut context).await?;
 
         let mut translation = translate(project, &context)?;

@@ -45,10 +45,16 @@ pub struct Up {
     /// Copy this mounted file or folder into a volume, unless it is one already
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     seed: Vec<PathBuf>,
+    /// From now on, treat this path as code, which follows each deployment
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    code: Vec<PathBuf>,
+    /// From now on, treat this path as data, which gets files only with --replace
+    #[arg(long, help_heading = HEADING, value_name = "PATH")]
+    data: Vec<PathBuf>,
     /// Where this path and the swarm differ, keep what the swarm has
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     keep: Vec<PathBuf>,
-    /// Where this path and the swarm differ, take what the checkout has
+    /// Where this path or variable and the swarm differ, take what the checkout has
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     replace: Vec<PathBuf>,
     /// Give this path the data that its service had there under the path's former name
@@ -66,9 +72,6 @@ pub struct Up {
     /// When to ask registries for new versions of images [default: each service's pull_policy]
     #[arg(long, value_name = "WHEN")]
     pull: Option<PullPolicy>,
-    /// Do not ask before a service with data gets a new image
-    #[arg(short, long)]
-    yes: bool,
     /// Remove services that are no longer in the file
     #[arg(long, visible_alias = "prune", conflicts_with = "services")]
     remove_orphans: bool,
@@ -85,15 +88,16 @@ pub struct Up {
 impl Up {
     /// Deploys the project, or shows what would change.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let Up { seed, keep, replace, renamed, convert, pull, yes, rollout, .. } = self;
+        let Up { seed, code, data, keep, replace, renamed, convert, pull, rollout, .. } = self;
         // A usage error comes before those of the files.
         let mut options = ComposeOptions {
             seed,
+            code,
+            data,
             keep,
             replace,
             renamed,
             pull,
-            yes,
             ..ComposeOptions::ignoring(&self.ignore)?
         };
         let selection = Selection { services: self.services, without_dependencies: self.no_deps };

@@ -14,7 +14,9 @@ use skep_ctl_operations::{
 use skep_ctl_services::service::canary::{abort, preview, promote};
 use skep_deployer::history::Record;
 use skep_proto::{
-    skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
+    skep::{
+        DeploymentPlan, DeploymentRequest, canary_selector::Target, deployment_request::Source,
+    },
     swarmkit::Service,
 };
 
@@ -89,7 +91,14 @@ impl Promote {
         }
         match running.filter(|_| !holds && !self.wait.is_detached()) {
             Some(record) => {
-                follow(&mut session, &self.stack, record.deployment.number, &[], &self.wait).await
+                follow(
+                    &mut session,
+                    &self.stack,
+                    record.deployment.number,
+                    &DeploymentPlan::default(),
+                    &self.wait,
+                )
+                .await
             }
             None => Ok(()),
         }
@@ -128,21 +137,25 @@ impl Abort {
             return wait_for(&session, &services, &self.wait, Operation::Rollback).await;
         };
         let source = Some(Source::RollbackTo(worked.deployment.number));
-        let request =
-            DeploymentRequest { stack: self.stack.clone(), source, ..DeploymentRequest::default() };
-        let (number, is_dry_run) = (worked.deployment.number, self.dry_run.is_asked());
-        merges::restore(&mut session, &self.stack, number, is_dry_run).await?;
+        let request = DeploymentRequest {
+            stack: self.stack.clone(),
+            source,
+            is_undo: true,
+            ..DeploymentRequest::default()
+        };
+        let plan = deployments::plan(&session.connection, &request).await?;
+        merges::restore(&mut session, &self.stack, &plan, self.dry_run.is_asked()).await?;
         if self.dry_run.is_asked() {
             session
                 .output
                 .line(format!("Would roll back to deployment {}", worked.deployment.number))?;
-            let plan = deployments::plan(&session.connection, &request).await?;
             return show::dry_run(&mut session, &request, plan, show::Values::OfFiles).await;
         }
         let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
-        let number = plan.deployment.map_or(0, |deployment| deployment.number);
-        follow(&mut session, &self.stack, number, &plan.services, &self.wait).await
+        show::warn(&plan);
+        let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
+        follow(&mut session, &self.stack, number, &plan, &self.wait).await
     }
 }
 

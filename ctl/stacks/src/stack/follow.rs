@@ -8,6 +8,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     input::wire_duration,
     output::Output,
+    question,
     resolve::resolve,
     session::Session,
     wait::{self, Stop},
@@ -39,7 +40,7 @@ use super::{
     deployments::{self, Follower},
     fallback,
     show::{self, Values},
-    silent_nodes, steps,
+    silent_nodes, steps, verdict,
 };
 
 /// The options of commands that start a deployment.
@@ -55,6 +56,9 @@ pub struct RolloutOptions {
     /// Let --dry-run print the values of variables, also those from .env and env_file
     #[arg(long, requires = "dry_run")]
     show_values: bool,
+    /// Do not ask before a service with data gets a new or an older image
+    #[arg(short, long)]
+    yes: bool,
     /// The services that the user has left out on purpose.
     #[arg(skip)]
     left_out: BTreeSet<String>,
@@ -93,7 +97,7 @@ impl RolloutOptions {
                 return Ok(());
             }
         }
-        follow(session, &request.stack, number, &plan.services, &self.wait).await?;
+        follow(session, &request.stack, number, &plan, &self.wait).await?;
         if !self.wait.is_detached() {
             silent_nodes::warn(&session.connection, &request.stack).await;
         }
@@ -101,6 +105,23 @@ impl RolloutOptions {
         let specs =
             plan.services.iter().filter_map(|change| change.old.as_ref().zip(change.new.as_ref()));
         certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
+    }
+
+    /// Asks a person before data gets an older image. A script gets the warning from the plan.
+    pub(crate) async fn confirm(
+        &self,
+        connection: &Connection,
+        request: &DeploymentRequest,
+    ) -> Result<(), Failure> {
+        if !self.may_ask() || !question::has_terminal() {
+            return Ok(());
+        }
+        let plan = deployments::plan(connection, request).await?;
+        plan.older_images.iter().try_for_each(|warning| question::confirm(warning))
+    }
+
+    pub(crate) fn may_ask(&self) -> bool {
+        !self.yes && !self.is_dry_run()
     }
 
     /// The beginning of a dry run.
@@ -147,17 +168,17 @@ impl RolloutOptions {
     }
 }
 
-/// Waits for a deployment as `wait` says. Prints a line for each of `services` that it changes.
+/// Waits for a deployment as `wait` says. Prints a line for each service of `plan` that it changes.
 pub async fn follow(
     session: &mut Session,
     stack: &str,
     number: u64,
-    services: &[ServiceChange],
+    plan: &DeploymentPlan,
     wait: &WaitOptions,
 ) -> Result<(), Failure> {
     let mut follower = Follower::new(&session.connection, stack, number);
     let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
-    let mut lines = Lines { services, applied: 0, removed: 0 };
+    let mut lines = Lines { plan, applied: 0, removed: 0, file_reports: 0, warnings: 0 };
     let mut last = Deployment::default();
     let mut lost_data = wait.lost_data();
     let mut causes = Causes::default();
@@ -265,7 +286,9 @@ async fn outcome(
     let stack = one_line(&deployment.stack);
     if deployment.state() == DeploymentState::Complete {
         display.converged(&progress(deployment), &format!("stack {stack}"), Instant::now());
-        deployment.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+        for problem in verdict::problems(connection, &deployment.stack).await {
+            eprintln!("Warning: {problem}");
+        }
         return Ok(());
     }
     display.show(&progress(deployment), None, Instant::now());
@@ -342,12 +365,14 @@ fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failu
     Ok(())
 }
 
-/// Prints what a deployment has done with services, each line once.
+/// Prints what a deployment has done with files and services, and its warnings, each line once.
 struct Lines<'s> {
-    services: &'s [ServiceChange],
-    /// How many of the applied and of the removed services were seen.
+    plan: &'s DeploymentPlan,
+    /// How many entries of these fields of the deployment were seen.
     applied: usize,
     removed: usize,
+    file_reports: usize,
+    warnings: usize,
 }
 
 impl Lines<'_> {
@@ -357,15 +382,28 @@ impl Lines<'_> {
         display: &mut Display,
         deployment: &Deployment,
     ) -> Result<(), Failure> {
-        if deployment.state() == DeploymentState::Queued
-            || self.services.is_empty() && deployment.services > 0
-        {
+        if deployment.state() == DeploymentState::Queued {
             return Ok(());
         }
+        let new = deployment.warnings.iter().skip(self.warnings);
+        for warning in new.filter(|warning| !self.plan.warnings.contains(warning)) {
+            display.end();
+            eprintln!("Warning: {}", one_line(warning));
+        }
+        self.warnings = deployment.warnings.len();
+        if self.plan.services.is_empty() && deployment.services > 0 {
+            return Ok(());
+        }
+        for report in deployment.file_reports.iter().skip(self.file_reports) {
+            display.end();
+            output.line(one_line(report))?;
+        }
+        self.file_reports = deployment.file_reports.len();
         let removed = deployment.removed.iter().skip(self.removed);
         let mut lines = Vec::from_iter(removed.map(|name| ("Removing", name.as_str())));
         for applied in deployment.applied.iter().skip(self.applied) {
-            let Some(ServiceChange { name, .. }) = self.services.get(applied.index as usize) else {
+            let Some(ServiceChange { name, .. }) = self.plan.services.get(applied.index as usize)
+            else {
                 continue;
             };
             let doing: &[&str] = match applied.action() {

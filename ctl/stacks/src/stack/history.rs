@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use skep_ctl_base::{
     errors::Failure,
-    name_arg::NameArg,
     output::{Column, ListOptions, column, without_empty_last},
     session::Session,
 };
@@ -11,7 +10,7 @@ use skep_deployer::history::{self, state_word};
 use skep_proto::skep::Deployment;
 use skep_shapes::time;
 
-use super::{deployments, fallback, summary};
+use super::{choice::StackChoice, deployments, fallback, summary};
 
 const COLUMNS: &[Column] = &[
     column("ID", "DEPLOYMENT"),
@@ -31,24 +30,24 @@ pub struct History {
     clear: bool,
     #[command(flatten)]
     options: ListOptions,
-    /// Name of the stack
-    #[arg(add = NameArg::OF_GROUP)]
-    stack: String,
+    #[command(flatten)]
+    stack: StackChoice,
 }
 
 impl History {
     /// Prints a row for each deployment, the newest first.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let stack = self.stack.name()?;
         if self.clear {
             deployments::check_reachable(&session.connection).await?;
-            return deployments::clear(&session.connection, &self.stack).await;
+            return deployments::clear(&session.connection, &stack).await;
         }
-        let tables = fallback::read::history(&session.connection, &self.stack).await?;
-        let records = history::History::read(&tables, &self.stack)?.records;
+        let tables = fallback::read::history(&session.connection, &stack).await?;
+        let records = history::History::read(&tables, &stack)?.records;
         let services = |index: usize| Some(&records.get(index)?.content(&tables)?.services[..]);
         let changes = |index| {
             let both = services(index + 1).zip(services(index));
-            both.map(|(old, new)| summary::between(&self.stack, old, new)).unwrap_or_default()
+            both.map(|(old, new)| summary::between(&stack, old, new)).unwrap_or_default()
         };
         let rows = records.iter().enumerate();
         let rows =

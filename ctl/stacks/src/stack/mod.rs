@@ -8,6 +8,7 @@
 pub(crate) mod builds;
 mod canary;
 mod causes;
+mod choice;
 mod config;
 mod deploy;
 pub(crate) mod deployments;
@@ -29,6 +30,7 @@ mod silent_nodes;
 mod status;
 pub(crate) mod steps;
 mod summary;
+mod verdict;
 
 use clap::Subcommand;
 

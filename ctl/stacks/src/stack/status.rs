@@ -14,15 +14,17 @@ use skep_deployer::history::{History, Record, state_word};
 use skep_input::duration::duration;
 use skep_objects::{host_paths::is_compose, names, update_phase::UpdatePhase};
 use skep_proto::{
-    skep::{Deployment, DeploymentState, ServiceProgress},
+    skep::{Deployment, DeploymentPlan, DeploymentState, ServiceProgress},
     swarmkit::Service,
 };
 use skep_shapes::{time, words};
 
 use super::{
+    choice::StackChoice,
     deployments::{self, Follower},
     fallback,
     follow::{deployed_services, follow},
+    verdict::{self, Problem},
 };
 
 const COLUMNS: &[Column] = &[
@@ -45,9 +47,8 @@ pub struct Status {
     /// With --follow, suppress progress output
     #[arg(short, long, requires = "follow")]
     quiet: bool,
-    /// Name of the stack
-    #[arg(add = NameArg::OF_GROUP)]
-    stack: String,
+    #[command(flatten)]
+    stack: StackChoice,
 }
 
 /// Cancel the running and the queued deployments of a stack
@@ -64,9 +65,10 @@ pub struct Cancel {
 impl Status {
     /// Prints the unfinished deployments, or else the last one.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let records = records(&session, &self.stack).await?;
+        let name = self.stack.name()?;
+        let records = records(&session, &name).await?;
         let newest = &records[0];
-        let stack = one_line(&self.stack);
+        let stack = one_line(&name);
         if self.follow {
             if !newest.is_typed || newest.deployment.state() == DeploymentState::Detached {
                 let text = format!(
@@ -76,30 +78,34 @@ impl Status {
             }
             return follow(
                 &mut session,
-                &self.stack,
+                &name,
                 newest.deployment.number,
-                &[],
+                &DeploymentPlan::default(),
                 &WaitOptions::attached(self.wait, self.quiet),
             )
             .await;
         }
-        let services = super::list::services(&session.connection, &self.stack).await?;
+        let services = super::list::services(&session.connection, &name).await?;
         if services.iter().filter_map(|service| service.spec.as_ref()).any(is_compose) {
             session.output.line("Kind: Compose project, deployed with 'skep up'")?;
         }
         let active: Vec<&Record> =
             records.iter().rev().filter(|record| record.is_active()).collect();
         let Some(running) = active.first() else {
-            print(&mut session.output, &newest.deployment)?;
+            let problems = verdict::problems(&session.connection, &name).await;
+            print(&mut session.output, &newest.deployment, &problems)?;
+            for problem in problems {
+                session.output.line(format!("Now: {problem}"))?;
+            }
             return print_later_rollbacks(&mut session.output, &newest.deployment, &services);
         };
         for (index, record) in active.iter().enumerate() {
             if index > 0 {
                 session.output.line("")?;
             }
-            print(&mut session.output, &record.deployment)?;
+            print(&mut session.output, &record.deployment, &[])?;
         }
-        if !Follower::new(&session.connection, &self.stack, running.deployment.number)
+        if !Follower::new(&session.connection, &name, running.deployment.number)
             .has_controller()
             .await?
         {
@@ -139,7 +145,12 @@ async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure>
     }
 }
 
-fn print(output: &mut Output, deployment: &Deployment) -> Result<(), Failure> {
+/// A service that has converged and has one of the `problems` now is shown with that.
+fn print(
+    output: &mut Output,
+    deployment: &Deployment,
+    problems: &[Problem],
+) -> Result<(), Failure> {
     let Deployment { number, origin, converged, error, .. } = deployment;
     output.line(format!(
         "Deployment {number} ({}): {}",
@@ -167,7 +178,8 @@ fn print(output: &mut Output, deployment: &Deployment) -> Result<(), Failure> {
         "Services: {converged} out of {} converged",
         deployed_services(deployment)
     ))?;
-    let rows: Vec<Value> = deployment.progress.iter().map(row).collect();
+    let rows: Vec<Value> =
+        deployment.progress.iter().map(|service| row(service, problems)).collect();
     if !rows.is_empty() {
         output.line("")?;
         output.table(COLUMNS, &rows)?;
@@ -194,7 +206,11 @@ fn print_later_rollbacks(
     Ok(())
 }
 
-fn row(service: &ServiceProgress) -> Value {
+fn row(service: &ServiceProgress, problems: &[Problem]) -> Value {
+    let problem = problems.iter().find(|problem| problem.service == service.name);
+    if let Some(Problem { status, .. }) = problem.filter(|_| service.has_converged) {
+        return json!({ "Service": service.name, "State": "has a problem", "Progress": status, "Message": "" });
+    }
     let state = match service.state {
         _ if service.has_converged => "converged",
         _ if service.summary.is_empty() => "waiting",

@@ -315,7 +315,7 @@ impl Scene {
                 .for_each(|config| config.config_name.clone_from(&other.name));
         }
         self.deploy(skep::StackFile {
-            services: vec![skep::StackService { spec: Some(spec), after: Vec::new() }],
+            services: vec![skep::StackService { spec: Some(spec), ..Default::default() }],
             ..Default::default()
         })
         .await

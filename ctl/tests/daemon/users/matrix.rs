@@ -47,7 +47,7 @@ const WEAKEST: [(Role, &str); 6] = [
     (Role::Debugger, "Exec Copy Forward"),
     (
         Role::Operator,
-        "RemoveTask UpdateService CancelDeployments RestoreFiles Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun \
+        "RemoveTask UpdateService CancelDeployments StopService RestoreFiles Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun \
         PlanWriters",
     ),
     (
@@ -220,7 +220,7 @@ pub(super) async fn messages(
             // It is allowed, and invalid, so that nothing is deployed.
             let service = skep::StackService {
                 spec: Some(plain_service(objects.stack, &format!("{}_in valid", objects.stack))),
-                after: Vec::new(),
+                ..Default::default()
             };
             let source = Some(Source::File(skep::StackFile {
                 services: vec![service],

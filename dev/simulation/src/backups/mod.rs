@@ -8,20 +8,14 @@ mod applications;
 mod faults;
 mod machines;
 mod rules;
-mod storage;
+pub(crate) mod storage;
 mod swarm;
 
-use std::{
-    io,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::time::Duration;
 
-use futures::{FutureExt as _, future::BoxFuture};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_control::control::service as services;
-use skep_host::simulated::{self, SimulatedHost, SimulatedListener, SimulatedStream};
 use skep_objects::{
     containers::{is_running, service, tasks_of},
     time::unix_seconds,
@@ -39,14 +33,17 @@ use self::{
     faults::Fault,
     machines::{Dump, Machines},
     storage::Storage,
-    swarm::{Swarm, TICK},
+    swarm::Swarm,
 };
-use crate::{Violation, plan::pick, timeline};
+use crate::{
+    Violation,
+    one_leader::{self, TICK},
+    plan::pick,
+    timeline,
+};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-/// Midnight of a day in 2027.
-const START_SECONDS: i64 = 20_833 * DAY;
 /// Nights with backups. Up to a month lies between them, in which the swarm is switched off.
 const NIGHTS: usize = 10;
 /// The leader looks for due runs this often.
@@ -67,22 +64,13 @@ struct History {
 
 /// Runs the history of a seed.
 pub fn run(seed: u64) -> Result<(), Violation> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_time().start_paused(true).build().map_err(Violation::new)?;
-    let history = async { History::start(StdRng::seed_from_u64(seed)).await?.run().await };
-    let result = simulated::enter(Arc::new(NoDevices), || runtime.block_on(history));
-    let result = timeline::take_panic().map_or(result, |panic| Err(Violation::new(panic)));
-    if let Err(violation) = &result {
-        timeline::record("violation", violation);
-    }
-    timeline::stop();
-    result
+    one_leader::run(async |clock| {
+        History::start(clock, StdRng::seed_from_u64(seed)).await?.run().await
+    })
 }
 
 impl History {
-    async fn start(mut rng: StdRng) -> Result<History, Violation> {
-        let clock = Clock::manual(UNIX_EPOCH + Duration::from_secs(START_SECONDS.unsigned_abs()));
-        tokio::spawn(keep_time(clock.clone()));
+    async fn start(clock: Clock, mut rng: StdRng) -> Result<History, Violation> {
         let production =
             Swarm::new(clock.clone(), Machines::new(Storage::default()), &mut rng).await;
         let (specs, applications) = applications::random(&mut rng);
@@ -208,36 +196,9 @@ impl History {
     }
 
     fn skip_to(&self, time: i64) {
-        self.clock.advance(Duration::from_secs((time - self.now()).try_into().unwrap_or(0)));
-        timeline::set_now(Duration::from_secs(self.now().abs_diff(START_SECONDS)));
-    }
-}
-
-async fn keep_time(clock: Clock) {
-    loop {
-        sleep(TICK).await;
-        clock.advance(TICK);
-        timeline::set_now(Duration::from_secs(unix_seconds(clock.now()).abs_diff(START_SECONDS)));
-    }
-}
-
-/// With it, blocking work runs on the one thread.
-struct NoDevices;
-
-impl SimulatedHost for NoDevices {
-    fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<Box<dyn SimulatedStream>>> {
-        async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
-    }
-
-    fn listen(&self, _: &str) -> io::Result<Box<dyn SimulatedListener>> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn before_disk_operation(&self) -> BoxFuture<'static, ()> {
-        async {}.boxed()
-    }
-
-    fn after_disk_operation(&self) -> BoxFuture<'static, ()> {
-        async {}.boxed()
+        one_leader::advance(
+            &self.clock,
+            Duration::from_secs((time - self.now()).try_into().unwrap_or(0)),
+        );
     }
 }

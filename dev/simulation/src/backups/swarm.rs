@@ -22,10 +22,9 @@ use super::{
     machines::Machines,
     storage::{Content, Line},
 };
+use crate::one_leader::TICK;
 
 pub const NODES: [&str; 2] = ["node1", "node2"];
-/// The interval at which workers report, and tasks write.
-pub const TICK: Duration = Duration::from_millis(500);
 
 /// A task has begun or ended.
 #[derive(Debug)]

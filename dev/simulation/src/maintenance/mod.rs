@@ -119,7 +119,7 @@ impl History<'_> {
     }
 
     fn set_up(&mut self) -> Result<(), Violation> {
-        let member = |name| StackService { spec: Some(spec(name)), after: Vec::new() };
+        let member = |name| StackService { spec: Some(spec(name)), ..Default::default() };
         let file =
             StackFile { services: vec![member(WEB), member(DATABASE)], ..Default::default() };
         let mut calls = vec![

@@ -167,9 +167,13 @@ pub fn stack(revision: u32, rng: &mut StdRng) -> StackFile {
         let dependency = |(name, condition): (&str, DependencyCondition)| ServiceDependency {
             service: format!("{STACK}_{name}"),
             condition: condition.into(),
-            optional: false,
+            ..Default::default()
         };
-        StackService { spec: Some(spec), after: after.map(dependency).into_iter().collect() }
+        StackService {
+            spec: Some(spec),
+            after: after.map(dependency).into_iter().collect(),
+            ..Default::default()
+        }
     };
     let services = vec![
         member("db", replicated(1), None),
@@ -187,7 +191,7 @@ fn data_group(revision: u32) -> Vec<StackService> {
         set_label(&mut spec, STACK_LABEL, STACK);
         set_label(&mut spec, labels::DATA_GROUP, "files");
         set_label(&mut spec, labels::STICKY, is_sticky);
-        StackService { spec: Some(spec), after: Vec::new() }
+        StackService { spec: Some(spec), ..Default::default() }
     };
     [("reader", 2, "false"), ("writer", 1, "true")].map(member).into()
 }

@@ -79,7 +79,7 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
     let mut spec = with_volume(user(&name, 1, true, rng));
     specs::set_label(&mut spec, labels::STACK, specs::STACK);
     specs::set_image(&mut spec, number, pick(rng, &specs::WORKING_SCRIPTS));
-    let services = vec![StackService { spec: Some(spec), after: Vec::new() }];
+    let services = vec![StackService { spec: Some(spec), ..Default::default() }];
     let request = DeploymentRequest {
         stack: specs::STACK.to_owned(),
         source: Some(Source::File(StackFile { services, ..Default::default() })),
@@ -89,6 +89,7 @@ fn deploy_database(number: u32, rng: &mut StdRng) -> Call {
         files: None,
         reused: None,
         project: None,
+        ..Default::default()
     };
     Call::new(
         format!("deploy {name}, prune: {}", request.prune),

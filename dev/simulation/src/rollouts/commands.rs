@@ -134,7 +134,7 @@ impl Command {
 
 /// A deployment of the stack that has only this service.
 pub fn deployment(spec: ServiceSpec) -> DeploymentRequest {
-    let services = vec![StackService { spec: Some(spec), after: Vec::new() }];
+    let services = vec![StackService { spec: Some(spec), ..Default::default() }];
     DeploymentRequest {
         stack: specs::STACK.to_owned(),
         source: Some(Source::File(StackFile { services, ..Default::default() })),

@@ -4,6 +4,8 @@
 //! advice, and runs `up`, `down` and rollbacks. The container writes files. After each `up`, both
 //! containers see the same files, or Skep has refused and its container sees what it saw before.
 //!
+//! The user declares each path as code, because data gets no edits.
+//!
 //! These differences are meant, and the histories allow for them:
 //! - An edit reaches Skep's container with the next `up`, not at once.
 //! - What Skep's container writes does not appear in the checkout.
@@ -237,7 +239,8 @@ impl History<'_> {
 
     fn up(&mut self) {
         let before = self.is_running.then(|| self.tools[1].files());
-        let mut options = Vec::new();
+        let as_code = |mount: &Mount| ["--code".to_owned(), format!("./{}", mount.path)];
+        let mut options: Vec<String> = self.projects[1].mounts.iter().flat_map(as_code).collect();
         for attempt in 0.. {
             self.step(format!("up {}", options.join(" ")));
             let Err(Refused(said)) = self.tools[1].up(&self.projects[1], &options) else { break };
@@ -273,6 +276,10 @@ impl History<'_> {
             let replaces = pair[0] == "--keep" && compose == checkout;
             options
                 .extend([if replaces { "--replace" } else { pair[0] }, pair[1]].map(str::to_owned));
+        }
+        // Without Git, a clone cannot show that the user has deleted a file.
+        for option in words.windows(4).filter(|words| words[..3] == ["them", "with", "--replace"]) {
+            options.extend(option[2..].iter().map(|word| (*word).to_owned()));
         }
         options
     }

@@ -3,7 +3,8 @@
 //! 1. Compare each path with what it is expected to have. With a conflict, nothing is changed.
 //! 2. Remove files, the deepest first. Then write the others, each by a rename.
 //!
-//! What is replaced or removed goes into a `store`, from which a later merge can take it again.
+//! What is replaced or removed goes into a `store`, from which a later merge can take it again. So
+//! does the content that is staged for one.
 
 mod folder;
 mod store;
@@ -90,6 +91,9 @@ pub struct Merge {
     /// Whether to make the other changes if some are not possible.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
+    /// Whether the store gets the content of the changes first, so that a later merge needs none.
+    #[prost(bool, tag = "4")]
+    pub is_staged: bool,
 }
 
 /// What a merge has found. Folders are listed only if they are in conflict.
@@ -107,6 +111,9 @@ pub struct Outcome {
     /// The files whose content is neither in their change nor in the store.
     #[prost(string, repeated, tag = "4")]
     pub unavailable: Vec<String>,
+    /// Whether the content was staged.
+    #[prost(bool, tag = "5")]
+    pub is_staged: bool,
 }
 
 /// Identifies content. That of nothing is empty.
@@ -123,7 +130,12 @@ impl Merge {
     pub fn apply(mut self, root: &Path, store: &Path) -> io::Result<Outcome> {
         let folder = Folder::open(root)?;
         let store = Store::new(store);
+        if self.is_staged {
+            self.stage(&store)?;
+            folder.sync()?;
+        }
         let (steps, outcome) = self.compare(&folder, &store)?;
+        let outcome = Outcome { is_staged: self.is_staged, ..outcome };
         let is_blocked = !outcome.conflicts.is_empty() || !outcome.unavailable.is_empty();
         if self.dry_run || is_blocked && !self.is_partial || steps.is_empty() {
             return Ok(outcome);
@@ -135,6 +147,18 @@ impl Merge {
         }
         store.trim()?;
         folder.sync().map(|()| outcome)
+    }
+
+    /// Content that does not have the digest of its change is left out.
+    fn stage(&self, store: &Store) -> io::Result<()> {
+        for change in &self.changes {
+            if let Some(data) = &change.data
+                && digest(change.kind(), data) == change.digest
+            {
+                store.put(&change.digest, data)?;
+            }
+        }
+        store.trim()
     }
 
     /// Takes out the changes that are necessary and possible, each with its content.

@@ -1,4 +1,4 @@
-//! The content that merges have replaced or removed, in files that are named by their digests.
+//! The content that merges have staged, replaced or removed, in files named by their digests.
 
 use std::{
     cmp::Reverse,

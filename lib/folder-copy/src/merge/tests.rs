@@ -74,7 +74,7 @@ fn one_conflict_stops_all_changes_unless_the_merge_is_partial() {
     let changes = vec![change("a", Some("1"), Some("2")), change("b", Some("1"), Some("2"))];
     assert_eq!(volume.merge(&changes).conflicts, ["b"]);
     assert_eq!(volume.text("a").unwrap(), "1");
-    volume.try_merge(Merge { changes, is_partial: true, dry_run: false }).unwrap();
+    volume.try_merge(Merge { changes, is_partial: true, ..Merge::default() }).unwrap();
     assert_eq!([volume.text("a").unwrap(), volume.text("b").unwrap()], ["2", "theirs"]);
 }
 

@@ -138,6 +138,7 @@ rules! {
         GetDeploymentFiles => needs(Deploy).checks::<skep::GetDeploymentFilesRequest>();
         GetProject => needs(Deploy).checks::<skep::GetProjectRequest>();
         SetVariables => needs(Deploy).checks::<skep::SetVariablesRequest>();
+        StopService => needs(Operate).checks::<skep::StopServiceRequest>();
         CreateOneOff => needs(Deploy).checks::<skep::CreateOneOffRequest>();
         StartOneOff => needs(Deploy).checks::<skep::StartOneOffRequest>();
         WaitOneOff => needs(Operate).checks::<skep::WaitOneOffRequest>().filters::<skep::WaitOneOffResponse>();

@@ -91,6 +91,7 @@ pub async fn run(
                 overlays: old.overlays.take(),
                 engine_silent_seconds,
                 site_failures: std::mem::take(&mut old.site_failures),
+                answering_sites: old.answering_sites.take(),
                 proxy_shared_address: old.proxy_shared_address.take(),
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),

@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use skep_control::control::errors::ControlError;
 use skep_deployer::names::IMAGE_LABEL;
 use skep_objects::{
-    auto_update::{has_data, unversioned_tag},
+    auto_update::{DataFormat, FormatRisk, has_data},
     labels,
     one_off::purpose_of_service,
     swarm_images::Name,
@@ -127,15 +127,21 @@ impl Maintenance {
             return answer(String::new());
         };
         let old = query(tables, service, image_of(service.task_spec()).to_owned());
-        match registries.database_version(&old).await {
-            Ok(Some(old)) if old != new => answer(format!("it is {new}, and the data is of {old}")),
-            Err(error) if error.is_unreachable() || error.is_rate_limit() => Err(error),
+        let old = match registries.database_version(&old).await {
+            Ok(version) => DataFormat::of(version),
+            Err(error) if error.is_unreachable() || error.is_rate_limit() => return Err(error),
             // The registry has deleted the old image.
-            Err(_) if unversioned_tag(spec).is_some() => {
-                answer(format!("it is {new}, and the data may be of another version"))
+            Err(_) => DataFormat::Unknown,
+        };
+        answer(match old.risk_of(DataFormat::Database(new.clone())) {
+            Some(FormatRisk::Changes { old, new }) => {
+                format!("it is {new}, and the data is of {old}")
             }
-            _ => answer(String::new()),
-        }
+            Some(FormatRisk::CannotTell) => {
+                format!("it is {new}, and the data may be of another version")
+            }
+            None => String::new(),
+        })
     }
 }
 

@@ -141,6 +141,9 @@ impl LeaderServices {
         );
         let reports = Reports::default();
         let links = Links::new(reports.clone(), stop.clone());
+        let nodes = Arc::new(links.clone());
+        let volumes =
+            skep_volumes::Volumes { store: store.clone(), reports: reports.clone(), nodes };
         LeaderServices {
             https: skep_https::Https::new(store.clone(), clock.clone(), Arc::new(links.clone())),
             notifier: skep_notify::Notifier::new(store.clone(), group.clone(), clock.clone()),
@@ -151,7 +154,8 @@ impl LeaderServices {
             logs: LogBroker::new(store.clone(), clock.clone()),
             authority,
             allocator: AllocatorStatus::default(),
-            deployer: Deployer::new(store.clone(), clock.clone(), random.rng()),
+            deployer: Deployer::new(store.clone(), clock.clone(), random.rng())
+                .with_volumes(volumes),
         }
     }
 }

@@ -7,7 +7,6 @@ use skep_proto::skep::{DependencyCondition, DeploymentRequest, DeploymentState, 
 use tokio::time::{Instant, sleep};
 
 use super::world::*;
-use crate::with_swarm;
 
 /// A database, its migration, and a web service. The versions swap two ports, rotate a secret and
 /// rename a service.
@@ -40,7 +39,8 @@ pub async fn run_for(world: &World, mut count: usize) -> usize {
     let mut controller = Controller::new("shop");
     loop {
         let now = Now { instant: Instant::now(), time: world.deployer.now() };
-        let step = with_swarm(&world.store.view(), |swarm| controller.step(swarm, now));
+        let step =
+            world.deployer.with_swarm(&world.store.view(), |swarm| controller.step(swarm, now));
         let Some(writes) = step.unwrap() else { return count };
         for write in writes.chunks(1) {
             if count == 0 {

@@ -12,6 +12,7 @@ mod one_offs;
 mod outcomes;
 mod protection;
 mod random;
+mod releases;
 mod steps;
 mod writers;
 

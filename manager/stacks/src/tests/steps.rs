@@ -28,7 +28,11 @@ fn with_steps(mut wanted: Wanted, images: &[&str]) -> Vec<Wanted> {
         let spec = wanted.0.spec.as_ref().unwrap();
         let name = format!("{}{number}", spec.annotations.as_ref().unwrap().name);
         let spec = one_off::job(spec, Purpose::Step, name.clone(), &OneOffOptions::default());
-        let step = Wanted(StackService { spec: Some(spec), after: wanted.0.after.clone() });
+        let step = Wanted(StackService {
+            spec: Some(spec),
+            after: wanted.0.after.clone(),
+            ..Default::default()
+        });
         all.push(step.with_task(|task| container(task).unwrap().image = (*image).into()));
         wanted = wanted.after(&name, Completed, false);
     }

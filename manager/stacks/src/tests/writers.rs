@@ -282,7 +282,7 @@ async fn the_plan_of_a_rollback_has_the_spec_that_is_stored() {
     world.succeed(&shop([writer("db", "db:1")])).await;
     world.succeed(&shop([sticky(writer("db", "db:2"))])).await;
     let plan = world.deployer.plan(Default::default(), rollback()).await.unwrap().changes;
-    assert_eq!(plan.warnings, [""; 0]);
+    assert_eq!(plan.warnings, plan.older_images);
     world.succeed(&rollback()).await;
     let stored = world.named::<Service>("db").unwrap();
     assert_eq!(plan.services[0].new, stored.spec);

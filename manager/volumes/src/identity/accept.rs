@@ -58,6 +58,7 @@ impl Volumes {
             let accept = |tx: &mut Tx| {
                 let pin = idle_pin(tx, name, node_id)?;
                 set_data(tx, &pin, raised(pin.data.as_ref(), state, tx.now()))?;
+                pins::note_replacement(tx, name)?;
                 fail_waiting_backups(tx, name, node_id)
             };
             self.store.update(accept).await?;

@@ -1,6 +1,7 @@
 //! The writes of an operation. Each changes its phase, its locks and its pins together.
 
 use skep_objects::{
+    cron::is_suspended,
     data_names::is_volume,
     task::{id, is_alive, is_of_job, is_on_worker},
     volumes::{STOP_LABEL, mounts_any, service_name},
@@ -13,7 +14,7 @@ use skep_proto::{
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
-    swarmkit::{Node, Task, TaskState, TaskStatus},
+    swarmkit::{Node, Service, Task, TaskState, TaskStatus},
 };
 use skep_resources::ReadResult as _;
 use skep_scheduler::placement::is_active;
@@ -53,6 +54,13 @@ pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
 /// The tasks have stopped. The job of the operation, if any, may now use the volumes.
 pub fn stopped(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     enter(operation, Phase::Stopped);
+    let job = tx.get_text::<Service>(&operation.job_id).and_then(|job| job.spec.as_ref());
+    // A job that only the operator starts is a restore.
+    if operation.kind() == Kind::Import || job.is_some_and(is_suspended) {
+        for name in operation.volumes.iter().filter(|name| is_volume(name)) {
+            pins::note_replacement(tx, name)?;
+        }
+    }
     if operation.kind() == Kind::Job {
         lock(tx, operation, &operation.job_id)?;
         update_waiting_tasks(tx, &operation.volumes)?;

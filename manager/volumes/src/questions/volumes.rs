@@ -6,11 +6,15 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use skep_objects::{names, task::is_alive};
+use skep_deployer::release::files::{self, Running};
+use skep_objects::{labels, names, task::is_alive};
 use skep_placement::{Question, pins_to_check};
-use skep_proto::{ids::NodeId, swarmkit::Task};
+use skep_proto::{
+    ids::NodeId,
+    swarmkit::{Service, Task},
+};
 use skep_store::{Tables, Tx};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
 use super::Answerer;
@@ -21,6 +25,8 @@ use crate::{error::Result, identity::Checked, operation::tasks_on};
 const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same without such a container. That is enough for a restart of `skepd`.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a task waits for the files of its release. A node changes them within a second or two.
+const FILES_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Answerer {
@@ -29,9 +35,17 @@ impl Answerer {
         let Some((task, node)) = request(&view, id) else { return Ok(()) };
         let names = pins_to_check(&view, task, node);
         let is_restart = tasks_on(&view, &names, node.as_str()).any(|other| other.id != task.id);
-        let deadline = Instant::now() + if is_restart { RESTART_TIMEOUT } else { START_TIMEOUT };
         let task_name = names::task(task);
+        let has_files = files::label(task.spec.as_deref()).is_some();
+        let service = view.get_text::<Service>(&task.service_id);
+        let stack = service.and_then(|service| labels::stack(service)).map(str::to_owned);
         drop(view);
+
+        if has_files && let Some(stack) = stack {
+            // A volume that cannot get the files must not keep the task down.
+            let _ = timeout(FILES_TIMEOUT, self.until_files_follow(&stack, &names)).await;
+        }
+        let deadline = Instant::now() + if is_restart { RESTART_TIMEOUT } else { START_TIMEOUT };
 
         let checks = names.iter().map(|name| self.until_answered(name, node));
         let has_answered =
@@ -48,6 +62,15 @@ impl Answerer {
             Ok(())
         };
         Ok(self.volumes.store.update(answer).await?)
+    }
+
+    /// Waits until the volumes have the files of the release that their services have returned to.
+    async fn until_files_follow(&self, stack: &str, names: &[String]) {
+        while files::due(&self.volumes.store.view(), stack, Running::Continues)
+            .is_ok_and(|due| due.iter().any(|list| names.contains(&list.volume)))
+        {
+            sleep(RETRY_DELAY).await;
+        }
     }
 
     async fn until_answered(&self, name: &str, node: NodeId) -> Result<()> {

@@ -1,9 +1,12 @@
-//! Gives a volume the files that have changed in its project, or those of an earlier deployment.
+//! Gives a volume the files of a release.
 //!
 //! 1. Compare the wanted list with the stored one. Without a change, only store it.
 //! 2. Ask each node with the volume whether tasks have changed the same files. If so, stop.
 //! 3. Store the changes as pending, so that the next merge completes or undoes an interrupted one.
 //! 4. Let the nodes make the changes, and store the wanted list.
+//!
+//! A client only stages the content on the nodes, and the leader changes the files when the
+//! deployment has its turn. Older clients, and those of older managers, change them at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +15,7 @@ use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use skep_folder_copy::merge::{Change, Kind, Merge, Outcome};
 use skep_objects::{node::is_ours, quote::bare, volumes::is_valid_name};
-use skep_placement::existing;
+use skep_placement::{existing, pins};
 use skep_proto::{
     skep::{
         DeploymentFiles, MergeFilesRequest, MergedFiles, ProjectRecord, RestoreFilesRequest,
@@ -33,33 +36,79 @@ use crate::{
 const LIST_BYTES_MAX: usize = 768 << 10;
 /// Bounds the records that a user can create without any volume.
 const LISTS_MAX: usize = 1_000;
+const TOO_MANY: &str = "the project has too many files in volumes; put some into images";
 const FRAME_BYTES: usize = 256 << 10;
+
+/// Stands for the release of a list while its files are being changed. No release has it.
+const UNFINISHED: &[u8] = b"-";
+
+/// What a merge does.
+#[derive(Clone, Copy, Default)]
+pub struct MergeOptions {
+    /// Only compare.
+    pub dry_run: bool,
+    /// Make the other changes if some are not possible.
+    pub is_partial: bool,
+    /// In a dry run, let the nodes keep the content.
+    pub is_staged: bool,
+}
+
+/// The files that a volume has got, and those that it is to have.
+struct Lists<'f> {
+    current: VolumeFiles,
+    wanted: VolumeFiles,
+    /// The paths that change whatever the volume has there.
+    forced: &'f [String],
+}
 
 impl Volumes {
     /// `contents` has the changed files, by their paths. With a conflict, nothing is changed.
     pub async fn merge_files(
         &self,
         request: &MergeFilesRequest,
-        mut contents: BTreeMap<String, Vec<u8>>,
+        contents: BTreeMap<String, Vec<u8>>,
     ) -> Result<MergedFiles> {
-        let wanted = request.wanted.clone().unwrap_or_default();
-        let stored = volume_files::of_stack(&self.store.view(), &wanted.stack)?;
+        let mut wanted = request.wanted.clone().unwrap_or_default();
+        wanted.release.clear();
+        let view = self.store.view();
+        let stored = volume_files::of_stack(&view, &wanted.stack)?;
         if !is_valid_name(&wanted.volume) {
             return refuse(format!("{} is not a valid name of a volume", bare(&wanted.volume)));
-        } else if wanted.encoded_len() > LIST_BYTES_MAX || stored.len() > LISTS_MAX {
-            return refuse("the project has too many files in volumes; put some into images");
+        } else if stored.len() > LISTS_MAX {
+            return refuse(TOO_MANY);
         }
-        let current = match stored.into_iter().find(|list| list.volume == wanted.volume) {
-            _ if request.is_present => wanted.clone(),
-            Some(current) => current,
-            None => VolumeFiles { files: Vec::new(), ..wanted.clone() },
+        let as_wanted = VolumeFiles {
+            replaced_at: pins::replaced_at(&view, &wanted.volume)?,
+            ..wanted.clone()
         };
-        let mut changes = volume_files::changes(&current.files, &wanted.files, &request.forced);
-        for change in &mut changes {
-            change.data = contents.remove(&change.path);
+        drop(view);
+        let current = match stored.into_iter().find(|list| list.volume == wanted.volume) {
+            _ if request.is_present => as_wanted,
+            Some(current) => current,
+            None => VolumeFiles { files: Vec::new(), ..as_wanted },
+        };
+        let MergeFilesRequest { dry_run, is_staged, .. } = *request;
+        let options = MergeOptions { dry_run, is_staged: is_staged && dry_run, is_partial: false };
+        let lists = Lists { current, wanted, forced: &request.forced };
+        let mut merged = self.merge(lists, contents, options).await?;
+        if dry_run && !is_staged {
+            // The client has sent no content yet.
+            merged.written.append(&mut merged.unavailable);
+            merged.written.sort();
         }
-        self.merge(current, wanted, Merge { changes, dry_run: request.dry_run, is_partial: false })
-            .await
+        Ok(merged)
+    }
+
+    /// Gives a volume the files of a release, whose content its nodes have.
+    pub async fn merge_release(
+        &self,
+        wanted: VolumeFiles,
+        forced: &[String],
+        options: MergeOptions,
+    ) -> Result<MergedFiles> {
+        let current = skep_resources::get(&self.store.view(), &[&wanted.stack, &wanted.volume])?;
+        let current = current.ok_or_else(|| VolumeError::NotFound(wanted.volume.clone()))?;
+        self.merge(Lists { current, wanted, forced }, BTreeMap::new(), options).await
     }
 
     /// Leaves out what it cannot change, because that must not prevent a rollback.
@@ -82,13 +131,18 @@ impl Volumes {
                 response.warnings.push(stays("that deployment has no list of its files"));
                 continue;
             };
-            let changes = volume_files::changes(&current.files, &earlier.files, &[]);
-            if changes.is_empty() {
+            if volume_files::changes(&current.files, &earlier.files, &[]).is_empty() {
                 continue;
             }
-            let wanted = VolumeFiles { files: earlier.files.clone(), ..current.clone() };
-            let merge = Merge { changes, dry_run: request.dry_run, is_partial: true };
-            match self.merge(current, wanted, merge).await {
+            let wanted = VolumeFiles {
+                files: earlier.files.clone(),
+                release: Bytes::new(),
+                ..current.clone()
+            };
+            let options =
+                MergeOptions { dry_run: request.dry_run, is_partial: true, is_staged: false };
+            match self.merge(Lists { current, wanted, forced: &[] }, BTreeMap::new(), options).await
+            {
                 Ok(merged) => response.volumes.push(merged),
                 Err(error) => response.warnings.push(stays(&error.to_string())),
             }
@@ -98,35 +152,108 @@ impl Volumes {
 
     async fn merge(
         &self,
-        current: VolumeFiles,
-        mut wanted: VolumeFiles,
-        merge: Merge,
+        Lists { current, mut wanted, forced }: Lists<'_>,
+        mut contents: BTreeMap<String, Vec<u8>>,
+        options: MergeOptions,
     ) -> Result<MergedFiles> {
         let name = wanted.volume.clone();
-        wanted.has_changed = current.has_changed || !merge.changes.is_empty();
-        if merge.changes.is_empty() {
-            if !merge.dry_run {
+        let known = volume_files::changes(&current.files, &wanted.files, forced);
+        let known_paths: BTreeSet<String> =
+            known.iter().map(|change| change.path.clone()).collect();
+        let mut changes = self.after_replacement(&current, &mut wanted, forced)?.unwrap_or(known);
+        for change in &mut changes {
+            change.data = contents.remove(&change.path);
+        }
+        wanted.has_changed = current.has_changed || !known_paths.is_empty();
+        if wanted.encoded_len() > LIST_BYTES_MAX {
+            return refuse(TOO_MANY);
+        }
+        if changes.is_empty() {
+            let stored = skep_resources::get_readable(&self.store.view(), &[&wanted.stack, &name]);
+            if !options.dry_run && stored.as_ref() != Some(&wanted) {
                 self.store.update(|tx| save(tx, &wanted)).await?;
             }
-            return Ok(MergedFiles { volume: name, ..MergedFiles::default() });
+            return Ok(MergedFiles { volume: name, is_staged: true, ..MergedFiles::default() });
         }
         check_idle(&self.store.view(), &name)?;
-        let found = self.on_all_nodes(&name, &Merge { dry_run: true, ..merge.clone() }).await?;
-        if merge.dry_run || !merge.is_partial && !found.conflicts.is_empty() {
+        // Only a partial merge says in a dry run which content the nodes lack.
+        let mut merge =
+            Merge { changes, dry_run: true, is_partial: true, is_staged: options.is_staged };
+        let mut found = self.on_all_nodes(&name, &merge).await?;
+
+        // After a restore, a task may have put a file of its own where an old release had one.
+        let is_wanted = |path: &String| wanted.files.iter().any(|file| file.path == *path);
+        let mut spared: BTreeSet<String> = (found.conflicts)
+            .extract_if(.., |path| !known_paths.contains(path) && !is_wanted(path))
+            .collect();
+        // A file that the restore has changed may be in no checkout but the one that it came from.
+        // The volume then counts as replaced until that one is deployed.
+        let lacking: Vec<String> =
+            found.unavailable.iter().filter(|path| !known_paths.contains(*path)).cloned().collect();
+        let is_blocked = !found.conflicts.is_empty() || found.unavailable.len() > lacking.len();
+        if options.dry_run {
             return Ok(found);
         }
-        let files = volume_files::during(&current.files, &merge.changes);
-        let pending = VolumeFiles { files, ..wanted.clone() };
+        if is_blocked && !options.is_partial {
+            // A client reads the obstacles from the answer. A deployment must fail.
+            if wanted.release.is_empty() {
+                return Ok(found);
+            }
+            return refuse(
+                "a task has changed them, or the node has lost their content; run 'skep up' again",
+            );
+        }
+        if !lacking.is_empty() || !found.conflicts.is_empty() {
+            wanted.replaced_at = current.replaced_at;
+        }
+        spared.extend(lacking.iter().cloned());
+        merge.changes.retain(|change| !spared.contains(&change.path));
+        (merge.dry_run, merge.is_partial) = (false, options.is_partial);
+
+        let release = if wanted.release.is_empty() { &[] } else { UNFINISHED };
+        let pending = VolumeFiles {
+            files: volume_files::during(&current.files, &merge.changes),
+            release: release.into(),
+            replaced_at: current.replaced_at,
+            ..wanted.clone()
+        };
         self.store.update(|tx| check_idle(tx, &name).and_then(|()| save(tx, &pending))).await?;
 
-        let merged = self.on_all_nodes(&name, &merge).await?;
+        let mut merged = self.on_all_nodes(&name, &merge).await?;
         let left = [&merged.conflicts[..], &merged.unavailable].concat();
-        if merge.is_partial || left.is_empty() {
-            wanted.files = volume_files::after(&current.files, &wanted.files, &left);
-            // A move that has begun meanwhile may have copied the old files.
-            self.store.update(|tx| check_idle(tx, &name).and_then(|()| save(tx, &wanted))).await?;
+        if !merge.is_partial && !left.is_empty() {
+            return refuse("its files have changed during the merge; run the command again");
         }
+        wanted.files = volume_files::after(&current.files, &wanted.files, &left);
+        // A move that has begun meanwhile may have copied the old files.
+        self.store.update(|tx| check_idle(tx, &name).and_then(|()| save(tx, &wanted))).await?;
+        merged.unavailable.extend(lacking);
         Ok(merged)
+    }
+
+    /// The changes for a volume whose data was replaced since its files were compared; `None` for
+    /// any other. Completes `wanted` with what only the leader knows.
+    fn after_replacement(
+        &self,
+        current: &VolumeFiles,
+        wanted: &mut VolumeFiles,
+        forced: &[String],
+    ) -> Result<Option<Vec<Change>>> {
+        (wanted.replaced_at, wanted.is_replaced) = (current.replaced_at, false);
+        // A client before 0.7 could not answer the conflicts that the comparison finds.
+        if wanted.paths.is_empty() {
+            wanted.paths.clone_from(&current.paths);
+            return Ok(None);
+        }
+        let view = self.store.view();
+        wanted.replaced_at = pins::replaced_at(&view, &wanted.volume)?;
+        if wanted.replaced_at == current.replaced_at {
+            return Ok(None);
+        }
+        let earlier = skep_deployer::release::files::earlier(&view, &wanted.stack, &wanted.volume);
+        let earlier = earlier.or_else(|why| refuse(why.to_string()))?;
+        let possible = volume_files::after_replacement(&current.files, wanted, &earlier);
+        Ok(Some(volume_files::changes(&possible, &wanted.files, forced)))
     }
 
     async fn on_all_nodes(&self, name: &str, merge: &Merge) -> Result<MergedFiles> {
@@ -157,6 +284,7 @@ impl Volumes {
             removed: union(|outcome| &outcome.removed),
             conflicts: union(|outcome| &outcome.conflicts),
             unavailable: union(|outcome| &outcome.unavailable),
+            is_staged: outcomes.iter().all(|outcome| outcome.is_staged),
         })
     }
 }
@@ -164,7 +292,8 @@ impl Volumes {
 /// A simulated node has no files, so each change succeeds.
 fn simulated(changes: &[Change]) -> Outcome {
     let files = changes.iter().filter(|change| matches!(change.kind(), Kind::File | Kind::Link));
-    Outcome { written: files.map(|change| change.path.clone()).collect(), ..Outcome::default() }
+    let written = files.map(|change| change.path.clone()).collect();
+    Outcome { written, is_staged: true, ..Outcome::default() }
 }
 
 fn save(tx: &mut Tx, list: &VolumeFiles) -> Result<()> {

@@ -15,6 +15,7 @@ use skep_placement::{existing, pinned_data::may_be_new, pins};
 use skep_proto::swarmkit::Node;
 use skep_store::Tables;
 
+pub use self::files::MergeOptions;
 use crate::{Volumes, operation::tasks_on};
 
 /// Nodes that are asked at a time.

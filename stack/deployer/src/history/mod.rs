@@ -16,13 +16,10 @@ use self::configs::Configs;
 pub(crate) use self::packed::Packed;
 pub use self::{configs::is_copy, packed::CONTENT_BYTES_MAX};
 use crate::{
-    Refused, Write,
-    compare::has_spec,
-    content::indexes,
-    files,
+    Refused, Write, files,
     payload::StoredPayload,
-    steps::is_step,
-    swarm::{lasting_services, name_of, of_stack, stack_of},
+    release::Releases,
+    swarm::{of_stack, stack_of},
 };
 
 /// How many deployments of a stack are kept, besides older ones that a rollback may need.
@@ -34,7 +31,7 @@ pub(crate) const FILE_ORIGIN: &str = "file";
 pub const IMAGE_ORIGIN: &str = "image update";
 
 /// Whether the deployment gives services specs that they have had before.
-pub(crate) fn is_rollback(deployment: &Deployment) -> bool {
+pub fn is_rollback(deployment: &Deployment) -> bool {
     ![FILE_ORIGIN, IMAGE_ORIGIN].contains(&deployment.origin.as_str())
 }
 
@@ -97,6 +94,13 @@ pub(crate) fn is_removed(tables: &Tables, stack: &str, deployments: &[Deployment
         && !tables.all::<Service>().any(|service| stack_of(&**service) == Some(stack))
 }
 
+fn part_removals(tables: &Tables, deployment: &Deployment) -> impl Iterator<Item = Write> {
+    let Deployment { stack, content_digest, content_parts, .. } = deployment;
+    let keys = (0..*content_parts).map(|index| part_key(stack, content_digest, index));
+    keys.filter_map(|key| skep_resources::remove::<DeploymentPart>(tables, &key))
+        .map(Write::Resource)
+}
+
 impl Record {
     /// A deployment of this content that is not stored yet.
     pub(crate) fn new(deployment: Deployment, content: StackContent) -> Record {
@@ -146,22 +150,6 @@ impl Record {
 
     pub(crate) fn packed(&self, tables: &Tables) -> Option<Packed> {
         self.unstored.clone().or_else(|| Packed::read(tables, &self.deployment))
-    }
-
-    /// Whether the stack has exactly the services of this deployment, apart from one-off jobs.
-    pub(crate) fn is_live(&self, tables: &Tables) -> bool {
-        let live = lasting_services(tables, &self.deployment.stack);
-        let Some(content) = self.content(tables) else { return false };
-        let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
-        if specs.filter(|spec| !is_step(spec)).count() != live.len() {
-            return false;
-        }
-        let indexes = indexes(&content.services);
-        live.into_iter().all(|service| {
-            let wanted = indexes.get(name_of(&**service)).map(|index| &content.services[*index]);
-            let wanted = wanted.and_then(|wanted| wanted.spec.as_ref());
-            wanted.is_some_and(|wanted| has_spec(tables, service, wanted))
-        })
     }
 
     /// Stores it as a typed object. `known` has the digests of content that earlier writes of the
@@ -265,30 +253,33 @@ impl History {
         })
     }
 
-    /// The deployment that a rollback returns to: the last one that worked, unless it is the newest
-    /// and the stack still has its services. Then the one before it that was different.
-    pub fn rollback_target(&self, tables: &Tables) -> Option<&Record> {
-        let mut worked = self.records.iter().filter(|record| record.deployment.has_worked);
-        let newest = self.records.first()?;
-        if newest.deployment.has_worked {
-            worked.find(|record| !record.is_live(tables))
-        } else {
-            worked.next()
+    /// Takes the deployments that are not kept out of the history. Those that an undo may return to
+    /// always stay: the last one that worked, and the one before it with other releases.
+    pub(crate) fn take_oldest(&mut self, tables: &Tables) -> Vec<Record> {
+        if self.records.len() <= DEPLOYMENTS_MAX {
+            return Vec::new();
         }
+        let releases = Releases::new(tables, &self.records[0].deployment.stack, self);
+        let needed: Vec<_> =
+            releases.needed_for_undo().map(|record| record.deployment.number).collect();
+        let is_dropped = |record: &mut Record| {
+            !needed.contains(&record.deployment.number) && !record.is_active()
+        };
+        self.records.extract_if(DEPLOYMENTS_MAX.., is_dropped).collect()
     }
 
-    /// Takes the deployments that are not kept out of the history. The last two different ones that
-    /// worked always stay.
-    pub(crate) fn take_oldest(&mut self) -> Vec<Record> {
-        let mut good = BTreeSet::new();
-        let mut count = 0;
-        let is_dropped = |record: &mut Record| {
-            let Deployment { has_worked, content_digest, .. } = &record.deployment;
-            let is_needed = *has_worked && good.len() < 2 && good.insert(content_digest.clone());
-            count += 1;
-            count > DEPLOYMENTS_MAX && !is_needed && !record.is_active()
-        };
-        self.records.extract_if(.., is_dropped).collect()
+    /// Stores a queued deployment with other content, and removes what only the old one has had.
+    pub(crate) fn replacement(&self, tables: &Tables, new: &Record) -> Result<Vec<Write>, Refused> {
+        let mut writes = new.writes(tables, &mut BTreeSet::new())?;
+        let is_replaced = |record: &&Record| record.deployment.number == new.deployment.number;
+        let (replaced, others): (Vec<_>, Vec<_>) = self.records.iter().partition(is_replaced);
+        for Record { deployment: old, .. } in replaced {
+            let mut users = others.iter().copied().chain([new]);
+            if users.all(|user| user.deployment.content_digest != old.content_digest) {
+                writes.extend(part_removals(tables, old));
+            }
+        }
+        Ok(writes)
     }
 
     /// Removes `dropped`, which were taken out of the history, with their files and the parts that
@@ -305,14 +296,11 @@ impl History {
                 continue;
             }
             writes.extend(files::removal(tables, deployment));
-            let Deployment { stack, content_digest, content_parts, .. } = deployment;
-            let mut objects = vec![skep_resources::remove::<Deployment>(tables, &deployment.key())];
-            if seen.insert(content_digest) {
-                let keys = (0..*content_parts).map(|index| part_key(stack, content_digest, index));
-                objects
-                    .extend(keys.map(|key| skep_resources::remove::<DeploymentPart>(tables, &key)));
+            let record = skep_resources::remove::<Deployment>(tables, &deployment.key());
+            writes.extend(record.map(Write::Resource));
+            if seen.insert(&deployment.content_digest) {
+                writes.extend(part_removals(tables, deployment));
             }
-            writes.extend(objects.into_iter().flatten().map(Write::Resource));
         }
         writes
     }

@@ -1,7 +1,5 @@
 //! A deployment that gives some services a new digest, and leaves the rest of the stack alone.
 
-use std::collections::HashSet;
-
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Deployment, DeploymentPlan, ImageUpdate, StackService},
@@ -15,6 +13,7 @@ use crate::{
     files,
     history::{History, IMAGE_ORIGIN, Record},
     references::container,
+    release::{Releases, shows_that_it_works},
     steps::{self, Steps},
 };
 
@@ -40,35 +39,31 @@ pub fn plan_images(
         return Err(Refused(format!("stack {stack} is being deployed")));
     }
     let mut worked = history.records.iter().filter(|record| record.deployment.has_worked);
-    // What others have changed is stored without steps and files.
+    // What others have changed is stored without files.
     let last = worked.find(|record| record.deployment.origin != queue::FOUND_ORIGIN);
     let files =
         last.and_then(|last| files::stored(tables, &last.deployment).unreadable_as_absent());
-    let mut content = queue::live_content(tables, stack, last);
-    let known = last.and_then(|last| last.content(tables)).map_or(&[][..], |last| &last.services);
-    add_steps(&mut content.services, known);
+    let mut content = queue::live_content(tables, stack, &history, last);
+    let releases = Releases::new(tables, stack, &history);
+    content.services.retain(|release| is_applied(swarm, update, release));
+    let steps: Vec<_> = content.services.iter().flat_map(|it| releases.steps_of(it)).collect();
+    content.services.extend(steps);
+    set_images(&mut content.services, update)?;
+    steps::complete(swarm, &mut content.services)?;
 
-    let is_updated = |service: &StackService| {
-        let spec = service.spec.as_ref();
-        let name = spec.and_then(steps::service_of).unwrap_or(name(spec));
-        update.services.iter().any(|updated| updated.name == name)
-    };
-    let (mut changed, left): (Vec<_>, Vec<_>) = content.services.drain(..).partition(is_updated);
-    set_images(&mut changed, update)?;
-    steps::complete(swarm, &mut changed)?;
-    let steps = Steps::new(tables, stack, false, Some(now));
-    let credentials = plan_services(swarm, steps, &mut changed, &mut DeploymentPlan::default());
-    let deployment = Deployment {
+    let mut deployment = Deployment {
         stack: stack.clone(),
         origin: IMAGE_ORIGIN.to_owned(),
         created_at: Some(now),
         submitted_at: Some(now),
-        left: (changed.len() as u32..).take(left.len()).collect(),
-        credentials,
         author: update.author.clone(),
         ..Deployment::default()
     };
-    content.services = [changed, left].concat();
+    releases.resolve(swarm, &mut deployment, &mut content.services)?;
+    let steps = Steps::new(tables, stack, false, Some(now));
+    deployment.credentials =
+        plan_services(swarm, steps, &mut content.services, &mut DeploymentPlan::default());
+    releases.carry_over(swarm, &mut deployment, &mut content);
 
     let options = queue::Options { cancels: false, changes_services: true };
     let new = Record::new(deployment, content);
@@ -78,20 +73,16 @@ pub fn plan_images(
     Ok(NewImages { number: queued.number, writes })
 }
 
-/// Adds the steps that the services have in `known`, and drops dependencies on what is gone.
-fn add_steps(services: &mut Vec<StackService>, known: &[StackService]) {
-    let names = |services: &[StackService]| -> HashSet<String> {
-        services.iter().map(|service| name(service.spec.as_ref()).to_owned()).collect()
-    };
-    let live = names(services);
-    let is_needed = |step: &&StackService| {
-        step.spec.as_ref().and_then(steps::service_of).is_some_and(|name| live.contains(name))
-    };
-    services.extend(known.iter().filter(is_needed).cloned());
-    let all = names(services);
-    for service in services {
-        service.after.retain(|dependency| all.contains(&dependency.service));
+/// Whether the service gets the image, or restarts with one that does.
+fn is_applied(swarm: Swarm<'_>, update: &ImageUpdate, release: &StackService) -> bool {
+    let is_updated = |service: &str| update.services.iter().any(|updated| updated.name == service);
+    let service = name(release.spec.as_ref());
+    if is_updated(service) {
+        return true;
     }
+    // A failed release would get another attempt, and fail the update.
+    release.after.iter().any(|after| after.restart && is_updated(&after.service))
+        && swarm.service(service).is_some_and(|live| shows_that_it_works(swarm, live))
 }
 
 fn set_images(services: &mut [StackService], update: &ImageUpdate) -> Result<(), Refused> {

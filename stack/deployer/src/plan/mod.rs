@@ -8,12 +8,16 @@ mod kind;
 mod networks;
 mod protection;
 pub(crate) mod queue;
+mod restarts;
 mod reuse;
 mod versions;
 mod warnings;
 pub(crate) mod writers;
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use prost::Message as _;
 use rand::RngCore;
@@ -21,11 +25,11 @@ use skep_objects::spec_change::stored_spec;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
-        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, NetworkChange,
-        RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile, StackService,
-        Submitter, deployment_request::Source,
+        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, FileChange, NetworkChange,
+        ProjectFiles, RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile,
+        StackService, Submitter, deployment_request::Source,
     },
-    swarmkit::ServiceSpec,
+    swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::ReadResult as _;
 use skep_store::Tables;
@@ -37,13 +41,14 @@ use self::{
 use crate::{
     Refused, Swarm, Write,
     cleanup::{Unused, removes_all_unused},
-    compare::{action, keep_what_files_lack, take_credentials, written_spec},
-    content::{indexes, name, start_order},
+    compare::{action, take_credentials, written_spec},
+    content::{name, start_order},
     files,
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     names::STACK_LABEL,
     payload::{Kind, Payload},
     references::{Lookup, Target, by_id, rename},
+    release::{self, Releases},
     steps::{self, Steps},
     swarm::name_of,
 };
@@ -151,12 +156,16 @@ fn plan_as(
     let DeploymentRequest {
         stack,
         source,
-        mut prune,
+        prune,
         progress_deadline,
         converts,
         mut files,
         reused,
         project,
+        is_undo,
+        kept_images,
+        file_changes,
+        seen_project,
     } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -165,21 +174,39 @@ fn plan_as(
     }
     let tables = swarm.tables;
     let mut history = History::read(tables, &stack)?;
+    let releases = Releases::new(tables, &stack, &history);
     let mut changes = DeploymentPlan::default();
+    let mut deployment = Deployment {
+        stack: stack.clone(),
+        created_at: Some(now),
+        submitted_at: Some(now),
+        prune,
+        progress_deadline,
+        author: author.name,
+        is_restricted: author.is_restricted,
+        submitter,
+        ..Deployment::default()
+    };
     let mut left_in_target = Vec::new();
-    let (mut content, versions, origin) = match source {
+    let (mut content, versions) = match source {
         Some(Source::File(mut file)) => {
             reuse::fill(tables, &stack, &history, &reused.unwrap_or_default(), &mut file)?;
-            let (content, versions) = from_file(planner, tables, &stack, file, rng)?;
-            (content, versions, FILE_ORIGIN.to_owned())
+            let (mut content, versions) = from_file(planner, tables, &stack, file, rng)?;
+            FILE_ORIGIN.clone_into(&mut deployment.origin);
+            deployment.kept_images = Releases::kept_images(swarm, &content.services, &kept_images);
+            deployment.file_changes = or_of_older_client(file_changes, files.as_ref());
+            release::files::attach(&mut deployment.file_changes, &mut content.services);
+            (content, versions)
         }
         Some(Source::RollbackTo(number)) => {
-            let (target, content) = from_history(tables, &stack, &history, number)?;
-            let number = target.number;
+            let (target, mut content) = from_history(tables, &stack, &history, number)?;
             files = files::stored(tables, target).unreadable_as_absent();
             left_in_target.clone_from(&target.left);
-            (prune, changes.rollback_to) = (true, number);
-            (content, Vec::new(), format!("rollback to {number}"))
+            changes.rollback_to = target.number;
+            deployment.origin = format!("rollback to {}", target.number);
+            (deployment.prune, deployment.is_undo) = (true, is_undo || number == 0);
+            changes.warnings = releases.return_to(swarm, target, &mut deployment, &mut content)?;
+            (content, Vec::new())
         }
         None => {
             return Err(Refused(
@@ -187,7 +214,9 @@ fn plan_as(
             ));
         }
     };
+    let prune = deployment.prune;
     start_order(&content.services)?;
+    releases.resolve(swarm, &mut deployment, &mut content.services)?;
     let may_convert = converts || changes.rollback_to != 0;
     changes.warnings.extend(kind::check(tables, &stack, &content.services, may_convert)?);
     changes.networks = networks::changes(tables, &content.networks)?;
@@ -198,7 +227,6 @@ fn plan_as(
     let old_steps: Vec<_> = checked.old_steps.into_iter().cloned().collect();
 
     if changes.rollback_to == 0 {
-        continue_from_unfinished(tables, &history, &mut content.services);
         steps::complete(swarm, &mut content.services)?;
     } else if !old_steps.is_empty()
         || content.services.iter().flat_map(|service| &service.spec).any(steps::is_step)
@@ -207,37 +235,32 @@ fn plan_as(
     }
     let steps = Steps::new(tables, &stack, changes.rollback_to != 0, Some(now));
     let credentials = plan_services(swarm, steps, &mut content.services, &mut changes);
+    restarts::predict(swarm, &deployment, &content.services, &mut changes.services)?;
+    changes.older_images = releases.older_images(swarm, &content.services);
+    changes.warnings.extend(changes.older_images.iter().cloned());
+    changes.changes_files = planner == Planner::Leader && release::files::all_managers_can(tables);
     writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
     if !prune {
         let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
         writers::check_left(tables, specs, &others)?;
     }
     changes.warnings.extend(warnings::warnings(swarm, &stack, &changes.services));
-    let mut left = Vec::new();
-    for service in others {
-        let name = name_of(&*service).to_owned();
-        if prune {
-            changes.services.push(ServiceChange {
-                has_hidden_changes: false,
-                action: ChangeAction::Remove.into(),
-                name,
-                old: None,
-                new: None,
-            });
-            continue;
-        }
-        let mut spec = written_spec(tables, &service);
-        take_credentials(&mut spec);
-        left.push(content.services.len() as u32);
-        content.services.push(StackService { spec: Some(spec), after: Vec::new() });
-        changes.services.push(ServiceChange { name: name.clone(), ..ServiceChange::default() });
-        changes.left.push(name);
-    }
-    changes.services.extend(old_steps.iter().map(|step| ServiceChange {
+    let removal = |service: &Arc<Service>| ServiceChange {
         action: ChangeAction::Remove.into(),
-        name: name_of(&**step).to_owned(),
+        name: name_of(&**service).to_owned(),
         ..ServiceChange::default()
-    }));
+    };
+    releases.carry_over(swarm, &mut deployment, &mut content);
+    for carried in &content.services[changes.services.len()..] {
+        let name = name(carried.spec.as_ref()).to_owned();
+        changes.services.push(ServiceChange { name, ..ServiceChange::default() });
+    }
+    if prune {
+        changes.services.extend(others.iter().map(removal));
+    } else {
+        changes.left = others.iter().map(|service| name_of(&**service).to_owned()).collect();
+    }
+    changes.services.extend(old_steps.iter().map(removal));
     changes.warnings.extend(protection::warnings(swarm, &changes.services));
     changes.warnings.extend(warnings::lost_sites(swarm, &changes.services));
     if content.encoded_len() > CONTENT_BYTES_MAX {
@@ -247,21 +270,8 @@ fn plan_as(
         )));
     }
 
-    let deployment = Deployment {
-        stack: stack.clone(),
-        origin,
-        created_at: Some(now),
-        submitted_at: Some(now),
-        prune,
-        progress_deadline,
-        left,
-        credentials: credentials.clone(),
-        author: author.name,
-        is_restricted: author.is_restricted,
-        submitter,
-        group_members: data_groups::changed_members(&changes.services)?,
-        ..Deployment::default()
-    };
+    deployment.credentials.clone_from(&credentials);
+    deployment.group_members = data_groups::changed_members(&changes.services)?;
     let options = queue::Options {
         cancels: changes.rollback_to != 0,
         changes_services: changes
@@ -271,7 +281,7 @@ fn plan_as(
     };
 
     if let Some(record) = project.filter(|_| changes.rollback_to == 0) {
-        writes.extend(crate::project::write(tables, &stack, record)?);
+        writes.extend(crate::project::write(tables, &stack, record, seen_project.as_ref())?);
     }
     writes.extend(queue::queue(
         swarm,
@@ -281,8 +291,9 @@ fn plan_as(
         now,
     )?);
     writes.extend(files::write(tables, &history.records[0].deployment, files));
+    let queued = history.records[0].deployment.clone();
     changes.deployment =
-        Some(Deployment { credentials: Vec::new(), ..history.records[0].deployment.clone() });
+        Some(Deployment { credentials: Vec::new(), file_changes: Vec::new(), ..queued });
     let earlier = history.records[1..].iter().find(|record| record.is_active());
     changes.waits_for = earlier.map_or(0, |record| record.deployment.number);
     plan_removals(tables, &mut history, &versions, &mut changes);
@@ -326,6 +337,9 @@ fn from_file(
         |kind| of_kind(kind).map(|v| (v.file_name.clone(), v.payload.name.clone())).collect();
     let (secrets, configs) = (renamed(Kind::Secret), renamed(Kind::Config));
     for service in &mut services {
+        // The rest of a release is not checked, so it must not come from a client.
+        let StackService { spec, after, .. } = std::mem::take(service);
+        *service = StackService { spec, after, ..StackService::default() };
         let spec = service.spec.get_or_insert_default();
         spec.annotations
             .get_or_insert_default()
@@ -340,16 +354,25 @@ fn from_file(
     Ok((StackContent { networks, services, secrets, configs }, versions))
 }
 
+/// A client before 0.7 has changed the files itself, and lists them with its Compose files.
+fn or_of_older_client(changes: Vec<FileChange>, files: Option<&ProjectFiles>) -> Vec<FileChange> {
+    if !changes.is_empty() {
+        return changes;
+    }
+    let lists = files.into_iter().flat_map(|files| &files.volume_files);
+    lists.map(|list| FileChange { wanted: Some(list.clone()), ..FileChange::default() }).collect()
+}
+
 /// The deployment that a rollback returns to, and its content.
 fn from_history<'h>(
-    tables: &Tables,
-    stack: &str,
+    tables: &'h Tables,
+    stack: &'h str,
     history: &'h History,
     number: u64,
 ) -> Result<(&'h Deployment, StackContent), Refused> {
     let mut record = history.find(stack, number)?;
     if number == 0 {
-        record = history.rollback_target(tables).ok_or_else(|| {
+        record = Releases::new(tables, stack, history).undo_target().ok_or_else(|| {
             Refused(format!(
                 "stack {stack} has no earlier deployment that worked and was different; see 'skep stack history {stack}'"
             ))
@@ -389,20 +412,6 @@ fn plan_objects(versions: &[Version], changes: &mut DeploymentPlan) -> (Vec<Writ
         writes.push(write);
     }
     (writes, new_objects)
-}
-
-/// An image that was not looked up keeps the digest that its service will have when the deployments
-/// before this one have ended.
-fn continue_from_unfinished(tables: &Tables, history: &History, services: &mut [StackService]) {
-    let unfinished = history.records.iter().find(|record| record.is_active());
-    let Some(earlier) = unfinished.and_then(|record| record.content(tables)) else { return };
-    let indexes = indexes(&earlier.services);
-    for spec in services.iter_mut().filter_map(|service| service.spec.as_mut()) {
-        let index = indexes.get(name(Some(spec)));
-        if let Some(earlier) = index.and_then(|index| earlier.services[*index].spec.as_ref()) {
-            keep_what_files_lack(spec, earlier);
-        }
-    }
 }
 
 /// Compares the services, and completes their specs. Takes the credentials out of them, which are
@@ -461,7 +470,7 @@ fn plan_removals(
     changes: &mut DeploymentPlan,
 ) {
     history.records[0].deployment.has_worked = true;
-    history.take_oldest();
+    history.take_oldest(tables);
     let record = &history.records[0];
     let Some(content) = record.content(tables) else { return };
     let created: Vec<&Payload> = versions.iter().map(|version| &version.payload).collect();

@@ -5,15 +5,16 @@ use std::collections::{BTreeSet, HashMap};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Deployment, DeploymentState, StackContent, StackService},
-    swarmkit::{Network, Service, ServiceSpec},
+    swarmkit::Network,
 };
 use skep_store::Tables;
 
 use crate::{
     Refused, Swarm, Write,
-    compare::{has_spec, is_working, take_credentials, written_spec},
+    compare::is_working,
     content::{indexes, name},
-    history::{DEPLOYMENTS_MAX, History, Record, configs},
+    history::{DEPLOYMENTS_MAX, History, IMAGE_ORIGIN, Record, configs},
+    release::{Releases, is_same, shows_that_it_works, with_last_good},
     rollout::finished,
     swarm::{lasting_services, name_of, of_stack},
 };
@@ -23,7 +24,7 @@ pub const FOUND_ORIGIN: &str = "found";
 
 /// How the new deployment relates to the stack.
 pub struct Options {
-    /// Whether it ends the deployments before it.
+    /// Whether it ends the users' deployments before it.
     pub cancels: bool,
     /// Whether it changes any service.
     pub changes_services: bool,
@@ -46,14 +47,14 @@ pub fn queue(
     let mut copies = Vec::new();
     let is_idle = !history.records.iter().any(Record::is_active);
     if is_idle && options.changes_services {
-        if let Some(last) = history
-            .records
-            .first_mut()
-            .filter(|last| last.deployment.state() == DeploymentState::Detached)
-            && last.is_live(tables)
-        {
-            set_outcome(swarm, &mut last.deployment);
-            changed.insert(last.deployment.number);
+        let is_detached_and_live = history.records.first().is_some_and(|last| {
+            last.deployment.state() == DeploymentState::Detached
+                && Releases::new(tables, &stack, history).are_those_of(last)
+        });
+        if is_detached_and_live {
+            let last = &mut history.records[0].deployment;
+            set_outcome(swarm, last);
+            changed.insert(last.number);
         }
         if let Some(found) = changed_by_others(swarm, &stack, history, now) {
             copies.extend(
@@ -89,7 +90,7 @@ pub fn queue(
             if !options.changes_services {
                 new.deployment.author.clone_from(&last.deployment.author);
             }
-
+            new.deployment.broken_sites.clone_from(&last.deployment.broken_sites);
             new.deployment =
                 Deployment { number, created_at, has_worked, has_copy, ..new.deployment };
             history.records[0] = new;
@@ -103,7 +104,12 @@ pub fn queue(
     let mut earlier: Vec<_> =
         history.records[1..].iter_mut().filter(|record| record.is_active()).collect();
     if options.cancels {
-        for record in &mut earlier {
+        // An update of images is not the user's, and may be migrating data.
+        let is_running_update = |record: &Record| {
+            record.deployment.origin == IMAGE_ORIGIN
+                && record.deployment.state() == DeploymentState::Started
+        };
+        for record in earlier.iter_mut().filter(|record| !is_running_update(record)) {
             let error = format!("it was cancelled by a rollback (deployment {number})");
             finished(&mut record.deployment, DeploymentState::Cancelled, error, now);
             copies.extend(
@@ -165,11 +171,11 @@ fn changed_by_others(
     now: Timestamp,
 ) -> Option<Record> {
     let last = history.records.first();
-    if last.is_some_and(|last| last.is_live(swarm.tables)) {
+    if last.is_some_and(|last| Releases::new(swarm.tables, stack, history).are_those_of(last)) {
         return None;
     }
     let follows_failure = last.is_some_and(|last| !last.deployment.has_worked);
-    let mut content = live_content(swarm.tables, stack, last);
+    let mut content = live_content(swarm.tables, stack, history, last);
     if follows_failure {
         content = with_fixes(swarm, history, content)?;
     }
@@ -203,19 +209,17 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
     let good = history.records.get(failed).and_then(|record| record.content(tables));
     let recent =
         history.records.iter().take(failed + 1).filter_map(|record| record.content(tables));
-    let mut deployed: HashMap<&str, Vec<&ServiceSpec>> = HashMap::new();
-    for spec in
-        recent.flat_map(|content| &content.services).filter_map(|service| service.spec.as_ref())
-    {
-        deployed.entry(name(Some(spec))).or_default().push(spec);
+    let mut deployed: HashMap<&str, Vec<&StackService>> = HashMap::new();
+    for release in recent.flat_map(|content| &content.services).flat_map(with_last_good) {
+        deployed.entry(name(release.spec.as_ref())).or_default().push(release);
     }
     let earlier = good.map(|good| indexes(&good.services)).unwrap_or_default();
     let mut has_fix = false;
     live.services.retain_mut(|entry| {
         let Some(service) = swarm.service(name(entry.spec.as_ref())) else { return false };
-        if is_working(swarm, service) {
-            let mut specs = deployed.get(name_of(&**service)).into_iter().flatten();
-            has_fix |= !specs.any(|spec| has_spec(tables, service, spec));
+        if shows_that_it_works(swarm, service) {
+            let mut releases = deployed.get(name_of(&**service)).into_iter().flatten();
+            has_fix |= !releases.any(|release| is_same(release, entry));
             return true;
         }
         let Some((good, index)) = good.zip(earlier.get(name_of(&**service))) else { return false };
@@ -235,23 +239,20 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
 }
 
 /// The stack as it is, with what only the file of the `last` deployment has said.
-pub fn live_content(tables: &Tables, stack: &str, last: Option<&Record>) -> StackContent {
+pub fn live_content(
+    tables: &Tables,
+    stack: &str,
+    history: &History,
+    last: Option<&Record>,
+) -> StackContent {
     let nothing = StackContent::default();
     let known = last.and_then(|last| last.content(tables)).unwrap_or(&nothing);
-    let indexes = indexes(&known.services);
-    let service = |service: &std::sync::Arc<Service>| {
-        let mut spec = written_spec(tables, service);
-        take_credentials(&mut spec);
-        let after =
-            indexes.get(name_of(&**service)).map(|index| known.services[*index].after.clone());
-        StackService { spec: Some(spec), after: after.unwrap_or_default() }
-    };
     StackContent {
         networks: of_stack::<Network>(tables, stack)
             .into_iter()
             .filter_map(|n| n.spec.clone())
             .collect(),
-        services: lasting_services(tables, stack).into_iter().map(service).collect(),
+        services: Releases::new(tables, stack, history).current(),
         secrets: known.secrets.clone(),
         configs: known.configs.clone(),
     }

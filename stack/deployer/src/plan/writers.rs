@@ -10,7 +10,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{Refused, content::name};
+use crate::{Refused, content::name, steps::is_step};
 
 /// Checks the `specs` of a file against the services of the stack that are `left` as they are.
 pub fn check_left<'s>(
@@ -43,7 +43,8 @@ pub fn check_rollback(
     let mut of_file: Vec<&ServiceSpec> = Vec::new();
     for (index, service) in (0_u32..).zip(services) {
         let specs = if left.contains(&index) { &mut left_specs } else { &mut of_file };
-        specs.extend(service.spec.as_ref());
+        // A rollback runs no step.
+        specs.extend(service.spec.as_ref().filter(|spec| !is_step(spec)));
     }
     let writers = Writers::of_specs(tables, left_specs);
     for spec in of_file {

@@ -9,7 +9,7 @@ use skep_proto::{
 };
 use tokio::time::Instant;
 
-use super::handover::BusyVolume;
+use super::{handover::BusyVolume, site::SiteWatch};
 use crate::{
     Swarm,
     compare::{has_run_once, has_task},
@@ -38,6 +38,11 @@ pub struct Item {
     pub applied: Option<ChangeAction>,
     /// A write that was returned, and may have been made without being recorded.
     pub attempted: Option<ChangeAction>,
+    /// The version of the service's spec that this write has replaced.
+    pub seen_version: Option<Option<Version>>,
+    /// Whether its service had tasks, and gets new ones.
+    pub replaces_tasks: bool,
+    pub site: SiteWatch,
     /// Whether its turn has come, but it is a job that is still running.
     pub waits_for_earlier_run: bool,
     /// Set if its turn has come, but it must wait for the earlier writer of a volume.
@@ -57,6 +62,8 @@ pub struct Dependency {
     pub item: usize,
     pub condition: DependencyCondition,
     pub is_optional: bool,
+    /// Whether the item restarts when this service gets new tasks.
+    pub restarts: bool,
 }
 
 /// A service that has a port which an item needs.
@@ -86,6 +93,9 @@ impl Item {
             is_held: false,
             applied: None,
             attempted: None,
+            seen_version: None,
+            replaces_tasks: false,
+            site: SiteWatch::default(),
             waits_for_earlier_run: false,
             busy_volume: None,
             state: State::Pending,
@@ -154,7 +164,14 @@ impl Item {
         let has_more_tasks = self.timeouts.observe(service, &progress, now);
         let failure = self.timeouts.failure(&progress, self.is_job(), now);
         self.state = match (&progress.convergence, left) {
-            (Convergence::Converged { .. }, Some(Duration::ZERO)) => State::Converged,
+            (Convergence::Converged { .. }, Some(Duration::ZERO))
+                if is_kept && !self.site.must_answer =>
+            {
+                State::Converged
+            }
+            (Convergence::Converged { .. }, Some(Duration::ZERO)) => {
+                self.site.verdict((swarm.sites)(service), &mut progress, now)
+            }
             (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
                 State::Failed(why.clone())
             }

@@ -7,6 +7,7 @@ mod item;
 mod order;
 mod prune;
 mod report;
+mod site;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,7 +20,7 @@ use skep_objects::{cron::is_scheduled, service::is_job, task_end::system_time};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
-    swarmkit::Service,
+    swarmkit::{Service, ServiceSpec},
 };
 use tokio::time::Instant;
 
@@ -74,6 +75,7 @@ pub fn finished(
     deployment.error = error;
     deployment.finished_at = Some(now);
     deployment.credentials.clear();
+    deployment.file_changes.clear();
 }
 
 impl Rollout {
@@ -115,6 +117,16 @@ impl Rollout {
         self.refusal = Some(why);
     }
 
+    /// Whether it ends at its next step.
+    pub fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+
+    /// Lets the time without progress begin now.
+    pub fn restart_deadline(&mut self, now: Instant) {
+        self.progress_at = now;
+    }
+
     /// Adds the next writes to `writes`, and records them and the progress in `deployment`, which
     /// must be stored after them. `successor` is the number of a later deployment that waits.
     /// Returns the outcome when the deployment has ended.
@@ -131,6 +143,8 @@ impl Rollout {
         for item in &mut self.items {
             let applied = applied.get(&item.index);
             item.applied = applied.map(AppliedService::action);
+            item.replaces_tasks = applied.is_some_and(|applied| applied.replaces_tasks);
+            item.site.must_answer = applied.is_some_and(|applied| applied.had_working_sites);
             if applied.is_some_and(|applied| applied.is_skipped) {
                 item.skip();
             }
@@ -154,6 +168,7 @@ impl Rollout {
         }
         deployment.set_state(DeploymentState::Started);
         report::set_progress(deployment, &self.items);
+        report::set_broken_sites(deployment, &self.items);
         let has_ended = self.items.iter().all(|item| item.state != State::Pending)
             && deployment.pending_removals.is_empty();
         if outcome.is_none() && has_ended {
@@ -161,7 +176,7 @@ impl Rollout {
                 match report::failures(&self.items, |item| !(item.is_optional && item.is_job())) {
                     Some(failures) => failed(failures),
                     None => {
-                        deployment.warnings = report::warnings(&self.items);
+                        deployment.warnings.extend(report::warnings(&self.items));
                         Outcome { state: DeploymentState::Complete, error: String::new() }
                     }
                 },
@@ -231,7 +246,12 @@ impl Rollout {
                 item.applied = Some(action);
                 item.skip();
                 let (index, action) = (item.index, action.into());
-                deployment.applied.push(AppliedService { index, action, is_skipped: true });
+                deployment.applied.push(AppliedService {
+                    index,
+                    action,
+                    is_skipped: true,
+                    ..Default::default()
+                });
             }
         }
     }
@@ -256,11 +276,27 @@ impl Rollout {
             }
             let live = swarm.service(item.name());
             let mut spec = item.spec.clone();
-            let action = match item.step_of.map(|service| &self.items[service].spec) {
+            let mut action = match item.step_of.map(|service| &self.items[service].spec) {
                 Some(service) if self.steps.skipped(swarm, &spec, service).is_some() => continue,
                 Some(service) => self.steps.action(swarm, &mut spec, service),
                 None => compare::action(swarm, &mut spec, live.map(|live| &**live)),
             };
+            let old = live.map(|live| compare::written_spec(swarm.tables, live));
+            let differs = |spec: &ServiceSpec| {
+                old.as_ref().is_some_and(|old| compare::has_other_containers(old, spec))
+            };
+            // An earlier attempt may have been written without being recorded.
+            let may_be_written =
+                item.attempted.is_some() && item.seen_version != live.map(|live| live.spec_version);
+            if old.is_some()
+                && self.must_restart(item, deployment)
+                && !differs(&spec)
+                && !may_be_written
+            {
+                compare::force_update(&mut spec);
+                action = action.max(ChangeAction::Update);
+            }
+            let replaces_tasks = differs(&spec) || may_be_written;
             let item = &mut self.items[position];
             // An update would stop a migration halfway, and start the next one beside it.
             item.waits_for_earlier_run = action != ChangeAction::Keep
@@ -290,12 +326,20 @@ impl Rollout {
             }
             if action != ChangeAction::Keep {
                 item.attempted.get_or_insert(action);
+                item.seen_version = live.map(|live| live.spec_version);
             }
             item.applied = Some(item.attempted.unwrap_or(action));
+            item.replaces_tasks = replaces_tasks;
+            // The same content must not pass because its first run has broken the site.
+            item.site.must_answer = deployment.broken_sites.iter().any(|name| name == item.name())
+                || item.applied != Some(ChangeAction::Keep)
+                    && live.is_some_and(|live| site::works(&(swarm.sites)(live)));
             deployment.applied.push(AppliedService {
                 index: item.index,
                 action: item.attempted.unwrap_or(action).into(),
                 is_skipped: false,
+                had_working_sites: item.site.must_answer,
+                replaces_tasks,
             });
             // The swarm does not show a write of this step yet.
             if action == ChangeAction::Keep {
@@ -303,6 +347,16 @@ impl Rollout {
             }
         }
         Ok(())
+    }
+
+    /// Whether a service needs new tasks also if its spec is unchanged: it sees changed files, or
+    /// depends on a replaced service with `restart: true`.
+    fn must_restart(&self, item: &Item, deployment: &Deployment) -> bool {
+        let follows =
+            item.after.iter().any(|after| after.restarts && self.items[after.item].replaces_tasks);
+        (follows || deployment.restarted.contains(&item.index))
+            && !item.is_job()
+            && !deployment.stopped.contains(&item.index)
     }
 }
 

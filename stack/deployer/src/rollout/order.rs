@@ -9,7 +9,9 @@ use skep_proto::{
 };
 
 use super::item::{Dependency, Item, PortHolder};
-use crate::{Refused, content::start_order, references::container, steps::service_of};
+use crate::{
+    Refused, content::start_order, references::container, release::set_replicas, steps::service_of,
+};
 
 /// The services that a deployment applies, each after its dependencies, and with their credentials.
 pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item>, Refused> {
@@ -26,6 +28,9 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
             continue;
         }
         let mut item = Item::new(index, service.spec.clone().unwrap_or_default());
+        if deployment.stopped.contains(&index) {
+            set_replicas(&mut item.spec, 0);
+        }
         if let Some(auth) = credentials.get(&index)
             && let Some(container) = item.spec.task.as_deref_mut().and_then(container)
         {
@@ -39,7 +44,8 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
                 required.insert(position);
             }
             awaited.is_optional = !required.contains(&position);
-            item.after.push(Dependency { item: position, condition, is_optional: after.optional });
+            let (is_optional, restarts) = (after.optional, after.restart);
+            item.after.push(Dependency { item: position, condition, is_optional, restarts });
         }
         positions.insert(item.name().to_owned(), items.len());
         items.push(item);

@@ -21,6 +21,16 @@ pub fn set_progress(deployment: &mut Deployment, items: &[Item]) {
     deployment.progress = shown.into_iter().map(|item| report(item, items)).collect();
 }
 
+/// Records which sites this run has broken, and forgets those that answer again.
+pub fn set_broken_sites(deployment: &mut Deployment, items: &[Item]) {
+    for item in items.iter().filter(|item| item.site.must_answer && item.state != State::Pending) {
+        deployment.broken_sites.retain(|name| name != item.name());
+        if item.site.is_broken {
+            deployment.broken_sites.push(item.name().to_owned());
+        }
+    }
+}
+
 fn report(item: &Item, items: &[Item]) -> ServiceProgress {
     match item.applied {
         Some(_) => item.report(),

@@ -6,73 +6,39 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    Source,
-    choices::{Choices, Side, shell_option},
-    content::{Content, joined},
-};
-use crate::{Context, translation::report::Report};
-
-/// The files of one mounted path that are remembered, for a message.
-const RECORDED_MAX: usize = 5;
+/// The origin of a file that Git tracks. Any other origin is the ID of a checkout.
+pub const IN_GIT: u64 = 0;
 
 /// What is known about the folder that is deployed.
 #[derive(Clone, Default)]
 pub struct Checkout {
     /// It stays the same when the folder is renamed.
     pub id: u64,
-    /// The absolute paths of the files that Git tracks; `None` without Git.
+    /// The absolute paths of the files that Git tracks, and of the submodules that are not checked
+    /// out. `None` if Git does not answer.
     pub tracked: Option<BTreeSet<PathBuf>>,
 }
 
 impl Checkout {
-    /// What a list has as the origin of a file or a folder: 0 if every clone has it.
-    pub(super) fn origin(&self, path: &Path) -> u64 {
+    /// Whether Git tracks this file, or a file in this folder.
+    pub(crate) fn tracks(&self, path: &Path) -> bool {
         let next = self.tracked.as_ref().and_then(|all| all.range(path.to_owned()..).next());
-        if next.is_some_and(|next| next.starts_with(path)) { 0 } else { self.id }
+        next.is_some_and(|next| next.starts_with(path))
     }
-}
 
-/// For a path that becomes configs: refuses a clone that has none of its untracked files.
-pub fn check_untracked(
-    source: &Source,
-    content: &Content,
-    choices: &Choices,
-    context: &Context,
-    report: &mut Report,
-) {
-    let (checkout, shown) = (&context.checkout, source.shown());
-    let recorded = context
-        .record
-        .untracked_files
-        .iter()
-        .filter(|(path, _)| Path::new(path).starts_with(&shown));
-    if checkout.tracked.is_none() {
-        report.record.untracked_files.extend(recorded.map(|(path, id)| (path.clone(), *id)));
-        return;
+    /// What the swarm records as the origin of a file or a folder.
+    pub(super) fn origin(&self, path: &Path) -> u64 {
+        if self.tracks(path) { IN_GIT } else { self.id }
     }
-    let paths = content.files.iter().map(|file| &file.path);
-    let untracked = paths.filter(|path| checkout.origin(&joined(&source.absolute, path)) != 0);
-    let untracked =
-        untracked.take(RECORDED_MAX).map(|path| joined(shown.as_ref(), path).display().to_string());
-    let untracked = Vec::from_iter(untracked.map(|path| (path, checkout.id)));
-    let missing = recorded.filter(|(path, id)| {
-        let absolute =
-            source.absolute.join(Path::new(path).strip_prefix(&shown).unwrap_or(path.as_ref()));
-        **id != checkout.id
-            && !content.is_file
-            && !absolute.exists()
-            && choices.above(&absolute) != Some(Side::Checkout)
-    });
-    let missing = Vec::from_iter(missing.map(|(path, _)| path.as_str()));
-    if untracked.is_empty() && !missing.is_empty() {
-        let cause = format!(
-            "the last deployment had files that are not in Git, and this checkout lacks them: {}. \
-             Supply them, or deploy without them with {}",
-            missing.join(", "),
-            shell_option("replace", &shown)
-        );
-        report.refuse(&source.binds[0].entry, cause);
+
+    /// Whether a deployed file with this origin is missing here because somebody has deleted it.
+    pub(super) fn shows_deletion(&self, path: &Path, origin: u64) -> bool {
+        if origin == self.id {
+            return true;
+        }
+        // This checkout may never have had the file of another one.
+        let (IN_GIT, Some(tracked)) = (origin, &self.tracked) else { return false };
+        // A tracked folder is a submodule that is not checked out.
+        !path.ancestors().skip(1).any(|above| tracked.contains(above) && !above.is_file())
     }
-    report.record.untracked_files.extend(untracked);
 }

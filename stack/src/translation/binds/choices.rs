@@ -1,4 +1,4 @@
-//! The paths that the user has named in `--seed`, `--keep`, `--replace` and `--renamed`.
+//! The paths that the user has named in the options of `skep up`.
 
 use std::{
     collections::BTreeMap,
@@ -6,7 +6,11 @@ use std::{
 };
 
 use super::Source;
-use crate::{ComposeProject, Context, Error, source::cleaned, translation::report::Report};
+use crate::{
+    ComposeProject, Context, Error,
+    source::cleaned,
+    translation::{report::Report, variables},
+};
 
 /// Absolute paths.
 pub struct Choices {
@@ -14,6 +18,8 @@ pub struct Choices {
     kept: Vec<PathBuf>,
     replaced: Vec<PathBuf>,
     renamed: Vec<PathBuf>,
+    code: Vec<PathBuf>,
+    data: Vec<PathBuf>,
 }
 
 /// Which side the user wants where the checkout and the swarm differ.
@@ -44,6 +50,7 @@ impl Choices {
                     Some(path) => found.push(path),
                     // An anonymous volume.
                     None if !is_seed && path.to_string_lossy().contains(":/") => {}
+                    None if option == "replace" && variables::is_used(project, context, path) => {}
                     None => {
                         let cause =
                             "no service has a relative bind mount of it; write it as in the file";
@@ -61,6 +68,8 @@ impl Choices {
             kept: find("keep", &context.kept),
             replaced: find("replace", &context.replaced),
             renamed: find("renamed", &context.renamed),
+            code: find("code", &context.code),
+            data: find("data", &context.data),
         };
         for path in context.kept.iter().filter(|path| context.replaced.contains(path)) {
             report.fail(Error::in_file(
@@ -68,11 +77,25 @@ impl Choices {
                 format!("choose --keep or --replace for {}", path.display()),
             ));
         }
+        for path in context.code.iter().filter(|path| context.data.contains(path)) {
+            report.fail(Error::in_file(
+                "",
+                format!("choose --code or --data for {}", path.display()),
+            ));
+        }
         choices
     }
 
+    /// The paths of `--code` and `--data`, each with whether it is data.
+    pub fn kinds(&self) -> impl Iterator<Item = (&Path, bool)> {
+        let code = self.code.iter().map(|path| (path.as_path(), false));
+        code.chain(self.data.iter().map(|path| (path.as_path(), true)))
+    }
+
+    /// Whether a mounted path must become a volume with a copy. Data can be nowhere else.
     pub fn is_seeded(&self, path: &Path) -> bool {
         self.seeded.iter().any(|seeded| seeded == path)
+            || self.data.iter().any(|data| data.starts_with(path)) && path.exists()
     }
 
     pub fn is_renamed(&self, path: &Path) -> bool {

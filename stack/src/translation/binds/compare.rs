@@ -1,7 +1,7 @@
 //! Compares the files of a checkout with the list of what their volume has got. Pure.
 //!
-//! A missing file counts as deleted only if Git tracks it, or if it is code or configuration and
-//! came from this checkout. Otherwise it stays, or the user is asked.
+//! Code follows the checkout, and loses a file only if somebody has deleted it. Data stays as it
+//! is. The user's `--keep` and `--replace` come before both rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,8 +10,9 @@ use std::{
 
 use skep_folder_copy::merge::{self, digest};
 use skep_proto::skep::{VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_resources::volume_files::is_data;
 
-use super::{Checkout, choices::Side, scan::Scan};
+use super::{checkout::IN_GIT, choices::Side, scan::Scan};
 
 /// The next list of a volume, or what the user must decide first.
 #[derive(Default)]
@@ -19,144 +20,202 @@ pub struct Comparison {
     pub files: BTreeMap<String, VolumeFile>,
     /// The paths that change whatever the volume has there.
     pub forced: Vec<String>,
-    /// The paths whose changes the user does not want deployed.
+    /// The code whose changes the user declines now, and that which the user has declined earlier.
     pub declined: Vec<String>,
-    /// The files that get other content without the user's explicit choice.
-    pub changed: Vec<String>,
-    /// The files that a fresh clone would lack too. They stay.
+    pub still_declined: Vec<String>,
+    /// The files of data that are new or changed in the checkout. The volume does not get them.
+    pub withheld: Vec<VolumeFile>,
+    /// The code that a fresh clone would lack too. It stays.
     pub not_cloned: Vec<String>,
-    /// The files that the checkout lacks or has emptied.
+    /// The code that the checkout lacks or has emptied, for a reason that is not known.
     pub missing: Vec<String>,
-    /// The databases and large folders that have changed in the checkout.
-    pub fixed: Vec<VolumeFile>,
+    /// The databases and large folders among the code that have changed in the checkout.
+    pub unmerged: Vec<VolumeFile>,
 }
 
-/// The user's choice for a path of the volume, and whether it names exactly that path.
-pub type Choice<'c> = &'c dyn Fn(&str) -> (Option<Side>, bool);
+/// What the checkout and the user say, by the paths in the volume.
+pub struct Request<'r> {
+    /// The paths that were scanned.
+    pub roots: &'r [&'r str],
+    pub has_git: bool,
+    pub shows_deletion: &'r dyn Fn(&VolumeFile) -> bool,
+    /// The user's choice, and whether it names exactly that path.
+    pub choice: &'r dyn Fn(&str) -> (Option<Side>, bool),
+}
 
-/// `roots` are the paths of the volume that were scanned.
-pub fn compare(
-    current: &VolumeFiles,
-    scan: &Scan,
-    roots: &[&str],
-    checkout: &Checkout,
-    choice: Choice,
-) -> Comparison {
+struct Comparer<'c> {
+    current: &'c VolumeFiles,
+    request: &'c Request<'c>,
+    result: Comparison,
+}
+
+/// `current` must have the kinds of its paths.
+pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Comparison {
     let is_below = |path: &str, folder: &str| Path::new(path).starts_with(folder);
-    let empty = digest(merge::Kind::File, &[]);
-    let has_content = |root: &str| {
-        let mut files = scan.files.values().filter(|file| is_below(&file.path, root));
-        files.any(|file| file.kind() != Kind::Folder && file.digest != empty)
+    let is_filled = |root: &str| {
+        scan.files.values().any(|file| is_below(&file.path, root) && has_content(file))
     };
-    let roots = Vec::from_iter(roots.iter().map(|root| (*root, has_content(root))));
-    let fixed = Vec::from_iter(scan.files.values().filter(|file| is_fixed(file)));
-    let mut result = Comparison::default();
+    let roots: Vec<_> = request.roots.iter().map(|root| (*root, is_filled(root))).collect();
+    let unmerged: Vec<_> = scan.files.values().filter(|file| is_never_merged(file)).collect();
+    let mut comparer = Comparer { current, request, result: Comparison::default() };
     for old in &current.files {
         let path = old.path.as_str();
         let root = roots.iter().find(|(root, _)| is_below(path, root));
         let is_unknown = scan.unknown.keys().any(|unknown| is_below(path, unknown));
-        // A placeholder must not replace data.
-        let is_emptied = |new: &VolumeFile| {
-            new.digest == empty
-                && ![&empty[..], &[]].contains(&&*old.digest)
-                && !current.follows_removals
-        };
         match (root, scan.files.get(path)) {
-            (Some(_), Some(new)) if !is_emptied(new) => result.present(Some(old), new, choice),
-            (Some(_), None) if fixed.iter().any(|new| is_below(path, &new.path)) => {}
-            (Some((_, has_content)), new) if !is_unknown && !is_fixed(old) => {
-                result.absent(old, new, current.follows_removals, *has_content, checkout, choice);
+            (Some(_), Some(new)) if !comparer.is_placeholder(old, new) => {
+                comparer.present(Some(old), new)
             }
-            _ => result.keep(old.clone()),
+            (Some(_), None)
+                if !is_data(current, path)
+                    && unmerged.iter().any(|new| is_below(path, &new.path)) => {}
+            (Some((_, is_filled)), new) if !is_unknown && !is_never_merged(old) => {
+                comparer.absent(old, new, *is_filled);
+            }
+            _ => comparer.keep(old.clone()),
         }
     }
-    let known = BTreeSet::from_iter(current.files.iter().map(|file| &file.path));
+    let known: BTreeSet<_> = current.files.iter().map(|file| &file.path).collect();
     for new in scan.files.values().filter(|new| !known.contains(&new.path)) {
-        result.present(None, new, choice);
+        comparer.present(None, new);
     }
-    result
+    comparer.add_needed_folders(scan);
+    comparer.result
 }
 
-pub fn is_fixed(file: &VolumeFile) -> bool {
+pub fn is_never_merged(file: &VolumeFile) -> bool {
     matches!(file.kind(), Kind::Database | Kind::Large)
 }
 
-impl Comparison {
+/// Whether it is neither a folder nor an empty file.
+pub fn has_content(file: &VolumeFile) -> bool {
+    file.kind() != Kind::Folder
+        && !file.digest.is_empty()
+        && file.digest != digest(merge::Kind::File, &[])
+}
+
+/// Whether the checkout has what it had when `old` was recorded.
+fn is_unchanged(old: &VolumeFile, new: &VolumeFile) -> bool {
+    if !old.declined_digest.is_empty() {
+        return old.declined_digest == new.digest;
+    }
+    let is_executable = |file: &VolumeFile| file.kind() == Kind::File && file.mode & 0o111 != 0;
+    old.digest == new.digest && is_executable(old) == is_executable(new)
+}
+
+impl Comparer<'_> {
     fn keep(&mut self, file: VolumeFile) {
-        self.files.insert(file.path.clone(), VolumeFile { pending_digests: Vec::new(), ..file });
+        // An entry that says nothing stands for a path that the list does not have.
+        if !file.digest.is_empty() || !file.declined_digest.is_empty() || is_never_merged(&file) {
+            let settled = VolumeFile { pending_digests: Vec::new(), ..file };
+            self.result.files.insert(settled.path.clone(), settled);
+        }
+    }
+
+    /// Whether `new` is an empty file that only stands in for one that this checkout lacks.
+    fn is_placeholder(&self, old: &VolumeFile, new: &VolumeFile) -> bool {
+        new.kind() == Kind::File
+            && !has_content(new)
+            && has_content(old)
+            && (is_data(self.current, &old.path) || !(self.request.shows_deletion)(old))
     }
 
     /// For a path that the checkout has.
-    fn present(&mut self, old: Option<&VolumeFile>, new: &VolumeFile, choice: Choice) {
+    fn present(&mut self, old: Option<&VolumeFile>, new: &VolumeFile) {
+        // Without Git, the checkout cannot tell that Git has stopped tracking a file.
+        let stays_in_git = !self.request.has_git && old.is_some_and(|old| old.checkout == IN_GIT);
+        let new = &VolumeFile {
+            checkout: if stays_in_git { IN_GIT } else { new.checkout },
+            ..new.clone()
+        };
         let nothing = VolumeFile { path: new.path.clone(), ..VolumeFile::default() };
         let old = old.unwrap_or(&nothing);
-        let is_executable = |file: &VolumeFile| file.kind() == Kind::File && file.mode & 0o111 != 0;
-        let is_unchanged = if old.declined_digest.is_empty() {
-            old.digest == new.digest && is_executable(old) == is_executable(new)
-        } else {
-            old.declined_digest == new.digest
-        };
-        match choice(&new.path) {
+        let (path, is_data) = (new.path.clone(), is_data(self.current, &new.path));
+        let is_file = matches!(new.kind(), Kind::File | Kind::Link);
+        // After a restore, the list does not say what the volume has.
+        let may_differ = !is_unchanged(old, new) || is_file && !is_data && self.current.is_replaced;
+        let is_declined = !old.declined_digest.is_empty();
+        match (self.request.choice)(&path) {
             (Some(Side::Checkout), is_exact)
-                if matches!(new.kind(), Kind::File | Kind::Link)
-                    && (is_exact || !old.declined_digest.is_empty()) =>
+                if is_file && (is_exact || is_declined || may_differ) =>
             {
-                self.forced.push(new.path.clone());
-                self.keep(VolumeFile { rewrites: old.rewrites + 1, ..new.clone() });
+                self.result.forced.push(path);
+                // The count restarts the services although the list has this content already.
+                let rewrites = old.rewrites + u32::from(is_exact || old.digest == new.digest);
+                self.keep(VolumeFile { rewrites, ..new.clone() });
             }
             // The volume never got it, and the user has accepted that.
-            _ if is_fixed(old) && old.digest.is_empty() => self.keep(old.clone()),
-            _ if is_unchanged && old.checkout != 0 && new.checkout != 0 => self.keep(old.clone()),
-            _ if is_unchanged => self.keep(VolumeFile { checkout: new.checkout, ..old.clone() }),
-            (Some(Side::Swarm), _) if is_fixed(new) => self.keep(new.clone()),
-            (Some(Side::Swarm), _) => {
-                self.declined.extend((new.kind() != Kind::Folder).then(|| new.path.clone()));
+            _ if is_never_merged(old) && old.digest.is_empty() => self.keep(old.clone()),
+            (Some(Side::Swarm), _) if may_differ && is_never_merged(new) => self.keep(new.clone()),
+            (Some(Side::Swarm), _) if may_differ => {
+                if is_file && !is_data {
+                    self.result.declined.push(path);
+                }
                 self.keep(VolumeFile { declined_digest: new.digest.clone(), ..old.clone() });
             }
-            _ if is_fixed(new) => self.fixed.push(new.clone()),
+            _ if is_unchanged(old, new) => {
+                if is_declined && is_file && !is_data {
+                    self.result.still_declined.push(path);
+                }
+                // An untracked file still belongs to the checkout that has brought it.
+                let keeps_origin = is_data || old.checkout != IN_GIT && new.checkout != IN_GIT;
+                let checkout = if keeps_origin { old.checkout } else { new.checkout };
+                self.keep(VolumeFile { checkout, ..old.clone() });
+            }
+            _ if is_data => {
+                if new.kind() != Kind::Folder {
+                    self.result.withheld.push(new.clone());
+                }
+                self.keep(old.clone());
+            }
+            _ if is_never_merged(new) => self.result.unmerged.push(new.clone()),
             (side, _) => {
                 if side.is_some() {
-                    self.forced.push(new.path.clone());
-                } else if !old.digest.is_empty() {
-                    self.changed.push(new.path.clone());
+                    self.result.forced.push(path);
                 }
                 self.keep(VolumeFile { rewrites: old.rewrites, ..new.clone() });
             }
         }
     }
 
-    /// For a path that the checkout lacks, or at which it has an empty file.
-    fn absent(
-        &mut self,
-        old: &VolumeFile,
-        empty: Option<&VolumeFile>,
-        follows_removals: bool,
-        has_content: bool,
-        checkout: &Checkout,
-        choice: Choice,
-    ) {
-        let is_own = old.checkout == 0 || old.checkout == checkout.id;
-        let is_deleted = (old.checkout == 0 || follows_removals && is_own)
-            && has_content
-            && empty.is_none()
-            && !old.may_be_missing;
-        // A path without any content is what a fresh clone has of data.
-        let is_not_cloned =
-            !has_content && !follows_removals || !is_own && checkout.tracked.is_some();
-        match choice(&old.path) {
+    /// For a path that the checkout lacks, or at which it has a placeholder. `is_filled` says that
+    /// the mounted path has any content here; a fresh clone has none in a folder that Git ignores.
+    fn absent(&mut self, old: &VolumeFile, placeholder: Option<&VolumeFile>, is_filled: bool) {
+        let (path, is_data) = (old.path.clone(), is_data(self.current, &old.path));
+        let is_in_git = old.checkout == IN_GIT;
+        match (self.request.choice)(&path) {
             _ if old.digest.is_empty() => {}
-            (Some(Side::Checkout), is_exact) if is_exact || has_content || follows_removals => {
-                self.forced.push(old.path.clone());
-                empty.into_iter().for_each(|new| self.keep(new.clone()));
+            (Some(Side::Checkout), is_exact)
+                if is_exact || !is_data && (is_filled || is_in_git) =>
+            {
+                self.result.forced.push(path);
+                placeholder.into_iter().for_each(|new| self.keep(new.clone()));
             }
+            _ if is_data || old.may_be_missing => self.keep(old.clone()),
             (Some(Side::Swarm), _) => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
-            _ if is_deleted => {}
-            _ if old.may_be_missing || old.kind() == Kind::Folder => self.keep(old.clone()),
-            _ if is_not_cloned => {
-                self.not_cloned.push(old.path.clone());
+            _ if is_filled && (self.request.shows_deletion)(old) => {}
+            _ if old.kind() == Kind::Folder => self.keep(old.clone()),
+            _ if !is_in_git && (self.request.has_git || !is_filled) => {
+                self.result.not_cloned.push(path);
                 self.keep(old.clone());
             }
-            _ => self.missing.push(old.path.clone()),
+            _ => self.result.missing.push(path),
+        }
+    }
+
+    /// Data gets no folder of the checkout either, unless a mount or a new file needs it.
+    fn add_needed_folders(&mut self, scan: &Scan) {
+        let needing: Vec<_> =
+            self.current.paths.keys().chain(&self.result.forced).cloned().collect();
+        for above in needing.iter().flat_map(|path| Path::new(path).ancestors()) {
+            let Some(folder) = above.to_str().and_then(|path| scan.files.get(path)) else {
+                continue;
+            };
+            let listed = self.result.files.get(&folder.path);
+            if folder.kind() == Kind::Folder && listed.is_none_or(|listed| listed.digest.is_empty())
+            {
+                self.keep(folder.clone());
+            }
         }
     }
 }

@@ -1,8 +1,14 @@
 //! Says where a checkout and a volume differ, and which option resolves it.
 
-use skep_proto::skep::volume_file::Kind;
+use skep_proto::skep::{VolumeFile, volume_file::Kind};
 
-use super::{FileMerge, choices::shell_option, compare::Comparison, scan::Unknown};
+use super::{
+    FileMerge,
+    checkout::IN_GIT,
+    choices::shell_option,
+    compare::{Comparison, is_never_merged},
+    scan::Unknown,
+};
 use crate::{forms::Entry, translation::report::Report};
 
 pub struct Differences<'d, 'r> {
@@ -20,8 +26,8 @@ impl Differences<'_, '_> {
         (!paths.is_empty()).then_some([named, keep, replace])
     }
 
-    /// `is_other_checkout` says that the volume was seeded in another one.
-    pub fn of_comparison(&mut self, comparison: &Comparison, is_other_checkout: bool) {
+    /// `has_git` says that a file which Git does not track is known as such.
+    pub fn of_comparison(&mut self, comparison: &Comparison, has_git: bool) {
         let volume = &self.merge.wanted.volume;
         if let Some([paths, keep, replace]) = self.describe(&comparison.missing) {
             let cause = format!(
@@ -30,16 +36,7 @@ impl Differences<'_, '_> {
             );
             self.report.refuse(self.entry, cause);
         }
-        // Git may have the first state of a file that the application had changed before the seed.
-        if let Some([paths, keep, replace]) =
-            self.describe(&comparison.changed).filter(|_| is_other_checkout)
-        {
-            let cause = format!(
-                "the volume {volume} was seeded in another checkout, and this one has other \
-                 content in {paths}. If that is older, add {keep}; to deploy it, add {replace}"
-            );
-            self.report.refuse(self.entry, cause);
-        }
+        self.of_data(&comparison.withheld, has_git);
         if let Some([paths, ..]) = self.describe(&comparison.not_cloned) {
             let what = format!("this checkout lacks {paths}, which the volume {volume} keeps");
             self.report.note(self.entry, what, "--replace PATH deletes such a file");
@@ -48,8 +45,12 @@ impl Differences<'_, '_> {
             let what = format!("--keep leaves out your changes in {paths}, also in later runs");
             self.report.warn(self.entry, what, format!("{replace} deploys them"));
         }
+        if let Some([paths, _, replace]) = self.describe(&comparison.still_declined) {
+            let what = format!("the volume {volume} does not have your {paths}");
+            self.report.note(self.entry, what, format!("{replace} overwrites what it has"));
+        }
         for (kind, what) in [(Kind::Database, "a database"), (Kind::Large, "so much")] {
-            let changed = comparison.fixed.iter().filter(|file| file.kind() == kind);
+            let changed = comparison.unmerged.iter().filter(|file| file.kind() == kind);
             let changed = Vec::from_iter(changed.map(|file| file.path.clone()));
             if let Some([paths, keep, _]) = self.describe(&changed) {
                 let cause = format!(
@@ -61,7 +62,32 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// For a path that cannot be compared. `is_untracked` says that Git leaves it out too.
+    /// What Git ignores in a folder of data is from a local run, and needs no warning.
+    fn of_data(&mut self, withheld: &[VolumeFile], has_git: bool) {
+        let (local, meant): (Vec<_>, Vec<_>) = (withheld.iter())
+            .partition(|file| is_never_merged(file) || has_git && file.checkout != IN_GIT);
+        let paths = |files: Vec<&VolumeFile>| -> Vec<_> {
+            files.iter().map(|file| file.path.clone()).collect()
+        };
+        let what = |paths| {
+            format!(
+                "the volume {} has data there, and does not get {paths}",
+                self.merge.wanted.volume
+            )
+        };
+        if let Some([paths, ..]) = self.describe(&paths(local)) {
+            self.report.note(self.entry, what(paths), "");
+        }
+        if let Some([paths, keep, replace]) = self.describe(&paths(meant)) {
+            let instead = format!(
+                "{replace} overwrites what containers have written, --code PATH makes a path \
+                 follow the checkout, and {keep} ends this warning"
+            );
+            self.report.warn(self.entry, what(paths), instead);
+        }
+    }
+
+    /// For code that cannot be compared. `is_untracked` says that Git leaves it out too.
     pub fn of_unknown(&mut self, path: &str, why: &Unknown, is_untracked: bool) {
         let (list, shown) = (&self.merge.wanted, self.merge.shown(path));
         let keep = shell_option("keep", &shown);

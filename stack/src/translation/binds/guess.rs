@@ -74,6 +74,7 @@ const TEXT_EXTENSIONS: [&str; 19] = [
     "yaml",
     "yml",
 ];
+const JUNK_EXTENSIONS: [&str; 4] = ["ds_store", "pyc", "swo", "swp"];
 const KEY_EXTENSIONS: [&str; 10] =
     ["env", "htpasswd", "jks", "kdbx", "key", "keystore", "keytab", "p12", "pfx", "ppk"];
 const KEY_WORDS: [&str; 8] =
@@ -159,6 +160,14 @@ fn is_key(source: &Path, file: &File) -> bool {
         || name == "acme.json"
         || source.iter().chain(&file.path).any(|folder| folder == "secrets")
         || KEY_MARKS.iter().any(has)
+}
+
+/// Whether an editor, a file manager or an interpreter has left this file.
+pub fn is_junk(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.ends_with('~')
+        || name == "Thumbs.db"
+        || JUNK_EXTENSIONS.contains(&extension(&name).as_str())
 }
 
 /// Whether the name of a missing path is that of a file.

@@ -9,16 +9,17 @@ use std::{
 use aws_lc_rs::digest::{Context as Hasher, SHA256};
 use skep_folder_copy::merge::{self, digest};
 use skep_objects::labels::FILES_DIGEST;
-use skep_proto::skep::{VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_proto::skep::{FileChange, VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_resources::volume_files::is_data;
 
 use super::{
     Source,
     choices::{Choices, Side, shell_option},
-    compare::{Comparison, compare, is_fixed},
+    compare::{self, Comparison, compare, is_never_merged},
     content::joined,
     decide::CopyReason,
     differences::Differences,
-    guess,
+    kinds,
     scan::{self, Scan, Unknown},
     volumes::{Place, Places, Start, is_new_part},
 };
@@ -42,6 +43,8 @@ pub struct FileMerge {
     pub forced: Vec<String>,
     /// Whether a service may write to the volume.
     pub is_written: bool,
+    /// The code in `wanted` that is not from this checkout; `None` without a checkout.
+    foreign: Option<Vec<String>>,
     roots: Vec<Root>,
 }
 
@@ -54,6 +57,16 @@ pub enum MergeBase {
     Unknown,
     /// It has got these.
     Known(VolumeFiles),
+}
+
+impl MergeBase {
+    /// The list of what the volume has got.
+    pub fn list(&self) -> Option<&VolumeFiles> {
+        match self {
+            MergeBase::Known(list) => Some(list),
+            MergeBase::New | MergeBase::Unknown => None,
+        }
+    }
 }
 
 /// A path of the project that is within no other path of its volume.
@@ -74,11 +87,7 @@ impl FileMerge {
 
     /// The first of these paths, and the options that concern all of them and little else.
     pub fn describe(&self, paths: &[String], option: &str) -> (String, String) {
-        let mut named =
-            Vec::from_iter(paths.iter().take(NAMED_MAX).map(|path| self.shown(path))).join(", ");
-        if paths.len() > NAMED_MAX {
-            named += &format!(" and {} more", paths.len() - NAMED_MAX);
-        }
+        let named = named(&paths.iter().map(|path| self.shown(path)).collect::<Vec<_>>());
         let mut advised = BTreeSet::from_iter(paths.iter().map(|path| {
             if paths.len() > NAMED_MAX { self.missing_folder(path) } else { self.shown(path) }
         }));
@@ -98,6 +107,39 @@ impl FileMerge {
         joined(root.shown.as_ref(), missing.last().unwrap_or(rest)).display().to_string()
     }
 
+    /// The part of a deployment's request that lets the leader make this merge.
+    pub fn change(&self) -> FileChange {
+        let wanted: BTreeSet<_> = self.wanted.files.iter().map(|file| &file.path).collect();
+        let before =
+            self.base.list().into_iter().flat_map(|list| &list.files).map(|file| &file.path);
+        FileChange {
+            wanted: Some(VolumeFiles { is_replaced: false, ..self.wanted.clone() }),
+            forced: self.forced.clone(),
+            removed: before.filter(|path| !wanted.contains(path)).cloned().collect(),
+            foreign: self.foreign.clone().unwrap_or_default(),
+            keeps_all: self.foreign.is_none(),
+        }
+    }
+
+    /// Whether the checkout has the content that this path of the volume is to have.
+    pub fn has_content_of(&self, path: &str) -> bool {
+        let is_own = |foreign: &Vec<String>| {
+            foreign.binary_search_by(|other| other.as_str().cmp(path)).is_err()
+        };
+        let wanted = self.wanted.files.binary_search_by(|file| file.path.as_str().cmp(path));
+        self.foreign.as_ref().is_some_and(is_own)
+            && wanted
+                .is_ok_and(|at| matches!(self.wanted.files[at].kind(), Kind::File | Kind::Link))
+    }
+
+    /// Where a path of this machine is in the volume.
+    pub(super) fn path_in_volume(&self, absolute: &Path) -> Option<String> {
+        self.roots.iter().find_map(|root| {
+            let rest = absolute.strip_prefix(&root.absolute).ok()?;
+            Some(joined(root.subpath.as_ref(), rest).display().to_string())
+        })
+    }
+
     /// What the checkout has at a path of the volume.
     pub fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         let (root, rest) = root_of(&self.roots, path).ok_or(io::ErrorKind::NotFound)?;
@@ -110,12 +152,22 @@ impl FileMerge {
     }
 }
 
+/// The first of these paths, and the number of the others.
+pub(super) fn named(paths: &[String]) -> String {
+    match paths.split_at_checked(NAMED_MAX) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => paths.join(", "),
+    }
+}
+
 fn root_of<'r, 'p>(roots: &'r [Root], path: &'p str) -> Option<(&'r Root, &'p Path)> {
     roots.iter().find_map(|root| Some((root, Path::new(path).strip_prefix(&root.subpath).ok()?)))
 }
 
 /// The paths of the project that are in one volume, each folder before its content.
-type Members<'m, 't> = [(&'m Source<'t>, &'m Place)];
+pub(super) type Members<'m, 't> = [(&'m Source<'t>, &'m Place)];
 
 pub fn plan(
     stack: &Stack,
@@ -140,9 +192,10 @@ pub fn plan(
             Some(list) => MergeBase::Known(list.clone()),
             None => MergeBase::Unknown,
         };
-        let mut merge = unchanged(stack.name, &members, base, context);
+        let mut merge = unchanged(stack.name, &members, base);
         if stack.file_system.edit().is_none() {
             let scan = scan_members(&merge, &members, places, context);
+            kinds::decide(&mut merge, &scan, &members, choices, report);
             update(&mut merge, &scan, &members, choices, context, report);
         } else if merge.base == MergeBase::Unknown {
             continue;
@@ -153,7 +206,7 @@ pub fn plan(
 }
 
 /// The merge for a checkout that has what the volume has.
-fn unchanged(stack: &str, members: &Members, base: MergeBase, context: &Context) -> FileMerge {
+fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
     let mut roots: Vec<Root> = Vec::new();
     for (source, place) in members {
         if !roots.iter().any(|root| source.absolute.starts_with(&root.absolute)) {
@@ -163,12 +216,6 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase, context: &Context)
     }
     let place = members[0].1;
     let is_written = members.iter().any(|(_, place)| place.is_written);
-    let has_data = |(source, _): &(&Source, &Place)| {
-        let mut written = source.binds.iter().filter(|bind| !bind.is_read_only);
-        written.any(|bind| guess::is_written_place(&source.relative, &bind.target))
-    };
-    let is_seeded =
-        matches!(place.start, Start::Copy(_, CopyReason::Asked)) && members.iter().any(has_data);
     let wanted = match &base {
         MergeBase::Known(list) => {
             VolumeFiles { is_unwritten: list.is_unwritten && !is_written, ..list.clone() }
@@ -178,17 +225,18 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase, context: &Context)
             volume: place.volume.clone(),
             follows_removals: matches!(place.start, Start::Copy(_, CopyReason::Writable)),
             is_unwritten: place.start == Start::Empty && !is_written,
-            seed_checkout: if is_seeded { context.checkout.id } else { 0 },
             ..VolumeFiles::default()
         },
     };
-    FileMerge { wanted, base, forced: Vec::new(), is_written, roots }
+    FileMerge { wanted, base, forced: Vec::new(), is_written, foreign: None, roots }
 }
 
 fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: &Context) -> Scan {
     let listed = &merge.wanted.files;
-    let fixed =
-        listed.iter().filter(|file| is_fixed(file)).map(|file| (file.path.as_str(), file.kind()));
+    let fixed = listed
+        .iter()
+        .filter(|file| is_never_merged(file))
+        .map(|file| (file.path.as_str(), file.kind()));
     let fixed = BTreeMap::from_iter(fixed);
     let elsewhere = places.iter().filter(|(_, place)| place.volume != merge.wanted.volume);
     let mut skipped = Vec::from_iter(elsewhere.map(|(path, _)| path.to_path_buf()));
@@ -246,20 +294,35 @@ fn update(
     };
     let checkout = &context.checkout;
     let roots = Vec::from_iter(merge.roots.iter().map(|root| root.subpath.as_str()));
+    let request = compare::Request {
+        roots: &roots,
+        has_git: checkout.tracked.is_some(),
+        shows_deletion: &|file| {
+            absolute(&file.path).is_some_and(|path| checkout.shows_deletion(&path, file.checkout))
+        },
+        choice: &choice,
+    };
     let mut comparison = match merge.base {
         MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
-        _ => compare(&merge.wanted, scan, &roots, checkout, &choice),
+        _ => compare(&merge.wanted, scan, &request),
     };
     if merge.base == MergeBase::Unknown {
-        comparison.files.extend(comparison.fixed.drain(..).map(|file| (file.path.clone(), file)));
+        comparison
+            .files
+            .extend(comparison.unmerged.drain(..).map(|file| (file.path.clone(), file)));
+        // The checkout probably has the seed, which is older than the data.
+        for VolumeFile { path, digest, .. } in comparison.withheld.drain(..) {
+            let seen =
+                VolumeFile { path: path.clone(), declined_digest: digest, ..Default::default() };
+            comparison.files.insert(path, seen);
+        }
     }
-    let is_other_checkout = ![checkout.id, 0].contains(&merge.wanted.seed_checkout);
     let mut messages = Differences { merge, entry: &members[0].0.binds[0].entry, report };
-    messages.of_comparison(&comparison, is_other_checkout);
-    for (path, why) in &scan.unknown {
+    messages.of_comparison(&comparison, request.has_git);
+    for (path, why) in scan.unknown.iter().filter(|(path, _)| !is_data(&merge.wanted, path)) {
         if choice(path).0 != Some(Side::Swarm) {
-            let is_untracked = checkout.tracked.is_some()
-                && absolute(path).is_some_and(|path| checkout.origin(&path) != 0);
+            let is_untracked =
+                request.has_git && absolute(path).is_some_and(|path| !checkout.tracks(&path));
             messages.of_unknown(path, why, is_untracked);
         } else if matches!(why, Unknown::OtherDatabase) {
             let declined = VolumeFile {
@@ -270,9 +333,12 @@ fn update(
             comparison.files.entry(path.clone()).or_insert(declined);
         }
     }
-    if is_other_checkout && comparison.not_cloned.is_empty() {
-        merge.wanted.seed_checkout = 0;
-    }
+    let is_foreign = |file: &&VolumeFile| {
+        !is_data(&merge.wanted, &file.path)
+            && scan.files.get(&file.path).is_none_or(|local| local.digest != file.digest)
+    };
+    merge.foreign =
+        Some(comparison.files.values().filter(is_foreign).map(|file| file.path.clone()).collect());
     merge.wanted.files = comparison.files.into_values().collect();
     merge.forced = comparison.forced;
 }

@@ -3,7 +3,8 @@
 //! 1. `renamed` finds the volume that each path had, and refuses to leave data behind.
 //! 2. `content` reads a path, and `decide` says what it is on the cluster.
 //! 3. `files` sends it as configs and secrets, or `volumes` gives it a volume.
-//! 4. `scan` lists the files of each volume's paths, and `merges` compares them with the last list.
+//! 4. `scan` lists the files of each volume's paths, `kinds` says which are code and which are
+//!    data, and `merges` compares them with the last list. `removals` does that for configs.
 //!
 //! `kept` stands in for the project's folder in an edit.
 
@@ -16,8 +17,10 @@ mod differences;
 mod files;
 mod guess;
 mod kept;
+mod kinds;
 mod merges;
 mod messages;
+mod removals;
 mod renamed;
 mod scan;
 mod volumes;
@@ -135,6 +138,7 @@ pub fn translate(
     let places = volumes::places(stack.name, &sources, &decisions, context);
     let mut payloads = files::Payloads::default();
     let mut paths = PathsOfVolumes::new();
+    let mut read_folders = Vec::new();
     for (source, decision) in sources.values().zip(decisions.values()) {
         let place = places.get(source.absolute.as_path());
         match (place, decision) {
@@ -153,7 +157,10 @@ pub fn translate(
                 report.record.renamed.extend(renamed.map(|place| (key, place)));
             }
             (None, Decision::Files(content)) => {
-                checkout::check_untracked(source, content, &choices, context, report);
+                if stack.file_system.edit().is_none() {
+                    removals::check(stack.name, source, content, &choices, context, report);
+                    read_folders.push(source.shown());
+                }
                 payloads.mount(stack, source, content, drafts, report);
             }
             (None, _) => {}
@@ -171,9 +178,15 @@ pub fn translate(
         volumes::mount_nested(stack, source, &places, drafts);
     }
     renamed::keep_unmounted(context, report);
+    if project.is_partial() {
+        removals::keep_others(&read_folders, context, report);
+    }
     objects.seeds = volumes::seeds(&sources, &decisions, &places, context);
     if refused.is_empty() {
         report.merges = merges::plan(stack, &sources, &places, &choices, context, report);
+    }
+    if !report.decided_paths.is_empty() {
+        report.note_of_project(kinds::note(&report.decided_paths));
     }
     merges::limit_seeds(&report.merges, &mut objects.seeds);
     merges::label(&report.merges, drafts, context);

@@ -10,7 +10,7 @@ use std::{
 };
 
 use skep_resources::volume_files::changes;
-use skep_stack::{Checkout, Context, Seed, load_project};
+use skep_stack::{Context, Seed, load_project};
 
 use super::assert_lines;
 use crate::Files;
@@ -184,6 +184,8 @@ fn a_seeded_database_is_never_merged_into() {
         ..files.up_with(&context).deployed()
     };
     fs::write(files.path("d/db/rows"), "2").unwrap();
+    assert_eq!(changes(&list.files, &translate(&context).merges[0].wanted.files, &[]), []);
+    context.code.push("d".into());
     assert_lines(&files.refusals(&context), &["does not merge a database"]);
     context.kept.push("d/db".into());
     assert_eq!(changes(&list.files, &translate(&context).merges[0].wanted.files, &[]), []);
@@ -276,23 +278,4 @@ fn the_number_of_files_is_limited() {
             &["more than 1000 files"],
         );
     }
-}
-
-#[test]
-fn another_checkout_does_not_replace_seeded_data_by_the_version_in_git() {
-    let files = project("./d:/data", &[("d/state.json", "used")]);
-    let checkout = |id| Checkout { id, tracked: None };
-    let seeded =
-        Context { volume_files: Some(Default::default()), checkout: checkout(1), ..seeding("d") };
-    let list =
-        load_project(&files.search()).unwrap().translate(&seeded).unwrap().merges.remove(0).wanted;
-    let volume_files = Some([(list.volume.clone(), list)].into());
-    let context =
-        Context { volume_files, checkout: checkout(1), ..files.up_with(&seeded).deployed() };
-    fs::write(files.path("d/state.json"), "other").unwrap();
-    files.up_with(&context);
-    assert_lines(
-        &files.refusals(&Context { checkout: checkout(2), ..context }),
-        &["If that is older"],
-    );
 }

@@ -96,7 +96,7 @@ impl Swarm {
         let MergeBase::Known(base) = &merge.base else { return Outcome::default() };
         let mut changes = changes(&base.files, &merge.wanted.files, &merge.forced);
         changes.iter_mut().for_each(|change| change.data = merge.read(&change.path).ok());
-        self.apply(&base.volume, Merge { changes, dry_run, is_partial: false })
+        self.apply(&base.volume, Merge { changes, dry_run, ..Merge::default() })
     }
 
     fn start(&mut self, objects: Objects, lists: Vec<VolumeFiles>) {
@@ -137,6 +137,7 @@ impl Tool for Swarm {
         let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&project.folder);
         let context = Context {
             checkout: Checkout { id, tracked },
+            code: paths("--code"),
             kept: paths("--keep"),
             replaced: paths("--replace"),
             renamed: paths("--renamed"),
@@ -185,7 +186,7 @@ impl Tool for Swarm {
         let (objects, lists) = self.deployments.swap_remove(self.deployments.len() - 2);
         for list in &lists {
             let changes = changes(&self.lists()[&list.volume].files, &list.files, &[]);
-            self.apply(&list.volume, Merge { changes, dry_run: false, is_partial: true });
+            self.apply(&list.volume, Merge { changes, is_partial: true, ..Merge::default() });
         }
         self.start(objects, lists);
     }

@@ -6,16 +6,18 @@ mod data;
 mod edits;
 mod fields;
 mod histories;
+mod kinds;
+mod removals;
 mod search;
 mod starts;
 mod variables;
 
 use skep_objects::{labels, volumes::spec_name};
 use skep_proto::{
-    skep::ProjectRecord,
+    skep::{ProjectRecord, VolumeFiles},
     swarmkit::{ServiceSpec, config_reference, secret_reference},
 };
-use skep_stack::{Context, Note, Search, Source, Translation, load_project};
+use skep_stack::{Checkout, Context, Note, Search, Source, Translation, load_project};
 
 use crate::{Files, container};
 
@@ -32,16 +34,24 @@ impl Files {
         let shown =
             |notes: &[Note]| notes.iter().map(|note| self.short(&note.to_string())).collect();
         match load_project(&self.search()).unwrap().translate(context) {
-            Ok(Translation { objects, changes, notes, warnings, empty_paths, record, .. }) => {
-                Ok(Up {
-                    objects,
-                    changes: shown(&changes),
-                    notes: shown(&notes),
-                    record,
-                    warnings: shown(&warnings),
-                    empty_paths,
-                })
-            }
+            Ok(Translation {
+                objects,
+                changes,
+                notes,
+                warnings,
+                empty_paths,
+                record,
+                merges,
+                ..
+            }) => Ok(Up {
+                objects,
+                changes: shown(&changes),
+                notes: shown(&notes),
+                record,
+                warnings: shown(&warnings),
+                empty_paths,
+                lists: merges.into_iter().map(|merge| merge.wanted).collect(),
+            }),
             Err(errors) => Err(errors.iter().map(|error| self.short(&error.to_string())).collect()),
         }
     }
@@ -52,6 +62,14 @@ impl Files {
 
     fn up(&self) -> Up {
         self.up_with(&Context::default())
+    }
+
+    /// A checkout of these files in which Git tracks some, or does not answer.
+    fn checkout(&self, id: u64, tracked: Option<&[&str]>) -> Checkout {
+        Checkout {
+            id,
+            tracked: tracked.map(|names| names.iter().map(|name| self.path(name)).collect()),
+        }
     }
 
     fn refusals(&self, context: &Context) -> Vec<String> {
@@ -66,6 +84,7 @@ struct Up {
     warnings: Vec<String>,
     record: ProjectRecord,
     empty_paths: Vec<String>,
+    lists: Vec<VolumeFiles>,
 }
 
 impl Up {

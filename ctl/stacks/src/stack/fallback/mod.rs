@@ -128,7 +128,12 @@ impl Fallback {
 fn plan_on(listed: &Listed, request: &DeploymentRequest) -> Result<Plan, Failure> {
     let now = SystemTime::now().into();
     // Such a leader would show the files to everybody who lists resources.
-    let request = DeploymentRequest { files: None, project: None, ..request.clone() };
+    let request = DeploymentRequest {
+        files: None,
+        project: None,
+        file_changes: Vec::new(),
+        ..request.clone()
+    };
     let plan = listed.with_swarm(&listed.tables()?, |swarm| {
         skep_deployer::plan(swarm, request, now, &mut rand::rng())
     });

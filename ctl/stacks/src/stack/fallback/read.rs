@@ -8,7 +8,7 @@ use skep_ctl_base::{
     objects::{Selection, Stored},
 };
 use skep_ctl_operations::task;
-use skep_deployer::{Swarm, names::STACK_LABEL, stack_of};
+use skep_deployer::{SiteState, Swarm, names::STACK_LABEL, stack_of};
 use skep_objects::task::has_ended;
 use skep_proto::{
     skep::{Deployment, DeploymentPart},
@@ -92,7 +92,7 @@ impl Listed {
     pub fn with_swarm<R>(&self, tables: &Tables, decide: impl FnOnce(Swarm<'_>) -> R) -> R {
         let desired_tasks =
             |service: &Service| self.desired.get(&service.id).copied().unwrap_or_default();
-        decide(Swarm { tables, desired_tasks: &desired_tasks })
+        decide(Swarm { tables, desired_tasks: &desired_tasks, sites: &|_| SiteState::Unchecked })
     }
 }
 

@@ -124,6 +124,11 @@ impl SiteChecks {
                 report.send_if_modified(|report| {
                     std::mem::replace(&mut report.site_failures, failures) != report.site_failures
                 });
+                let answering = state.target.as_ref().map(|_| state.schedule.answering());
+                report.send_if_modified(|report| {
+                    let sites = &mut report.answering_sites;
+                    std::mem::replace(sites, answering) != *sites
+                });
                 let silent = state.published_port.silent_address();
                 let silent = silent.map(|addr| addr.to_string()).unwrap_or_default();
                 report.send_if_modified(|report| {

@@ -1,9 +1,14 @@
 //! When each name is requested, and which failures are reported. Pure.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_objects::https::SITE_CONFIRMATION_DELAY;
-use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate, site_failure::Fault};
+use skep_proto::skep::{
+    AnsweringSites, SiteCheck, SiteFailure, site_check::Certificate, site_failure::Fault,
+};
 use tokio::time::Instant;
 
 /// Traefik needs a moment to read a new route.
@@ -51,6 +56,8 @@ struct Site {
     /// The start of the failed requests in a row, and whether they concern the certificate.
     failing: Option<(Instant, bool)>,
     reported: Option<SiteFailure>,
+    /// The revision of the last request, if the service has answered it without an error.
+    answered: Option<u64>,
 }
 
 impl Site {
@@ -62,6 +69,7 @@ impl Site {
             started_at: None,
             failing: None,
             reported: None,
+            answered: None,
         }
     }
 }
@@ -122,6 +130,8 @@ impl Schedule {
     pub fn finish(&mut self, check: &SiteCheck, failure: Option<SiteFailure>, now: Instant) {
         let Some(site) = self.sites.get_mut(&key(check)) else { return };
         let Some(started_at) = site.started_at.take() else { return };
+        let has_answered = failure.as_ref().is_none_or(|it| it.fault().is_of_certificate());
+        site.answered = has_answered.then_some(check.revision);
         let Some(failure) = failure else {
             site.is_routine = site.check == *check;
             site.due_at = now + if site.is_routine { INTERVAL } else { FIRST_DELAY };
@@ -149,6 +159,16 @@ impl Schedule {
             (false, true) => now + FAILING_INTERVAL,
             (false, false) => now + RETRY_DELAY,
         };
+    }
+
+    /// The revisions of the services whose present tasks have answered for all names.
+    pub fn answering(&self) -> AnsweringSites {
+        let revision = |site: &Site| site.check.revision;
+        let mut revisions: BTreeSet<u64> = self.sites.values().map(revision).collect();
+        for site in self.sites.values().filter(|site| site.answered != Some(revision(site))) {
+            revisions.remove(&revision(site));
+        }
+        AnsweringSites { revisions: revisions.into_iter().collect() }
     }
 
     /// The confirmed failures.

@@ -1,12 +1,17 @@
-//! What becomes of a file that the volume has got, and that the checkout lacks or has emptied.
+//! What becomes of a file that the volume has got, when the checkout differs.
+
+use std::path::PathBuf;
+
+use skep_proto::skep::MountedPath;
 
 use super::*;
-use crate::translation::binds::scan::Unknown;
+use crate::{Checkout, translation::binds::scan::Unknown};
 
-const PATH: &str = "app/file";
+const PATH: &str = "app/part/file";
 
-/// The file has come from `git`, from this checkout (`own`), or from an `other` one. The volume
-/// holds `code` or data. The checkout uses Git and has further files, unless the case denies that.
+/// The file has come from `git`, from this checkout (`own`), or from an `other` one. Its path is
+/// `code` or `data`. The checkout lacks it, uses Git and has further files, unless the case says
+/// otherwise.
 fn outcome(case: &str) -> &'static str {
     let has = |word| case.split(' ').any(|found| found == word);
     let file = |path: &str, content: &str| VolumeFile {
@@ -14,7 +19,9 @@ fn outcome(case: &str) -> &'static str {
         digest: digest(merge::Kind::File, content.as_bytes()).into(),
         ..Default::default()
     };
-    let checkout = Checkout { id: 1, tracked: (!has("no-git")).then(BTreeSet::new) };
+    let submodule = has("no-submodule").then(|| PathBuf::from("app/part"));
+    let checkout =
+        Checkout { id: 1, tracked: (!has("no-git")).then(|| submodule.into_iter().collect()) };
     let old = VolumeFile {
         checkout: ["git", "own", "other"].into_iter().position(has).unwrap() as u64,
         kind: if has("database") { Kind::Database } else { Kind::File }.into(),
@@ -23,7 +30,8 @@ fn outcome(case: &str) -> &'static str {
     };
     let current = VolumeFiles {
         files: vec![old.clone()],
-        follows_removals: has("code"),
+        paths: [("app".into(), MountedPath { is_data: has("data"), ..Default::default() })].into(),
+        is_replaced: has("restored"),
         ..Default::default()
     };
     let mut scan = Scan::default();
@@ -32,8 +40,10 @@ fn outcome(case: &str) -> &'static str {
     // Neither of these is content of the mounted folder.
     let folder = VolumeFile { kind: Kind::Folder.into(), ..file("app/folder", "folder") };
     scan.files.extend([folder, file("other/file", "text")].map(|new| (new.path.clone(), new)));
-    if has("emptied") {
-        scan.files.insert(PATH.into(), file(PATH, ""));
+    for (word, content) in [("emptied", ""), ("changed", "new"), ("same", "text")] {
+        if has(word) {
+            scan.files.insert(PATH.into(), file(PATH, content));
+        }
     }
     if has("unreadable") {
         let error = std::io::ErrorKind::PermissionDenied.into();
@@ -44,42 +54,73 @@ fn outcome(case: &str) -> &'static str {
         Some(option) => (Some(Side::Checkout), option == "replace file"),
         None => (None, false),
     };
-    let root = if has("unmounted") { "app/further" } else { "app" };
-    let result = compare(&current, &scan, &[root], &checkout, &|_| choice);
+    let request = Request {
+        roots: &[if has("unmounted") { "app/further" } else { "app" }],
+        has_git: checkout.tracked.is_some(),
+        shows_deletion: &|file| checkout.shows_deletion(file.path.as_ref(), file.checkout),
+        choice: &|_| choice,
+    };
+    let result = compare(&current, &scan, &request);
+    let is_told =
+        result.not_cloned == [PATH] || result.withheld.iter().any(|file| file.path == PATH);
     match result.files.get(PATH) {
         _ if result.missing == [PATH] => "ask",
-        _ if result.not_cloned == [PATH] => "keep and tell",
-        Some(new) if new.digest == old.digest => "keep",
-        Some(_) => "overwrite",
         None => "delete",
+        Some(new) if new.digest != old.digest || result.forced.contains(&new.path) => "overwrite",
+        Some(_) if is_told => "keep and tell",
+        Some(_) => "keep",
     }
 }
 
 #[test]
-fn a_file_is_deleted_or_emptied_only_if_somebody_has_meant_that() {
+fn code_loses_a_file_only_if_somebody_has_meant_that() {
     for (case, expected) in [
-        ("git data", "delete"),
+        ("git code", "delete"),
         ("own code", "delete"),
-        ("own data", "ask"),
+        ("own code no-git", "delete"),
         // A fresh clone lacks the files that Git ignores.
         ("other code", "keep and tell"),
-        ("other data", "keep and tell"),
+        ("other code emptied", "keep and tell"),
+        ("other code no-content no-git", "keep and tell"),
         ("other code no-git", "ask"),
+        ("git code no-git", "ask"),
+        ("git code no-submodule", "ask"),
         ("git code no-content", "ask"),
-        ("git data no-content", "keep and tell"),
         ("git code emptied", "overwrite"),
-        ("git data emptied", "ask"),
         ("git code kept-before", "keep"),
         ("git code unreadable", "keep"),
         ("git code unmounted", "keep"),
         ("git code database", "keep"),
         ("git code --keep", "keep"),
-        ("other data --replace folder", "delete"),
-        ("other data emptied --replace folder", "overwrite"),
-        ("other code no-content --replace folder", "delete"),
-        ("other data no-content --replace folder", "keep and tell"),
-        ("other data no-content --replace file", "delete"),
+        ("git code no-content --replace folder", "delete"),
+        ("other code no-content --replace folder", "keep and tell"),
+        ("other code no-content --replace file", "delete"),
     ] {
         assert_eq!(outcome(case), expected, "{case}");
     }
+}
+
+#[test]
+fn data_changes_only_with_an_option() {
+    for (case, expected) in [
+        ("git data", "keep"),
+        ("own data", "keep"),
+        ("git data emptied", "keep"),
+        ("git data changed", "keep and tell"),
+        ("git data changed --keep", "keep"),
+        ("git data changed --replace folder", "overwrite"),
+        ("git data same --replace folder", "keep"),
+        ("git data same --replace file", "overwrite"),
+        ("other data --replace folder", "keep"),
+        ("other data --replace file", "delete"),
+    ] {
+        assert_eq!(outcome(case), expected, "{case}");
+    }
+}
+
+#[test]
+fn after_a_restore_replace_writes_all_code_and_no_unchanged_data() {
+    assert_eq!(outcome("git code same --replace folder"), "keep");
+    assert_eq!(outcome("git code same restored --replace folder"), "overwrite");
+    assert_eq!(outcome("git data same restored --replace folder"), "keep");
 }

@@ -1,0 +1,47 @@
+//! What is wrong with the services of a stack now. A deployment's record says only how it has
+//! ended.
+
+use std::fmt;
+
+use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
+use skep_objects::one_off::purpose_of_service;
+use skep_proto::skep::service_health::Level;
+
+use super::list::services;
+use crate::project::ps::{health, status};
+
+/// A service that has a problem.
+pub struct Problem {
+    pub service: String,
+    /// As `skep ps` has it.
+    pub status: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (service, status) = (one_line(&self.service), one_line(&self.status));
+        write!(
+            out,
+            "service {service} has a problem: {status}; see 'skep service explain {service}'"
+        )
+    }
+}
+
+/// Empty under a leader that cannot tell.
+pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
+    let Ok((services, all)) = tokio::try_join!(services(connection, stack), health(connection))
+    else {
+        return Vec::new();
+    };
+    let mut problems = Vec::new();
+    for service in services.iter().filter(|service| purpose_of_service(service).is_none()) {
+        let health = all.iter().find(|health| health.service_id == service.id);
+        if let Some(health) = health.filter(|health| health.level() == Level::Problem) {
+            problems.push(Problem {
+                service: service.name().to_owned(),
+                status: status(service, health),
+            });
+        }
+    }
+    problems
+}

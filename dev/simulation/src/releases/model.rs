@@ -1,0 +1,107 @@
+//! What the user expects: which code runs, with which variables, on which data. It knows the
+//! commands and their outcomes, and nothing that the swarm stores.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    machine::{self, CACHE, ORDERS},
+    project::{self, PASSWORD, SERVICES, TEST_DATA, Version, Versions},
+    swarm::Swarm,
+};
+use crate::Violation;
+
+#[derive(Default)]
+pub struct Model {
+    /// For each service, the versions that it may run. A failure leaves open which of two it has.
+    pub allowed: BTreeMap<&'static str, BTreeSet<Version>>,
+    pub stopped: BTreeSet<&'static str>,
+    /// The services that had no task to return to when their release failed.
+    pub down: BTreeSet<&'static str>,
+    /// Whether `./app` has the code of a backup, until a deployment gives it its own again.
+    pub is_restored: bool,
+    /// What ran after each deployment that has worked, the newest last.
+    pub worked: Vec<Versions>,
+    pub has_last_failed: bool,
+    /// The services whose failed or aborted release no deployment has replaced yet.
+    pub unrepaired: BTreeSet<&'static str>,
+    /// The newest image that has run on the database's data.
+    pub newest_image: u32,
+    /// Whether a command has warned that the data gets an older one.
+    pub was_warned: bool,
+}
+
+impl Model {
+    /// The states that a rollback may lead to.
+    pub fn undone(&self) -> Vec<Versions> {
+        let Some(last) = self.worked.last() else { return Vec::new() };
+        if self.has_last_failed {
+            return vec![last.clone()];
+        }
+        let before = self.worked.iter().rfind(|other| *other != last);
+        // The last deployment may have differed only by a release that does not run.
+        before.into_iter().chain((!self.unrepaired.is_empty()).then_some(last)).cloned().collect()
+    }
+
+    /// `variables`, `images`: checks each task that has started.
+    pub fn check_starts(&mut self, swarm: &Swarm) -> Result<(), Violation> {
+        for start in swarm.machine.take_starts() {
+            if start.env != [format!("DB_PASSWORD={PASSWORD}")] || start.lacks_licence {
+                return Err(violation!(
+                    "variables: a task lacks its password or its licence: {start:?}"
+                ));
+            }
+            if start.service != "db" {
+                continue;
+            }
+            if start.image_number < self.newest_image && !self.was_warned {
+                return Err(violation!(
+                    "images: {} runs on the data of {}",
+                    start.image_number,
+                    self.newest_image
+                ));
+            }
+            self.newest_image = start.image_number;
+        }
+        Ok(())
+    }
+
+    /// `release`, `files`, `data`: returns what runs if that is as expected.
+    pub fn check_state(&self, swarm: &Swarm) -> Result<Versions, Violation> {
+        let mut running = Versions::new();
+        for key in SERVICES.into_iter().filter(|key| !self.down.contains(key)) {
+            let found: Vec<Version> =
+                swarm.running(key).iter().map(|start| start.version).collect();
+            let count = if self.stopped.contains(key) { 0 } else { project::replicas(key) };
+            let may_run = |version: &Version| {
+                *version == found[0]
+                    && (self.allowed[key].contains(version) || key == "web" && self.is_restored)
+            };
+            if found.len() as u64 != count || !found.iter().all(may_run) {
+                return Err(violation!(
+                    "release: {key} runs {found:?}, not {count} of {:?}",
+                    self.allowed[key]
+                ));
+            }
+            running.extend(found.first().map(|version| (key, *version)));
+        }
+        let [mut code, data] = ["app", "data"]
+            .map(|path| project::read(&machine::folder(&swarm.machine.volume_of(path))));
+        if code.remove(CACHE).is_none()
+            || !data.contains_key(ORDERS)
+            || data.contains_key(TEST_DATA)
+        {
+            return Err(violation!(
+                "data: the container's files are gone, or a checkout's have come: {data:?}"
+            ));
+        }
+        if self.is_restored {
+            running.remove("web");
+        }
+        match running.get("web") {
+            Some(version) if code != version.code() => {
+                Err(violation!("files: web runs {version:?} with {code:?}"))
+            }
+            _ => Ok(running),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Which release a service has after stops, partial deployments and restarts of its dependencies.
+
+use skep_objects::autoscale::replicas;
+use skep_proto::{
+    skep::{DependencyCondition, DeploymentRequest, StopServiceRequest},
+    swarmkit::Service,
+};
+
+use super::world::*;
+
+async fn stop(world: &World, name: &str) -> bool {
+    let request =
+        StopServiceRequest { service_id: world.named::<Service>(name).unwrap().id.clone() };
+    let reply = world.deployer.stop(&Default::default(), &request).await.unwrap();
+    pass(10).await;
+    reply.has_reverted
+}
+
+fn only(wanted: Wanted) -> DeploymentRequest {
+    DeploymentRequest { prune: false, ..shop([wanted]) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_after_a_failed_update_keeps_the_release_that_ran() {
+    let world = World::new().await;
+    world.succeed(&shop([service("a", "app:1")])).await;
+    assert_ne!(world.deploy(&shop([service("a", CRASHES)])).await.error, "");
+    assert!(stop(&world, "a").await);
+    assert_eq!(world.images(), ["app:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_starts_the_release_before_a_stopped_one_and_leaves_others_stopped() {
+    let world = World::new().await;
+    for image in ["app:1", "app:2"] {
+        world.succeed(&shop([service("a", image), service("b", "other:1")])).await;
+    }
+    assert!(!stop(&world, "a").await && !stop(&world, "b").await);
+    world.succeed(&rollback()).await;
+    assert_eq!(world.images(), ["app:1", "other:1"]);
+    assert_eq!(world.specs().values().map(replicas).collect::<Vec<_>>(), [Some(1), Some(0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_does_not_deploy_the_failed_release_of_a_service_that_was_left_alone() {
+    let world = World::new().await;
+    world.succeed(&shop([service("a", "app:1"), service("b", "other:1")])).await;
+    assert_ne!(world.deploy(&only(service("a", CRASHES))).await.error, "");
+    for image in ["other:2", "other:3"] {
+        world.succeed(&only(service("b", image))).await;
+    }
+    world.succeed(&rollback()).await;
+    assert_eq!(world.images(), ["app:1", "other:2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_restarts_with_a_dependency_only_if_it_asks_for_that() {
+    let world = World::new().await;
+    let stack = |image| {
+        let dependent =
+            |name| service(name, "app:1").after("db", DependencyCondition::Started, false);
+        let mut following = dependent("following");
+        following.0.after[0].restart = true;
+        shop([service("db", image), following, dependent("staying")])
+    };
+    for (image, starts) in [("db:1", 1), ("db:2", 2), ("db:2", 2)] {
+        super::random::deploy_as_predicted(&world, &stack(image)).await;
+        assert_eq!(["following", "staying"].map(|name| world.starts(name)), [starts, 1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_undoes_a_release_that_an_earlier_deployment_has_only_carried_over() {
+    let world = World::new().await;
+    world.succeed(&shop([service("a", "app:1"), service("b", "other:1")])).await;
+    world.update("a", |spec| spec.container_mut().unwrap().image = "app:2".into()).await;
+    world.succeed(&only(service("b", "other:2"))).await;
+    world.succeed(&shop([service("a", "app:2"), service("b", "other:2")])).await;
+    world.succeed(&rollback()).await;
+    assert_eq!(world.images(), ["app:1", "other:2"]);
+}

@@ -1,0 +1,110 @@
+//! Decides whether a mounted path in a volume is code or data. The volume's list keeps the answer,
+//! so that no later checkout can change it by what it has there.
+
+use std::path::Path;
+
+use skep_proto::skep::{MountedPath, VolumeFile, VolumeFiles, volume_file::Kind};
+
+use super::{
+    FileMerge, MergeBase, Source,
+    checkout::IN_GIT,
+    choices::Choices,
+    compare::has_content,
+    decide::CopyReason,
+    guess,
+    merges::Members,
+    scan::Scan,
+    volumes::{Place, Start},
+};
+use crate::translation::report::Report;
+
+/// Gives each mounted path of the volume its kind, and also each path that the user has named.
+pub fn decide(
+    merge: &mut FileMerge,
+    scan: &Scan,
+    members: &Members,
+    choices: &Choices,
+    report: &mut Report,
+) {
+    for (source, place) in members {
+        let subpath = place.subpath.display().to_string();
+        let known = merge.wanted.paths.get(&subpath).map(|path| path.is_data);
+        let is_data = known.unwrap_or_else(|| looks_like_data(source, place, merge, scan));
+        merge.wanted.paths.insert(subpath, MountedPath { shown: source.shown(), is_data });
+    }
+    for (absolute, is_data) in choices.kinds() {
+        if let Some(path) = merge.path_in_volume(absolute) {
+            let shown = merge.shown(&path);
+            merge.wanted.paths.insert(path, MountedPath { shown, is_data });
+        }
+    }
+    let entry = &members[0].0.binds[0].entry;
+    for (subpath, path) in &merge.wanted.paths {
+        let before = merge.base.list().and_then(|list| list.paths.get(subpath));
+        if before.is_some_and(|before| before.is_data == path.is_data) {
+            report.change(
+                entry,
+                format!("{} is {}", path.shown, if path.is_data { "data" } else { "code" }),
+            );
+        } else {
+            report.decided_paths.push(path.clone());
+        }
+    }
+}
+
+/// The note about the paths that have got their kinds in this deployment.
+pub fn note(decided: &[MountedPath]) -> String {
+    let kinds = [
+        (false, "code, which follows each deployment"),
+        (true, "data, which gets no further file from a checkout"),
+    ];
+    let mut parts = Vec::new();
+    for (is_data, kind) in kinds {
+        let paths = decided.iter().filter(|path| path.is_data == is_data);
+        let paths: Vec<_> = paths.map(|path| path.shown.as_str()).collect();
+        if !paths.is_empty() {
+            let verb = if paths.len() == 1 { "is" } else { "are" };
+            parts.push(format!("{} {verb} {kind}", paths.join(", ")));
+        }
+    }
+    format!("{}; --code PATH and --data PATH change that", parts.join("; "))
+}
+
+fn looks_like_data(source: &Source, place: &Place, merge: &FileMerge, scan: &Scan) -> bool {
+    let list = &merge.wanted;
+    let mut files: Vec<&VolumeFile> = list.files.iter().collect();
+    // A list of 0.6 says what the path was deployed with. This checkout may have test data there.
+    if merge.base.list().is_none_or(|list| !list.paths.is_empty()) {
+        files.extend(scan.files.values());
+    }
+    files.retain(|file| {
+        Path::new(&file.path).starts_with(&place.subpath)
+            && has_content(file)
+            && !file.path.ends_with(".log")
+    });
+    let whole = files.iter().find(|file| Path::new(&file.path) == place.subpath);
+    if files.is_empty() {
+        return place.is_written;
+    }
+    if whole.is_some_and(|file| file.kind() == Kind::Database) {
+        return true;
+    }
+    if list.follows_removals || was_deployed_as_code(list, &files) {
+        return false;
+    }
+    let was_seeded = matches!(place.start, Start::Copy(_, CopyReason::Asked))
+        || list.seed_checkout != 0
+        || merge.base == MergeBase::Unknown;
+    let is_single_file = whole.is_some_and(|file| file.kind() == Kind::File);
+    let mut written = source.binds.iter().filter(|bind| !bind.is_read_only);
+    written.any(|bind| {
+        // Applications write their settings too, but users edit those in the project.
+        let has_settings = is_single_file || bind.target.starts_with("/config");
+        guess::is_written_place(&source.relative, &bind.target) && (was_seeded || !has_settings)
+    })
+}
+
+/// Whether a client of 0.6 has merged changes of files that are in Git.
+fn was_deployed_as_code(list: &VolumeFiles, files: &[&VolumeFile]) -> bool {
+    list.has_changed && files.iter().all(|file| file.checkout == IN_GIT)
+}

@@ -139,6 +139,15 @@ pub fn during(current: &[VolumeFile], changes: &[Change]) -> Vec<VolumeFile> {
     files.into_values().collect()
 }
 
+/// The list of a volume that returns to an `earlier` one. Only its code does.
+pub fn with_earlier_code(current: &VolumeFiles, earlier: &[VolumeFile]) -> Vec<VolumeFile> {
+    let code = earlier.iter().filter(|file| !is_data(current, &file.path));
+    let data = current.files.iter().filter(|file| is_data(current, &file.path));
+    let mut files = Vec::from_iter(code.chain(data).cloned());
+    files.sort_by(|first, second| first.path.cmp(&second.path));
+    files
+}
+
 /// The list after a merge that has left out some paths.
 pub fn after(current: &[VolumeFile], wanted: &[VolumeFile], left: &[String]) -> Vec<VolumeFile> {
     let [current, mut files] = [current, wanted].map(by_path);
@@ -171,6 +180,19 @@ mod tests {
         let [a, b] = &changes(&interrupted, &old, &[])[..] else { panic!() };
         assert_eq!((&a.digest[..], a.expected.concat()), (&b"1"[..], b"21".to_vec()));
         assert_eq!((b.kind(), b.expected.concat()), (merge::Kind::Nothing, b"2".to_vec()));
+    }
+
+    #[test]
+    fn a_return_to_an_earlier_list_changes_no_data() {
+        let mounted = |is_data| MountedPath { is_data, ..Default::default() };
+        let current = VolumeFiles {
+            paths: [("".into(), mounted(false)), ("up".into(), mounted(true))].into(),
+            files: vec![file("index", Kind::File, "2"), file("up/new", Kind::File, "2")],
+            ..Default::default()
+        };
+        let earlier = [file("index", Kind::File, "1"), file("up/old", Kind::File, "1")];
+        let expected = [earlier[0].clone(), current.files[1].clone()];
+        assert_eq!(with_earlier_code(&current, &earlier), expected);
     }
 
     #[test]

@@ -232,7 +232,9 @@ impl Verb {
 fn obstacle(service: &Service, verb: Verb) -> Option<String> {
     let name = service.name();
     if is_job(service) {
-        Some(format!("{name} is a job; see 'skep service run' and 'skep run'"))
+        Some(format!(
+            "{name} is a job; see 'skep service run' and 'skep run', and for its schedule 'skep service update --cron-suspend'"
+        ))
     } else if verb == Verb::Restart && UpdatePhase::of(service).is_canary_step() {
         Some(format!(
             "{name} has a canary, so its other tasks would stay; first run 'skep service promote {name}' or 'skep service abort {name}'"

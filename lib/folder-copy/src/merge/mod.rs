@@ -4,7 +4,8 @@
 //! 2. Remove files, the deepest first. Then write the others, each by a rename.
 //!
 //! What is replaced or removed goes into a `store`, from which a later merge can take it again. So
-//! does the content that is staged for one.
+//! does the content that is staged for one. If a forced change has overwritten what the other
+//! program wrote, the merge that undoes the change brings that back.
 
 mod folder;
 mod store;
@@ -25,6 +26,8 @@ use crate::error::{at, invalid};
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The content of all files of one merge, which is held in memory.
 pub const BYTES_MAX: u64 = 64 << 20;
+/// For a file that returns to a path which no list has had.
+const OVERWRITTEN_MODE: u32 = 0o644;
 
 /// What a path has after its change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -65,7 +68,7 @@ pub struct Change {
     /// Its group.
     #[prost(uint32, tag = "7")]
     pub gid: u32,
-    /// The digests that the path may have now.
+    /// The digests that the path may have now. The last is that of the last complete merge.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub expected: Vec<Vec<u8>>,
     /// Whether it may have any other.
@@ -88,7 +91,8 @@ pub struct Merge {
     /// Whether to stop after the comparison.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
-    /// Whether to make the other changes if some are not possible.
+    /// Whether it returns to an earlier state, and so makes the other changes if some are not
+    /// possible.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
     /// Whether the store gets the content of the changes first, so that a later merge needs none.
@@ -174,6 +178,9 @@ impl Merge {
             } else {
                 folder.read(&path).map_err(at(path.as_bytes()))?
             };
+            if self.is_partial && !change.is_forced {
+                prefer_overwritten(&mut change, store);
+            }
             if present.is_as_in(&change) {
                 continue;
             }
@@ -211,5 +218,32 @@ fn make(change: &Change, folder: &Folder, store: &Store) -> io::Result<()> {
     if let Present::Entry { kind: kind @ (Kind::File | Kind::Link), data, .. } = &present {
         store.put(&digest(*kind, data), data)?;
     }
+    if let Some(listed) = change.expected.last() {
+        let key = overwritten_key(&change.path, listed);
+        match &present {
+            Present::Entry { kind: Kind::File, data, .. }
+                if !change.expected.contains(&digest(Kind::File, data)) =>
+            {
+                store.put(&key, data)?;
+            }
+            _ => store.remove(&key)?,
+        }
+    }
     folder.write(change, &present)
+}
+
+/// Where the store has the file that a path really had, when it was expected to have this digest.
+fn overwritten_key(path: &str, expected: &[u8]) -> Vec<u8> {
+    digest(Kind::Link, &[b"overwritten\0", path.as_bytes(), b"\0", expected].concat())
+}
+
+/// Turns the return to an earlier state into one to the file that the path had in that state.
+fn prefer_overwritten(change: &mut Change, store: &Store) {
+    let Some(data) = store.get(&overwritten_key(&change.path, &change.digest)) else { return };
+    if change.kind() != Kind::File {
+        change.mode = OVERWRITTEN_MODE;
+    }
+    change.set_kind(Kind::File);
+    change.digest = digest(Kind::File, &data);
+    change.data = Some(data);
 }

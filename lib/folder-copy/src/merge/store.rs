@@ -35,6 +35,13 @@ impl<'p> Store<'p> {
         Ok(file.persist(self.path(digest)).map(drop)?)
     }
 
+    pub fn remove(&self, digest: &[u8]) -> io::Result<()> {
+        match fs::remove_file(self.path(digest)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
     /// Deletes the oldest files beyond the limit.
     pub fn trim(&self) -> io::Result<()> {
         let entries = match fs::read_dir(self.0) {

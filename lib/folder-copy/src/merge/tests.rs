@@ -128,3 +128,22 @@ fn a_file_becomes_a_folder_and_a_folder_with_other_files_stays() {
     assert_eq!((outcome.written, outcome.removed), (vec!["a/b".into()], vec!["old/ours".into()]));
     assert_eq!([volume.text("a/b").unwrap(), volume.text("old/theirs").unwrap()], ["2", "1"]);
 }
+
+#[test]
+fn undoing_a_forced_change_brings_back_what_the_other_program_had_written() {
+    for listed in [Some("listed"), None] {
+        let volume = Volume::with(&[("a", "theirs")]);
+        let undo = || {
+            let changes = vec![Change { data: None, ..change("a", Some("new"), listed) }];
+            volume.try_merge(Merge { changes, is_partial: true, ..Merge::default() }).unwrap();
+            volume.text("a")
+        };
+        let forced = Change { is_forced: true, ..change("a", listed, Some("new")) };
+        volume.merge(std::slice::from_ref(&forced));
+        assert_eq!([undo(), undo()], [Some("theirs".into()), Some("theirs".into())]);
+
+        volume.merge(&[Change { is_forced: true, ..change("a", Some("new"), listed) }]);
+        volume.merge(&[forced]);
+        assert_eq!(undo().as_deref(), listed);
+    }
+}

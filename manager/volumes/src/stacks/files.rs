@@ -87,6 +87,9 @@ impl Volumes {
             Some(current) => current,
             None => VolumeFiles { files: Vec::new(), ..as_wanted },
         };
+        if wanted.paths.is_empty() {
+            check_older_client(&current, &wanted, &request.forced)?;
+        }
         let MergeFilesRequest { dry_run, is_staged, .. } = *request;
         let options = MergeOptions { dry_run, is_staged: is_staged && dry_run, is_partial: false };
         let lists = Lists { current, wanted, forced: &request.forced };
@@ -135,7 +138,7 @@ impl Volumes {
                 continue;
             }
             let wanted = VolumeFiles {
-                files: earlier.files.clone(),
+                files: volume_files::with_earlier_code(&current, &earlier.files),
                 release: Bytes::new(),
                 ..current.clone()
             };
@@ -287,6 +290,26 @@ impl Volumes {
             is_staged: outcomes.iter().all(|outcome| outcome.is_staged),
         })
     }
+}
+
+/// A client before 0.7 does not know which paths are data, and would merge its files into them.
+fn check_older_client(
+    current: &VolumeFiles,
+    wanted: &VolumeFiles,
+    forced: &[String],
+) -> Result<()> {
+    for change in volume_files::changes(&current.files, &wanted.files, forced) {
+        if !change.is_forced
+            && change.kind() != Kind::Folder
+            && volume_files::is_data(current, &change.path)
+        {
+            let path = volume_files::shown(current, &change.path);
+            return refuse(format!(
+                "{path} is data, which gets no files from a checkout; upgrade skep, or add --keep {path}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A simulated node has no files, so each change succeeds.

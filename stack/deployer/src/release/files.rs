@@ -78,9 +78,12 @@ pub fn steps(
         let Some(files) = services.iter().find_map(|release| list(release, &asked.volume)) else {
             continue;
         };
-        let settings = if is_rollback(deployment) { current } else { asked.clone() };
-        let settings = VolumeFiles { stack: deployment.stack.clone(), ..settings };
-        steps.push(Step { wanted: of_release(settings, files), forced: change.forced.clone() });
+        let wanted = if is_rollback(deployment) {
+            of_earlier_release(&current, files)
+        } else {
+            of_release(VolumeFiles { stack: deployment.stack.clone(), ..asked.clone() }, files)
+        };
+        steps.push(Step { wanted, forced: change.forced.clone() });
     }
     Ok(steps)
 }
@@ -126,9 +129,8 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
     let mut due = Vec::new();
     for current in stored {
         let Some(files) = wanted(tables, &begun, continuing, &current.volume) else { continue };
-        let release = current.release.clone();
-        let wanted = of_release(current, &files);
-        if wanted.release != release {
+        let wanted = of_earlier_release(&current, &files);
+        if wanted.release != current.release {
             due.push(wanted);
         }
     }
@@ -375,4 +377,12 @@ fn of_release(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     let list = bare("", files.to_vec());
     let release = short_digest(&list.encode_to_vec()).into();
     VolumeFiles { files: list.files, release, ..settings }
+}
+
+/// The same when it returns to them.
+fn of_earlier_release(current: &VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
+    VolumeFiles {
+        files: volume_files::with_earlier_code(current, files),
+        ..of_release(current.clone(), files)
+    }
 }

@@ -32,13 +32,18 @@ pub fn decide(
         let is_data = known.unwrap_or_else(|| looks_like_data(source, place, merge, scan));
         merge.wanted.paths.insert(subpath, MountedPath { shown: source.shown(), is_data });
     }
+    let entry = &members[0].0.binds[0].entry;
     for (absolute, is_data) in choices.kinds() {
         if let Some(path) = merge.path_in_volume(absolute) {
             let shown = merge.shown(&path);
+            if !absolute.exists() && !merge.wanted.paths.contains_key(&path) {
+                let what =
+                    format!("this checkout has no {shown}; check that containers use that name");
+                report.warn(entry, what, "");
+            }
             merge.wanted.paths.insert(path, MountedPath { shown, is_data });
         }
     }
-    let entry = &members[0].0.binds[0].entry;
     for (subpath, path) in &merge.wanted.paths {
         let before = merge.base.list().and_then(|list| list.paths.get(subpath));
         if before.is_some_and(|before| before.is_data == path.is_data) {

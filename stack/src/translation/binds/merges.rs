@@ -289,8 +289,14 @@ fn update(
     let absolute =
         |path: &str| root_of(&merge.roots, path).map(|(root, rest)| joined(&root.absolute, rest));
     let choice = |path: &str| {
-        absolute(path)
-            .map_or((None, false), |path| (choices.above(&path), choices.at(&path).is_some()))
+        let Some(absolute) = absolute(path) else { return (None, false) };
+        // To replace a folder of code says nothing about the data within it.
+        let named = absolute.ancestors().find(|above| choices.at(above).is_some());
+        let named = named.and_then(|named| merge.path_in_volume(named));
+        let is_spared = is_data(&merge.wanted, path)
+            && !named.is_some_and(|named| is_data(&merge.wanted, &named));
+        let side = choices.above(&absolute).filter(|side| *side == Side::Swarm || !is_spared);
+        (side, choices.at(&absolute).is_some())
     };
     let checkout = &context.checkout;
     let roots = Vec::from_iter(merge.roots.iter().map(|root| root.subpath.as_str()));

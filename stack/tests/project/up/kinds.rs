@@ -100,3 +100,19 @@ fn a_seed_of_0_5_is_never_advised_in_place_of_its_data() {
     assert_eq!(paths(&up.lists[0]), [""; 0]);
     assert_lines(&files.up_with(&after(&up)).warnings, &[]);
 }
+
+#[test]
+fn replacing_a_folder_of_code_spares_the_data_within_it() {
+    let with_uploads = Context {
+        data: vec!["d/uploads".into()],
+        ..after(&project("./d:/app", &[("d/main.py", "a")]).up_with(&first()))
+    };
+    let up = project("./d:/app", &[("d/main.py", "a")]).up_with(&with_uploads);
+    assert_lines(&up.warnings, &["this checkout has no ./d/uploads"]);
+    let laptop = project("./d:/app", &[("d/main.py", "b"), ("d/uploads/logo.png", "test")]);
+    for (replaced, gets_logo) in [("d", false), ("d/uploads", true)] {
+        let lists =
+            laptop.up_with(&Context { replaced: vec![replaced.into()], ..after(&up) }).lists;
+        assert_eq!(paths(&lists[0]).contains(&"uploads/logo.png"), gets_logo, "{replaced}");
+    }
+}

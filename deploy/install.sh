@@ -49,15 +49,34 @@ wait_for_daemon() {
   fail "skepd does not answer; see 'journalctl -u skepd'"
 }
 
+# Programs that cannot run here must not replace those that can. They are tried beside the
+# installed ones, because the temporary folder may forbid running them.
+check_programs() {
+  for program in skepd skep; do
+    install -D -m 755 "$work/files$1/$program" "$1/.$program.new"
+    status=0
+    "$1/.$program.new" --version > /dev/null || status=$?
+    rm "$1/.$program.new"
+    [ "$status" -eq 0 ] ||
+      fail "$program does not run here, so nothing was installed; build the release with 'cargo packages --portable'"
+  done
+}
+
 install_all() {
   [ "$(id -u)" -eq 0 ] || fail "run this as root, or add --client"
   # An installation from the archive would hide the programs of the package.
   if command -v apt-get > /dev/null && [ ! -e /usr/local/bin/skepd ] &&
     fetch "skep_${version}_$(dpkg --print-architecture)\.deb"; then
-    apt-get install --yes "$file"
+    dpkg-deb --extract "$file" "$work/files"
+    check_programs /usr/bin
+    # Unattended upgrades may be running.
+    apt-get install --yes -o DPkg::Lock::Timeout=120 "$file"
   elif [ -e /usr/bin/skepd ]; then
     fail "Skep is installed as a Debian package, and the release has none for this machine"
   elif fetch "skep-$version-linux-$architecture-glibc$version\.tar\.gz"; then
+    mkdir "$work/files"
+    tar -C "$work/files" -xzf "$file" usr/local/bin
+    check_programs /usr/local/bin
     tar -C / --no-overwrite-dir -xzf "$file"
     systemctl daemon-reload
     systemctl enable skepd

@@ -39,7 +39,7 @@ const DEFAULTS = [
 
 /** The dry run of a command, if it has one. @param {string[]} words */
 export const dryRun = ([group, verb, ...rest]) =>
-  DRY_RUNS[group]?.includes(verb)
+  DRY_RUNS[group]?.includes(verb) && !rest.includes('--cancel')
     ? [group, verb, '--dry-run', ...rest.filter((word) => word !== '--detach')]
     : undefined;
 

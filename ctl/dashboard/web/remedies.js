@@ -102,6 +102,7 @@ const OFFERS = new Map(
     'force-remove-node': () => [],
     'prune-node': button('Remove old images'),
     'reboot-node': button('Restart in turn', { options: ['--detach'] }),
+    'cancel-reboots': button('Cancel the reboots'),
     'update-image': ({ object }) => imageUpdateActions(object?.name).map((action) => ({ name: action.name, action })),
     'update-node': button('Update node'),
     'enable-image-cleanup': button('Turn on image cleanup'),

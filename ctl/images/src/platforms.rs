@@ -6,7 +6,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };
-use skep_objects::swarm_images::platform_of;
+use skep_objects::swarm_images::platform_names;
 use skep_oci::Config;
 use skep_proto::swarmkit::{ListNodesRequest, Node};
 
@@ -22,8 +22,7 @@ pub async fn nodes(connection: &Connection) -> Result<Vec<Node>, Failure> {
 
 impl Platforms {
     pub fn of<'n>(nodes: impl IntoIterator<Item = &'n Node>) -> Platforms {
-        let platforms = nodes.into_iter().filter_map(platform_of);
-        Platforms(platforms.map(|it| format!("{}/{}", it.os, it.architecture)).collect())
+        Platforms(platform_names(nodes))
     }
 
     /// Keeps the variants of an image that a node can run.

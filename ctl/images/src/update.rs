@@ -22,7 +22,8 @@ use skep_proto::{
     swarmkit::Service,
 };
 use skep_resources::image_updates::{
-    backup_clause, has_ended, service_names, short_digest, shown, way_back,
+    backups_sentence, has_ended, left_to_user, result_clause, service_names, short_digest, shown,
+    way_back,
 };
 use tonic::Code;
 
@@ -38,8 +39,9 @@ const COLUMNS: &[Column] = &[
 
 /// Give services the current images of their tags
 ///
-/// Each update backs up the service's volumes, deploys the image, and watches tasks and sites for
-/// a minute. One that fails is rolled back, unless the service has data. Tags stay as they are.
+/// Each update backs up the volumes of the stack, deploys the image, and watches tasks and sites
+/// for a minute. One that fails is rolled back, unless the service has data. Services of a stack
+/// with the same image change together. Tags stay as they are.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep image update --dry-run
@@ -185,26 +187,29 @@ fn outcome(update: &ImageUpdate) -> Result<String, Failure> {
     let (names, image) = (service_names(update), shown(&update.image));
     let why = one_line(&update.message);
     let what = match update.phase() {
-        Phase::Done => {
-            let backup = backup_clause(update);
-            return Ok(format!("Updated {names} to {image}{backup}"));
+        Phase::Done => return Ok(format!("Updated {names} to {image}{}", result_clause(update))),
+        Phase::RolledBack if update.backups.is_empty() => {
+            format!("has failed, and was rolled back: {why}")
         }
-        Phase::RolledBack => format!("has failed, and was rolled back: {why}"),
+        Phase::RolledBack => format!(
+            "has failed, and was rolled back: {why}\nThe new image has run, and may have migrated \
+             the stack's data. {} If the old one cannot use the data, restore them:{}",
+            backups_sentence(update),
+            printed_way_back(update)
+        ),
         Phase::Postponed => format!("was not applied: {why}"),
-        Phase::Stopped => {
-            let line = |words: Vec<&str>| format!("\n  skep {}", command(words));
-            let commands = String::from_iter(way_back(update).into_iter().map(line));
-            let data = if update.backups.is_empty() {
-                ""
-            } else {
-                " and the data from just before the update"
-            };
-            format!(
-                "has failed: {why}\nIt was not rolled back; the new image may have changed data. \
-                 To go back to the old image{data}:{commands}"
-            )
-        }
+        Phase::Stopped => format!(
+            "has failed: {why}\nIt was not rolled back; the new image may have changed data. {} \
+             To go back:{}",
+            backups_sentence(update),
+            printed_way_back(update)
+        ),
         _ => format!("was interrupted: {why}"),
     };
     Err(Failure::Rollout(format!("the update of {names} to {image} {what}")))
+}
+
+fn printed_way_back(update: &ImageUpdate) -> String {
+    let commands = way_back(update).into_iter().map(|words| format!("\n  skep {}", command(words)));
+    commands.chain(left_to_user(update).map(|rest| format!("\n{rest}"))).collect()
 }

@@ -56,6 +56,16 @@ impl Content {
                 0o644,
                 read(&deploy.join("systemd/skepd.socket"))?,
             ),
+            file(
+                below("lib/systemd/system/wg-quick@.service.d/skep.conf"),
+                0o644,
+                read(&deploy.join("systemd/wg-quick.conf"))?,
+            ),
+            file(
+                "etc/needrestart/conf.d/skep.conf".to_owned(),
+                0o644,
+                read(&deploy.join("needrestart.conf"))?,
+            ),
             file(below(licence), 0o644, read(&workspace.join("LICENSE"))?),
         ];
         for name in UNITS {

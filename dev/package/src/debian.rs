@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
-    content::{Content, InstalledFile, OPTIONS},
+    content::{Content, InstalledFile},
     needs::Needs,
     tarball::archive,
 };
@@ -34,7 +34,7 @@ pub fn write(
     let options: String = content
         .files
         .iter()
-        .filter(|file| file.path.starts_with(OPTIONS))
+        .filter(|file| file.path.starts_with("etc/"))
         .map(|file| format!("/{}\n", file.path))
         .collect();
     let control = |name: &str, mode, data| InstalledFile { path: name.to_owned(), mode, data };

@@ -143,6 +143,8 @@ mod slow {
         let unit = root.join("usr/lib/systemd/system/skep-dashboard.service");
         assert!(fs::read_to_string(unit).unwrap().contains("ExecStart=/usr/bin/skep dashboard "));
         assert!(root.join("usr/lib/systemd/system/skepd.socket").exists());
+        assert!(root.join("usr/lib/systemd/system/wg-quick@.service.d/skep.conf").exists());
+        assert!(root.join("etc/needrestart/conf.d/skep.conf").exists());
         let licence = fs::read_to_string(root.join("usr/share/doc/skep/copyright")).unwrap();
         assert!(licence.contains("Apache License"));
         found_a_swarm(root, "/usr/bin");

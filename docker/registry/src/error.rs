@@ -54,6 +54,17 @@ impl RegistryError {
         matches!(self, RegistryError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. })
     }
 
+    /// Whether the registry does not accept the login, or needs one.
+    pub fn is_denied(&self) -> bool {
+        let RegistryError::Refused { status, .. } = self else { return false };
+        matches!(*status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+    }
+
+    /// Whether the registry has no such image.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, RegistryError::Refused { status: StatusCode::NOT_FOUND, .. })
+    }
+
     pub(crate) fn invalid(url: &Url, why: impl Into<String>) -> RegistryError {
         RegistryError::Invalid { host: url.host_str().unwrap_or_default().into(), why: why.into() }
     }

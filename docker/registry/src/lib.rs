@@ -12,6 +12,7 @@ mod challenge;
 mod client;
 mod credentials;
 mod database;
+mod details;
 mod dns;
 mod error;
 mod local;
@@ -31,6 +32,7 @@ use tokio::{sync::OnceCell, time::timeout};
 use self::{client::Client, repository::Repository, settings::Settings};
 pub use self::{
     credentials::Credentials,
+    details::{ImageDetails, PlatformImage},
     error::RegistryError,
     manifest::{Descriptor, Distribution, ImageConfig, Platform},
 };
@@ -128,6 +130,38 @@ impl Registry {
     ) -> Result<String, RegistryError> {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
         self.look_up(self.timeout * 3, credentials, |repository| repository.digest(image)).await
+    }
+
+    /// Like [`Registry::digest`], without the mirrors, whose tags may be old.
+    pub async fn own_digest(
+        &self,
+        image: &ImageReference<'_>,
+        credentials: Option<&Credentials>,
+    ) -> Result<String, RegistryError> {
+        let credentials = credentials.filter(|credentials| credentials.are_for(image));
+        let lookup = async {
+            let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await?;
+            endpoints.ask(credentials, |repository| repository.digest(image)).await
+        };
+        let limit = self.timeout * 3;
+        let timed_out = |_| RegistryError::TimedOut(self.name.clone(), limit);
+        timeout(limit, lookup).await.map_err(timed_out)?
+    }
+
+    /// Whether lookups ask mirrors first.
+    pub async fn has_mirrors(&self) -> bool {
+        let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await;
+        endpoints.is_ok_and(|endpoints| !endpoints.mirrors.is_empty())
+    }
+
+    /// Like [`Registry::inspect`], for what tells the image from another one of its tag.
+    pub async fn details(
+        &self,
+        image: &ImageReference<'_>,
+        credentials: Option<&Credentials>,
+    ) -> Result<ImageDetails, RegistryError> {
+        let credentials = credentials.filter(|credentials| credentials.are_for(image));
+        self.look_up(self.timeout * 3, credentials, |repository| repository.details(image)).await
     }
 
     /// Like [`Registry::inspect`], for the configuration of the image.

@@ -7,6 +7,9 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::PlatformImage;
 
 /// The media type of a single image in OCI format.
 pub const OCI_IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -111,6 +114,24 @@ impl Manifest {
         images.min_by_key(|(rank, _)| *rank).map(|(_, part)| part.digest.as_str())
     }
 
+    /// The images of a list, without its attestations; or else the one that `body` describes.
+    pub fn images(&self, body: &[u8]) -> Vec<PlatformImage> {
+        if self.config.is_some() {
+            let image = |digest| PlatformImage { platform: None, digest };
+            return digest_of("sha256", body).map(image).into_iter().collect();
+        }
+        let mut images = Vec::new();
+        for part in &self.manifests {
+            let platform = match &part.platform {
+                Some(platform) if platform.os == "unknown" => continue,
+                Some(Platform { os, architecture, .. }) => Some(format!("{os}/{architecture}")),
+                None => None,
+            };
+            images.push(PlatformImage { platform, digest: part.digest.clone() });
+        }
+        images
+    }
+
     /// Returns the platforms of a list. As in Docker, an entry without one gives an empty platform,
     /// which matches any node.
     pub fn platforms(self) -> Vec<Platform> {
@@ -125,6 +146,16 @@ pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
         .into_iter()
         .filter(|found| !(found.os.is_empty() && found.architecture.is_empty()))
         .collect()
+}
+
+/// The time of the build in an image's configuration, in Unix seconds.
+pub fn created_at(body: &[u8]) -> Option<i64> {
+    #[derive(Deserialize)]
+    struct Image {
+        created: String,
+    }
+    let image: Image = serde_json::from_slice(body).ok()?;
+    Some(OffsetDateTime::parse(&image.created, &Rfc3339).ok()?.unix_timestamp())
 }
 
 /// What the configuration of an image says about its containers.
@@ -227,6 +258,19 @@ mod tests {
         assert_eq!(image.kind(Some("image; charset=utf-8")), "image");
         assert_eq!(image.config(), Some("sha256:c"));
         assert!(Manifest::read(b"<html>").is_err());
+    }
+
+    #[test]
+    fn an_image_is_known_by_its_manifests_and_by_the_time_of_its_build() {
+        let list = json!({ "manifests": [
+            { "digest": "a", "platform": { "architecture": "amd64", "os": "linux" } },
+            { "digest": "b", "platform": { "architecture": "unknown", "os": "unknown" } },
+        ]});
+        let images = Manifest::read(list.to_string().as_bytes()).unwrap().images(b"");
+        let platform = Some("linux/amd64".into());
+        assert_eq!(images, [PlatformImage { platform, digest: "a".into() }]);
+        assert_eq!(created_at(br#"{"created":"1970-01-01T01:01:00.5+01:00"}"#), Some(60));
+        assert_eq!(created_at(br#"{"created":"yesterday"}"#), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use reqwest::Url;
 use skep_shapes::image::{DOCKER_HUB, ImageReference};
 
 use crate::{
-    Credentials, Distribution, RegistryError,
+    Credentials, Distribution, ImageConfig, ImageDetails, RegistryError,
     challenge::Challenge,
     client::{Client, Response},
     credentials,
@@ -98,24 +98,39 @@ impl<'a> Repository<'a> {
         }
     }
 
-    /// Returns the paths that an image declares as volumes. A list of images answers with one of
-    /// them, since its platforms are built from the same Dockerfile.
-    pub async fn config(
+    /// Returns the configuration of an image.
+    pub async fn config(self, image: &ImageReference<'_>) -> Result<ImageConfig, RegistryError> {
+        Ok(self.read(image).await?.0)
+    }
+
+    /// Returns what tells the image from another one of its tag.
+    pub async fn details(self, image: &ImageReference<'_>) -> Result<ImageDetails, RegistryError> {
+        Ok(self.read(image).await?.1)
+    }
+
+    /// A list of images answers with the configuration of one of them, since its platforms are
+    /// built from the same Dockerfile.
+    async fn read(
         mut self,
         image: &ImageReference<'_>,
-    ) -> Result<manifest::ImageConfig, RegistryError> {
+    ) -> Result<(ImageConfig, ImageDetails), RegistryError> {
         self.path = path_of(image);
         let registry = self.registry;
         let invalid = |error| RegistryError::invalid(registry, format!("invalid image: {error}"));
         let name = image.digest.or(image.tag).unwrap_or("latest");
-        let mut manifest =
-            Manifest::read(&self.verified("manifests", name).await?).map_err(invalid)?;
+        let body = self.verified("manifests", name).await?;
+        let mut manifest = Manifest::read(&body).map_err(invalid)?;
+        let mut details = ImageDetails { images: manifest.images(&body), ..Default::default() };
         if let Some(digest) = manifest.linux_image() {
             let body = self.verified("manifests", digest).await?;
             manifest = Manifest::read(&body).map_err(invalid)?;
         }
-        let Some(config) = manifest.config() else { return Ok(Default::default()) };
-        manifest::ImageConfig::read(&self.verified("blobs", config).await?).map_err(invalid)
+        let Some(digest) = manifest.config() else { return Ok((ImageConfig::default(), details)) };
+        let body = self.verified("blobs", digest).await?;
+        let config = ImageConfig::read(&body).map_err(invalid)?;
+        details.database_version = config.database_version();
+        details.created_at = manifest::created_at(&body);
+        Ok((config, details))
     }
 
     /// Gets a manifest or blob by its tag or digest, and checks the digest.

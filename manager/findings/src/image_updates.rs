@@ -3,91 +3,128 @@
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{auto_update, names};
 use skep_proto::{
-    skep::{ImageUpdate, NewImage, image_update::Phase, service_health::Level},
+    skep::{ImageUpdate, image_update::Phase, service_health::Level},
     swarmkit::Service,
 };
-use skep_resources::{
-    image_updates::{Hold, image_of, service_names, shown, updates},
-    list_readable,
+use skep_resources::image_updates::{
+    Applications, Hold, UpdateStatus, backups_sentence, has_window, image_of, left_to_user,
+    service_names, shown, updates, way_back,
 };
-use skep_store::Tables;
 
-use super::{Facts, LISTED_MAX, health_with_sites, objects};
+use super::{Facts, LISTED_MAX, backups::age, health_with_sites, objects};
 
-/// A weekly window has had its turn by then.
-const OVERDUE_SECONDS: i64 = 8 * 24 * 3600;
+/// The status of a service with a window, in a few words; empty for other services.
+pub fn summary(applications: &Applications<'_>, service: &Service, now: i64) -> String {
+    if !has_window(service) {
+        return String::new();
+    }
+    match applications.status(service, now) {
+        None => String::new(),
+        Some(UpdateStatus::NoTag) => "none: it follows no tag".to_owned(),
+        Some(UpdateStatus::NoDigest) => "none: deployed without a lookup".to_owned(),
+        Some(UpdateStatus::NotChecked) => "not checked yet".to_owned(),
+        Some(UpdateStatus::CannotCheck(failed)) => {
+            format!("not checked for {}; see 'skep doctor'", age(now, failed.since))
+        }
+        Some(UpdateStatus::Current(checked_at)) => {
+            format!("up to date {} ago", age(now, checked_at))
+        }
+        Some(UpdateStatus::Due) => "due in the next window".to_owned(),
+        Some(UpdateStatus::Missed(_)) => "overdue; see 'skep doctor'".to_owned(),
+        Some(UpdateStatus::Held(_)) => "held back; see 'skep doctor'".to_owned(),
+    }
+}
 
-/// The services whose tag has a new digest. Only a window that does not apply it is a warning.
+/// The services whose tag has a new digest, and those whose window cannot know. Only a window that
+/// does not do its work is a warning.
 pub fn outdated(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
-    let (mut found, mut ready) = (Vec::new(), Vec::new());
-    for new in list_readable::<NewImage>(tables, &[]).filter(|new| !new.digest.is_empty()) {
-        let Some(service) = tables.get_text::<Service>(&new.service_id) else { continue };
-        if new.image != image_of(service.task_spec()) {
-            continue;
-        }
-        match obstacle(facts, tables, service, &new) {
-            Some(finding) => found.push(finding),
-            None => ready.push(&**service),
+    let (applications, now) = (Applications::new(tables), skep_https::seconds(facts.now));
+    let (mut found, mut due) = (Vec::new(), Vec::new());
+    for service in tables.all::<Service>() {
+        match applications.status(service, now) {
+            Some(UpdateStatus::Due) => due.push(&**service),
+            Some(UpdateStatus::Held(hold)) => found.push(held(&applications, service, &hold)),
+            Some(UpdateStatus::Missed(why)) => {
+                found.push(offer_update(not_applied(service, &why), &applications, service));
+            }
+            Some(UpdateStatus::CannotCheck(failed)) => {
+                let why = format!(
+                    "its checks have failed for {}: {}",
+                    age(now, failed.since),
+                    failed.error
+                );
+                let advice = if failed.is_refused {
+                    "If its login has expired, log in with one that lasts, and deploy it again. To \
+                     check again now:"
+                } else {
+                    "Check that the leader can reach the registry. To check again now:"
+                };
+                let words = ["image", "update", "--dry-run", names::service(service)];
+                let check = Action::skep(Risk::None, ActionKind::Run, words);
+                found.push(unchecked(service, &why).advice(Risk::None, advice).actions([check]));
+            }
+            Some(UpdateStatus::NoDigest) => {
+                let finding = unchecked(service, "it was deployed without a lookup of its digest");
+                let advice = "Deploy it again, while its registry can be reached.";
+                found.push(finding.advice(Risk::StopsTasks, advice));
+            }
+            Some(UpdateStatus::NoTag | UpdateStatus::NotChecked | UpdateStatus::Current(_))
+            | None => {}
         }
     }
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
-    if !ready.is_empty() {
-        ready.sort_by_key(|service| names::service(service));
-        let names = Vec::from_iter(ready.iter().copied().map(names::service));
-        let what = format!("the tags of these services have new images: {}", shortened(&names));
-        let advice = "Services with the label skep.auto-update get them in their window. Update \
-                      all of them now:";
-        found.push(
-            Finding::new(
-                Id::ImageOutdated,
-                Severity::Note,
-                title!("new images are available"),
-                what,
-            )
-            .advice(Risk::StopsTasks, advice)
-            .actions([Action::skep(Risk::StopsTasks, ActionKind::UpdateImage, ["image", "update"])])
-            .objects(ready.into_iter().map(objects::service)),
-        );
-    }
+    found.extend(available(due));
     found
 }
 
-/// The finding of a new image that is held back, or that its window has not applied.
-fn obstacle(
-    facts: &Facts<'_>,
-    tables: &Tables,
-    service: &Service,
-    new: &NewImage,
-) -> Option<Finding> {
-    let has_window = service.spec.as_ref().and_then(auto_update::schedule).is_some();
-    let is_overdue = has_window
-        && !new.postponed_because.is_empty()
-        && skep_https::seconds(facts.now) - new.found_at > OVERDUE_SECONDS;
-    let hold = Hold::of(tables, service, new);
-    let why =
-        hold.as_ref().map(Hold::to_string).or(is_overdue.then(|| new.postponed_because.clone()))?;
-    // The failure of an image has had its own message.
-    let is_warning = has_window && hold != Some(Hold::Tried);
-    let severity = if is_warning { Severity::Warning } else { Severity::Note };
+fn available(mut services: Vec<&Service>) -> Option<Finding> {
+    services.first()?;
+    services.sort_by_key(|service| names::service(service));
+    let names = Vec::from_iter(services.iter().copied().map(names::service));
+    let what = format!("the tags of these services have new images: {}", shortened(&names));
+    let advice = "Services with the label skep.auto-update get them in their window. Update all \
+                  of them now:";
+    Some(
+        Finding::new(Id::ImageOutdated, Severity::Note, title!("new images are available"), what)
+            .advice(Risk::StopsTasks, advice)
+            .actions([Action::skep(Risk::StopsTasks, ActionKind::UpdateImage, ["image", "update"])])
+            .objects(services.into_iter().map(objects::service)),
+    )
+}
+
+fn unchecked(service: &Service, why: &str) -> Finding {
+    let what = format!("{} gets no updates: {why}", names::service(service));
+    Finding::warning(Id::ImageUnchecked, title!("the service gets no updates"), what)
+        .objects([objects::service(service)])
+}
+
+fn not_applied(service: &Service, why: &str) -> Finding {
     let name = names::service(service);
     let what = format!("{name}: its tag has a new image, which is not applied: {why}");
-    let finding =
-        Finding::new(Id::ImageOutdated, severity, title!("a new image is held back"), what)
-            .objects([objects::service(service)]);
-    if matches!(hold, Some(Hold::MajorVersion(_))) {
-        return Some(finding);
+    Finding::warning(Id::ImageOutdated, title!("a new image is held back"), what)
+        .objects([objects::service(service)])
+}
+
+fn held(applications: &Applications<'_>, service: &Service, hold: &Hold) -> Finding {
+    let mut finding = not_applied(service, &hold.to_string());
+    // The failure of an image has had its own message.
+    if !has_window(service) || *hold == Hold::Tried {
+        finding.severity = Severity::Note;
     }
-    let risk = if service.spec.as_ref().is_some_and(auto_update::has_data) {
-        Risk::LosesData
-    } else {
-        Risk::StopsTasks
-    };
-    let update = Action::skep(risk, ActionKind::UpdateImage, ["image", "update", name]);
-    Some(
-        finding.advice(risk, "To apply it anyway:").actions([update.on(objects::service(service))]),
-    )
+    if hold.gives_way() { offer_update(finding, applications, service) } else { finding }
+}
+
+/// Adds the command that applies the image to the service, and to those that change with it.
+fn offer_update(finding: Finding, applications: &Applications<'_>, service: &Service) -> Finding {
+    let others = applications.others(service).into_iter().map(|other| &**other);
+    let members = Vec::from_iter([service].into_iter().chain(others));
+    let has_data = members.iter().flat_map(|member| &member.spec).any(auto_update::has_data);
+    let risk = if has_data { Risk::LosesData } else { Risk::StopsTasks };
+    let words = ["image", "update"].into_iter().chain(members.into_iter().map(names::service));
+    let update = Action::skep(risk, ActionKind::UpdateImage, words);
+    finding.advice(risk, "To apply it anyway:").actions([update.on(objects::service(service))])
 }
 
 /// The updates that have failed without a rollback, while a service still has their image.
@@ -130,15 +167,16 @@ pub fn stopped(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn with_restore(finding: Finding, update: &ImageUpdate) -> Finding {
     let advice = if update.backups.is_empty() {
-        "No backup was made before it. If the old image can still read the data, go back to it:"
+        "If the old image can still read the data, go back to it:"
     } else {
-        "To go back to the old image, and to the data from just before the update:"
+        "To go back to the old image, and to that data:"
     };
-    let commands = skep_resources::image_updates::way_back(update);
-    let action =
-        |words: &Vec<&str>| Action::skep(Risk::LosesData, ActionKind::Run, words.iter().copied());
-    finding
+    let mut finding = finding
         .advice(Risk::None, "The new image may have changed the data. See the service's logs.")
-        .advice(Risk::LosesData, advice)
-        .actions(commands.iter().map(action))
+        .advice(Risk::None, backups_sentence(update));
+    if let Some(rest) = left_to_user(update) {
+        finding = finding.advice(Risk::LosesData, rest);
+    }
+    let action = |words| Action::skep(Risk::LosesData, ActionKind::Run, words);
+    finding.advice(Risk::LosesData, advice).actions(way_back(update).into_iter().map(action))
 }

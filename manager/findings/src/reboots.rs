@@ -96,7 +96,12 @@ pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
     if round.phase() == Phase::Waiting && !round.message.is_empty() {
         let what = format!("the round of reboots waits: {}", round.message);
         let title = title!("a round of reboots waits");
-        found.push(Finding::new(Id::Rebooting, Severity::Note, title, what));
+        let words = ["node", "reboot", "--cancel"];
+        found.push(
+            Finding::new(Id::Rebooting, Severity::Note, title, what)
+                .advice(Risk::None, "It continues by itself. To end it:")
+                .actions([Action::skep(Risk::None, ActionKind::CancelReboots, words)]),
+        );
     } else if let Some(machine) = reboots::current(&round).filter(|_| !reboots::has_ended(&round)) {
         let what = format!("a round of reboots has reached {}", machine.hostname);
         found.push(Finding::new(

@@ -51,8 +51,10 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     let certificates = listing::list(tables, &Default::default(), now);
     let certificates = BTreeMap::from_iter(certificates.iter().map(|at| (at.name.as_str(), at)));
 
+    let applications = skep_resources::image_updates::Applications::new(tables);
     let all = tables.all::<Service>().map(|service| {
-        let health = service_health(tables, service, facts.now);
+        let updates = crate::image_updates::summary(&applications, service, now);
+        let health = ServiceHealth { updates, ..service_health(tables, service, facts.now) };
         let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
             let key = (name.as_str(), service.id.as_str());
             let evidence = Evidence {

@@ -39,6 +39,7 @@ pub fn ending(kind: Id) -> String {
         Id::Https => "the certificate or route no longer needs attention",
         Id::ImageLost => "the image is no longer missing",
         Id::ImageOutdated => "a new image is no longer held back",
+        Id::ImageUnchecked => "the service no longer lacks checks for new images",
         Id::ImageUpdateFailed => "the failed update no longer needs attention",
         Id::JobFailed => "the job no longer counts as failed",
         Id::LargeLog => "the log is no longer large",

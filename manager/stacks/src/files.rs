@@ -41,6 +41,13 @@ pub(crate) enum NoFiles {
     Failed(String),
 }
 
+/// A deployment, its releases, and what it has yet to do with files.
+struct Pending {
+    deployment: Deployment,
+    services: Vec<StackService>,
+    steps: Vec<Step>,
+}
+
 impl From<Refused> for NoFiles {
     fn from(Refused(why): Refused) -> NoFiles {
         NoFiles::Failed(why)
@@ -56,7 +63,7 @@ impl Deployer {
         number: u64,
         waited: Duration,
     ) -> Result<(), NoFiles> {
-        let Some((deployment, services, steps)) = self.read_steps(stack, number)? else {
+        let Some(Pending { deployment, services, steps }) = self.read_steps(stack, number)? else {
             return Ok(());
         };
         let is_partial = is_rollback(&deployment);
@@ -109,11 +116,7 @@ impl Deployer {
         self.change(&deployment, finish).await
     }
 
-    fn read_steps(
-        &self,
-        stack: &str,
-        number: u64,
-    ) -> Result<Option<(Deployment, Vec<StackService>, Vec<Step>)>, Refused> {
+    fn read_steps(&self, stack: &str, number: u64) -> Result<Option<Pending>, Refused> {
         let view = self.store.view();
         let records = History::read(&view, stack)?.records;
         let Some(record) = records.iter().find(|record| record.deployment.number == number) else {
@@ -121,7 +124,7 @@ impl Deployer {
         };
         let services = record.content(&view).map(|it| it.services.clone()).unwrap_or_default();
         let steps = files::steps(&view, &record.deployment, &services)?;
-        Ok(Some((record.deployment.clone(), services, steps)))
+        Ok(Some(Pending { deployment: record.deployment.clone(), services, steps }))
     }
 
     /// Changes the stored deployment, unless it was cancelled.

@@ -44,6 +44,7 @@ string_enum! {
         ImageCleanupOff = "image-cleanup-off",
         ImageLost = "image-lost",
         ImageOutdated = "image-outdated",
+        ImageUnchecked = "image-unchecked",
         ImageUpdateFailed = "image-update-failed",
         IpamDriver = "ipam-driver",
         JobFailed = "job-failed",

@@ -60,6 +60,7 @@ string_enum! {
     /// `Run` is only shown.
     ActionKind {
         AbortCanary = "abort-canary",
+        CancelReboots = "cancel-reboots",
         CancelVolumeOperation = "cancel-volume-operation",
         DemoteNode = "demote-node",
         EnableImageCleanup = "enable-image-cleanup",

@@ -19,6 +19,8 @@ use crate::{
 pub const CHECKS_LABEL: &str = "skep.update-checks";
 /// The label of a node with the schedule of its reboots.
 pub const REBOOT_WINDOW_LABEL: &str = "skep.reboot-window";
+/// The label of a stack's service with its image as the Compose file has it.
+pub const WRITTEN_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The schedule that `true` stands for. It is after the default time of backups.
 const DEFAULT_SCHEDULE: &str = "0 4 * * *";
 
@@ -80,14 +82,31 @@ impl DataFormat {
 
     /// The risk of running the `new` image on data that this one has written.
     pub fn risk_of(self, new: DataFormat) -> Option<FormatRisk> {
-        use DataFormat::{Database, Unknown};
+        use DataFormat::{Database, NoDatabase, Unknown};
         match (self, new) {
-            (Database(old), Database(new)) if old != new => Some(FormatRisk::Changes { old, new }),
-            (Unknown, Database(_) | Unknown) | (Database(_), Unknown) => {
+            (Database(old), Database(new)) if old == new => None,
+            (Database(old), Database(new)) => Some(FormatRisk::Changes { old, new }),
+            (Database(_), _) | (_, Database(_)) | (Unknown, Unknown) => {
                 Some(FormatRisk::CannotTell)
             }
-            _ => None,
+            (NoDatabase, _) | (_, NoDatabase) => None,
         }
+    }
+}
+
+/// For two versions of a database that differ only in their Debian: the end of a sentence, with the
+/// consequence and the tag that stays. Otherwise empty.
+pub fn other_debian_clause(old: &str, new: &str) -> String {
+    const ON_DEBIAN: &str = " on Debian ";
+    match (old.split_once(ON_DEBIAN), new.split_once(ON_DEBIAN)) {
+        (Some((database, release)), Some((new_database, _))) if database == new_database => {
+            let number = database.rsplit(' ').next().unwrap_or_default();
+            format!(
+                " (its text indexes would need a REINDEX; the tag {number}-{release} stays on the \
+                 old Debian)"
+            )
+        }
+        _ => String::new(),
     }
 }
 
@@ -156,13 +175,26 @@ mod tests {
         use DataFormat::{NoDatabase, Unknown};
         let version = |number: u32| DataFormat::Database(format!("PostgreSQL {number}"));
         assert!(matches!(version(17).risk_of(version(18)), Some(FormatRisk::Changes { .. })));
-        for (old, new) in [(Unknown, version(17)), (version(17), Unknown), (Unknown, Unknown)] {
+        for (old, new) in [
+            (Unknown, version(17)),
+            (version(17), Unknown),
+            (Unknown, Unknown),
+            (version(17), NoDatabase),
+            (NoDatabase, version(17)),
+        ] {
             assert_eq!(old.risk_of(new), Some(FormatRisk::CannotTell));
         }
         for (old, new) in [(version(17), version(17)), (Unknown, NoDatabase), (NoDatabase, Unknown)]
         {
             assert_eq!(old.risk_of(new), None);
         }
+    }
+
+    #[test]
+    fn another_debian_names_the_tag_that_stays() {
+        let clause = |new| other_debian_clause("PostgreSQL 17 on Debian bookworm", new);
+        assert!(clause("PostgreSQL 17 on Debian trixie").contains("the tag 17-bookworm stays"));
+        assert_eq!(clause("PostgreSQL 18 on Debian trixie"), "");
     }
 
     #[test]

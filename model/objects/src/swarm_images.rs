@@ -127,6 +127,14 @@ pub fn platform_of(node: &Node) -> Option<Platform> {
     Some(Platform { os, architecture: architecture.to_owned() })
 }
 
+/// The platforms of these nodes, such as `linux/amd64`.
+pub fn platform_names<'n>(
+    nodes: impl IntoIterator<Item = &'n Node>,
+) -> std::collections::BTreeSet<String> {
+    let platforms = nodes.into_iter().filter_map(platform_of);
+    platforms.map(|platform| format!("{}/{}", platform.os, platform.architecture)).collect()
+}
+
 /// Reads a value of [`QUOTA_LABEL`].
 pub fn parse_quota(text: &str) -> Result<u64, InvalidValue> {
     match memory_bytes(text).map(i64::unsigned_abs) {

@@ -4706,7 +4706,7 @@ pub struct MachineReport {
     /// Whether systemd runs this skepd, so that it can reboot the machine and restart itself.
     #[prost(bool, tag = "3")]
     pub has_systemd: bool,
-    /// Whether the package manager asks for a reboot.
+    /// Whether the package manager asks for a reboot, or has installed a kernel since the boot.
     #[prost(bool, tag = "4")]
     pub needs_reboot: bool,
     /// Whether the file of skepd was replaced since it started.
@@ -4718,6 +4718,9 @@ pub struct MachineReport {
     /// Not set in the first report, and with the access NONE.
     #[prost(message, optional, tag = "7")]
     pub load: ::core::option::Option<MachineLoad>,
+    /// The program that a reboot would interrupt: a package manager, or one that inhibits shutdowns. Empty if there is none.
+    #[prost(string, tag = "8")]
+    pub busy_program: ::prost::alloc::string::String,
 }
 /// What all programs of a machine use.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5348,12 +5351,47 @@ pub struct NewImage {
     /// For a database whose data the new image may not be able to read: a sentence about the versions.
     #[prost(string, tag = "5")]
     pub major_change: ::prost::alloc::string::String,
-    /// The last digests that updates have applied. No window applies one again.
+    /// The last digests that the service has had, and has not lost to an update that succeeded. No window applies one again.
     #[prost(string, repeated, tag = "6")]
     pub tried_digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Why the last update was postponed.
     #[prost(string, tag = "7")]
     pub postponed_because: ::prost::alloc::string::String,
+    /// The updates that have left `image` in place, without a failure of the new one.
+    #[prost(uint32, tag = "8")]
+    pub missed_updates: u32,
+    /// That of the last such update. It is tried again, although it may be in the previous spec.
+    #[prost(string, tag = "9")]
+    pub missed_digest: ::prost::alloc::string::String,
+    /// Those of `tried_digests` that have failed. The user has rolled the others back.
+    #[prost(string, repeated, tag = "10")]
+    pub failed_digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last digests that updates have replaced.
+    #[prost(string, repeated, tag = "11")]
+    pub replaced_digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The digest that was compared with `image`. If `digest` is empty, both are the same image on all nodes.
+    #[prost(string, tag = "12")]
+    pub compared_digest: ::prost::alloc::string::String,
+    /// Whether the tag has moved back.
+    #[prost(bool, tag = "13")]
+    pub is_older: bool,
+    /// Only for a service with a window: a recent check that has succeeded, in Unix seconds.
+    #[prost(int64, tag = "14")]
+    pub checked_at: i64,
+    /// Only for a service with a window, while its checks fail.
+    #[prost(message, optional, tag = "15")]
+    pub failed_check: ::core::option::Option<FailedCheck>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedCheck {
+    /// Unix seconds.
+    #[prost(int64, tag = "1")]
+    pub since: i64,
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    /// Whether the registry has refused the login, or lacks the tag. Waiting does not help then.
+    #[prost(bool, tag = "3")]
+    pub is_refused: bool,
 }
 /// Stored: the update of the services of one stack that have the same tag. The leader continues it from any phase.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5383,7 +5421,7 @@ pub struct ImageUpdate {
     pub phase_began_at: i64,
     #[prost(int64, tag = "10")]
     pub start_before: i64,
-    /// What it waits for, or why it has failed.
+    /// What it waits for, why it has failed, or what its watch could not test.
     #[prost(string, tag = "11")]
     pub message: ::prost::alloc::string::String,
     /// The runs that back the services up, and then their results.
@@ -5490,6 +5528,9 @@ pub struct SavedVolume {
     pub backup_id: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub is_dump: bool,
+    /// The number of its run; 0 up to version 0.6.
+    #[prost(uint64, tag = "4")]
+    pub run: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRebootsRequest {
@@ -5642,6 +5683,9 @@ pub struct MachineStop {
     /// 0 while it is away.
     #[prost(int64, tag = "11")]
     pub returned_at: i64,
+    /// Whether the machine keeps running.
+    #[prost(bool, tag = "12")]
+    pub is_engine_only: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EmptyMachineRequest {
@@ -5649,6 +5693,9 @@ pub struct EmptyMachineRequest {
     pub run_id: u64,
     #[prost(bool, tag = "2")]
     pub will_return: bool,
+    /// Whether the machine keeps running.
+    #[prost(bool, tag = "3")]
+    pub is_engine_only: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EmptyMachineResponse {
@@ -8129,6 +8176,9 @@ pub struct ServiceHealth {
     /// Its host names. One with a problem is a problem of the service. Older managers list none.
     #[prost(message, repeated, tag = "7")]
     pub sites: ::prost::alloc::vec::Vec<SiteHealth>,
+    /// Only with a window: whether it has the image of its tag, or why not.
+    #[prost(string, tag = "8")]
+    pub updates: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {

@@ -30,6 +30,8 @@ const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(2);
 const ACTIONS_MAX: usize = 3;
 /// Enough objects to tell whether a finding is about a single one.
 const OBJECTS_MAX: usize = 2;
+/// The notes that pages show.
+const SHOWN_HINTS: [Id; 2] = [Id::ImageOutdated, Id::Rebooting];
 /// The page of each service shows the hint about its new image.
 const HINT_OBJECTS_MAX: usize = 500;
 
@@ -144,7 +146,7 @@ fn set(live: &Live, findings: Vec<DiagnosisFinding>) {
     let findings = findings.into_iter().map(Finding::from);
     let is_hint = |finding: &Finding| finding.severity > Severity::Warning;
     let wrong = Vec::from_iter(
-        findings.filter(|finding| !is_hint(finding) || finding.id == Id::ImageOutdated),
+        findings.filter(|finding| !is_hint(finding) || SHOWN_HINTS.contains(&finding.id)),
     );
     live.change(|tables| {
         // A daemon and its engine share a row. An action still applies to only one of them.

@@ -13,7 +13,9 @@ use skep_shapes::image::ImageReference;
 
 pub use self::{
     login::Credentials,
-    lookup::{Lookup, Pinned, Requester, look_up, look_up_configs},
+    lookup::{
+        Lookup, Pinned, Requester, look_up, look_up_configs, look_up_details, look_up_own_digest,
+    },
 };
 
 /// The variable that turns lookups off, with the value `never`.

@@ -7,13 +7,20 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     question::is_declined,
 };
-use skep_ctl_services::service::registry::{Pinned, look_up, look_up_configs};
+use skep_ctl_services::service::registry::{
+    Pinned, is_pinned_from, look_up, look_up_details, look_up_own_digest,
+};
 use skep_deployer::content::listed;
-use skep_objects::auto_update::{DataFormat, FormatRisk};
+use skep_objects::{
+    auto_update::{DataFormat, FormatRisk, other_debian_clause},
+    swarm_images::platform_names,
+};
 use skep_proto::{
     local_data::spec_needs_local_data,
     skep::{ListImageUpdatesRequest, image_update::Phase},
+    swarmkit::ListNodesRequest,
 };
+use skep_resources::image_updates::digest_in;
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Pull};
 use tonic::Code;
@@ -72,8 +79,9 @@ struct Change {
     with_data: Vec<String>,
 }
 
-/// Prints each new digest. A name keeps its old image if the new one has failed in an update, if a
-/// database would get another major version, if that cannot be ruled out, or if the user says so.
+/// Prints each new digest. A name keeps its old digest if both are the same image on all nodes, if
+/// the new one is from a mirror that is behind or has failed in an update, if a database would get
+/// another major version, if that cannot be ruled out, or if the user says so.
 pub async fn review(
     images: &mut Images,
     connection: &Connection,
@@ -81,27 +89,51 @@ pub async fn review(
     may_ask: bool,
 ) -> Result<(), Failure> {
     let changes = changes(images, context);
+    if changes.is_empty() {
+        return Ok(());
+    }
     let is_asked_for = images.pull == Some(Pull::Always);
-    let failed = if changes.is_empty() || is_asked_for {
-        BTreeSet::new()
-    } else {
-        failed_digests(connection).await?
+    let failed = if is_asked_for { Vec::new() } else { failed_images(connection).await? };
+    let last_failed = |name: &str| failed.iter().rfind(|image| is_pinned_from(image, name));
+    let mut compared = BTreeSet::new();
+    for (name, change) in &changes {
+        compared.extend([change.old.image.as_str(), &change.new]);
+        compared.extend(last_failed(name).map(String::as_str));
+    }
+    let looked_up = look_up_details(compared, &images.requester).await;
+    // A name without a digest would show the new image.
+    let details = |image: &str| looked_up.get(image)?.as_ref().ok().filter(|_| image.contains('@'));
+    let format = |image: &str| {
+        details(image).map_or(DataFormat::Unknown, |it| DataFormat::of(it.database_version.clone()))
     };
-    let with_data = changes.values().filter(|change| !change.with_data.is_empty());
-    let compared =
-        BTreeSet::from_iter(with_data.flat_map(|change| [&*change.old.image, &change.new]));
-    let configs = look_up_configs(compared, &images.requester).await;
-    let format = |image: &str| match configs.get(image) {
-        // A name without a digest would show the new image.
-        Some(Ok(config)) if image.contains('@') => DataFormat::of(config.database_version()),
-        _ => DataFormat::Unknown,
+    let platforms = platforms_of_nodes(connection).await;
+    let are_same = |first: &str, second: &str| {
+        let both = details(first).zip(details(second));
+        both.is_some_and(|(first, second)| first.is_same_on(second, &platforms))
     };
 
     for (name, Change { old, new, services, with_data }) in changes {
-        let digest = new.split_once('@').map_or("", |(_, digest)| digest);
+        if are_same(&old.image, &new) {
+            images.lookups.insert(name, Ok(old));
+            continue;
+        }
+        let digest = digest_in(&new);
         let (all, with_data) = (listed(services, ", "), listed(with_data, ", "));
+        let has_failed = failed.iter().any(|image| digest_in(image) == digest)
+            || last_failed(&name).is_some_and(|image| are_same(image, &new));
+        let both = details(&new).zip(details(&old.image));
+        let is_older = both.and_then(|(new, old)| new.is_older_than(old)) == Some(true);
+        let is_of_old_mirror = is_older
+            && !name.contains('@')
+            && look_up_own_digest(&name, &images.requester).await.as_deref() != Some(digest);
         let stays = match format(&old.image).risk_of(format(&new)) {
-            _ if failed.contains(digest) => {
+            _ if is_of_old_mirror => {
+                warn(&format!(
+                    "{all} keeps its image, because a mirror has an older {name}, which the registry does not confirm"
+                ));
+                true
+            }
+            _ if has_failed => {
                 warn(&format!(
                     "{all} keeps its image, because an update to the new {name} has failed; to try it again, add --pull always"
                 ));
@@ -109,8 +141,9 @@ pub async fn review(
             }
             _ if with_data.is_empty() || is_asked_for => false,
             Some(FormatRisk::Changes { old, new }) => {
+                let debian = other_debian_clause(&old, &new);
                 warn(&format!(
-                    "{name} is {new} now, and {with_data} has data of {old}, so it keeps its image; write a tag with that version, or back up and upgrade with --pull always"
+                    "{name} is {new} now, and {with_data} has data of {old}{debian}, so it keeps its image; write a tag with that version, or back up and upgrade with --pull always"
                 ));
                 true
             }
@@ -136,8 +169,16 @@ pub async fn review(
     Ok(())
 }
 
-/// Empty under a stock leader, or that of an earlier release.
-async fn failed_digests(connection: &Connection) -> Result<BTreeSet<String>, Failure> {
+/// Empty if the user may not list the nodes. The images of all platforms count then.
+async fn platforms_of_nodes(connection: &Connection) -> BTreeSet<String> {
+    let request = connection.request(ListNodesRequest::default());
+    let listed = connection.control().list_nodes(request).await;
+    let nodes = listed.map(|reply| reply.into_inner().nodes).unwrap_or_default();
+    platform_names(&nodes)
+}
+
+/// The oldest first. Empty under a stock leader, or that of an earlier release.
+async fn failed_images(connection: &Connection) -> Result<Vec<String>, Failure> {
     let request = connection.request(ListImageUpdatesRequest {});
     let updates = match connection.maintenance().list_image_updates(request).await {
         Ok(reply) => reply.into_inner().updates,
@@ -147,7 +188,7 @@ async fn failed_digests(connection: &Connection) -> Result<BTreeSet<String>, Fai
     let failed = updates
         .iter()
         .filter(|update| matches!(update.phase(), Phase::RolledBack | Phase::Stopped));
-    Ok(failed.filter_map(|update| Some(update.image.split_once('@')?.1.to_owned())).collect())
+    Ok(failed.map(|update| update.image.clone()).collect())
 }
 
 fn warn(text: &str) {

@@ -7,7 +7,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     objects::Stored as _,
-    output::{Column, Format, ListOptions, column},
+    output::{Column, Format, ListOptions, column, without_empty_last},
     ports,
     session::Session,
 };
@@ -38,6 +38,7 @@ const COLUMNS: &[Column] = &[
     column("Ports", "PORTS"),
     column("Sites", "SITES"),
     column("Backup", "BACKUP"),
+    column("Updates", "UPDATES"),
 ];
 /// More nodes of a service are only counted.
 const NODES_MAX: usize = 3;
@@ -89,10 +90,11 @@ impl Ps {
                 "Ports": ports::shown(published(service)),
                 "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
                 "Backup": backup(service, &backups),
+                "Updates": health.updates,
             })
         };
         let rows: Vec<Value> = services.iter().map(row).collect();
-        session.output.list(COLUMNS, &rows, &self.options)?;
+        session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)?;
         if self.options.format == Format::Table && !self.options.quiet {
             point_to_causes(&services, &health);
         }

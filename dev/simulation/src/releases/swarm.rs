@@ -102,8 +102,7 @@ impl Swarm {
     }
 
     pub fn service(&self, key: &str) -> Option<Service> {
-        service(&self.volumes.store.view(), &format!("{STACK}_{key}"))
-            .map(|found| Service::clone(found))
+        service(&self.volumes.store.view(), &format!("{STACK}_{key}")).cloned()
     }
 
     /// What the running tasks of a service have started with.

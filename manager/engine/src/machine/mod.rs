@@ -3,6 +3,7 @@
 
 pub mod large_logs;
 pub mod load;
+mod packages;
 pub mod shutdown;
 
 use std::{fs, path::Path, process};
@@ -17,8 +18,6 @@ use tracing::info;
 
 use crate::{local_engine::unit, published_ports::Dockerd};
 
-/// Debian's and Ubuntu's packages create it.
-const REBOOT_REQUIRED: &str = "/run/reboot-required";
 const DAEMON_UNIT: &str = "skepd.service";
 
 /// One for each daemon.
@@ -79,11 +78,14 @@ impl Machine {
     /// The report, without the logs and the load.
     pub async fn report(&self) -> MachineReport {
         let has_systemd = self.has_systemd().await;
+        let needs_reboot = spawn_blocking(|| packages::needs_reboot(Path::new("/"))).await;
+        let busy_program = busy_program().await.unwrap_or_default();
         MachineReport {
             boot_id: self.boot_id,
             run_id: self.run.lock().id,
             has_systemd,
-            needs_reboot: Path::new(REBOOT_REQUIRED).exists(),
+            needs_reboot: needs_reboot.unwrap_or_default(),
+            busy_program,
             is_daemon_outdated: is_program_replaced(),
             ..MachineReport::default()
         }
@@ -101,6 +103,10 @@ impl Machine {
         }
         if unit::is_shutting_down().await {
             return Ok(());
+        }
+        // It may have started since the last report. The next one makes the leader wait.
+        if let Some(program) = busy_program().await {
+            return Err(Status::unavailable(format!("{program} is running")));
         }
         let arguments: &[&str] =
             if command.daemon_only { &["--no-block", "restart", DAEMON_UNIT] } else { &["reboot"] };
@@ -129,6 +135,10 @@ impl Machine {
         };
         self.has_systemd.get_or_try_init(ask).await == Ok(&true)
     }
+}
+
+async fn busy_program() -> Option<String> {
+    spawn_blocking(|| packages::busy_program(Path::new("/"))).await.ok()?
 }
 
 /// Whether another file has the path from which this process was started.

@@ -10,7 +10,7 @@ use skep_proto::{
     swarmkit::{Node, Service},
 };
 use skep_resources::{
-    image_updates::{backup_clause, has_ended, service_names, shown, updates},
+    image_updates::{backups_sentence, has_ended, result_clause, service_names, shown, updates},
     list_readable, reboots,
 };
 use skep_store::Tables;
@@ -25,29 +25,16 @@ const FAILURES_SECONDS: i64 = 6 * 60;
 /// The reboots and updates at the time of one check.
 pub struct Maintenance {
     now: i64,
-    /// The machines that reboot within their time, their daemons, and the services that need them.
+    stops: Vec<MachineStop>,
     rebooting_ids: BTreeSet<String>,
     updates: Vec<ImageUpdate>,
 }
 
 impl Maintenance {
     pub fn new(tables: &Tables, now: i64) -> Maintenance {
-        let mut ids = BTreeSet::new();
-        let stops = list_readable::<MachineStop>(tables, &[]);
-        for stop in stops.filter(|stop| reboots::is_on_time(stop, now)) {
-            ids.extend(
-                tables.get_text::<Node>(&stop.node_id).map(|node| reporter(node).to_owned()),
-            );
-            ids.extend(stop.service_ids.into_iter().chain([stop.node_id]));
-        }
-        // The other services of a stack may need its database.
-        let services = ids.iter().filter_map(|id| tables.get_text::<Service>(id));
-        let stacks = BTreeSet::from_iter(services.filter_map(|service| labels::stack(service)));
-        let members = tables
-            .all::<Service>()
-            .filter(|service| labels::stack(service).is_some_and(|stack| stacks.contains(stack)));
-        ids.extend(members.map(|service| service.id.clone()));
-        Maintenance { now, rebooting_ids: ids, updates: updates(tables) }
+        let stops = Vec::from_iter(list_readable::<MachineStop>(tables, &[]));
+        let rebooting_ids = rebooting_ids(tables, &stops, now);
+        Maintenance { now, stops, rebooting_ids, updates: updates(tables) }
     }
 
     /// Whether a planned reboot is the cause of the finding.
@@ -64,9 +51,10 @@ impl Maintenance {
         }
     }
 
-    /// Whether the item is about a past outage, of only what a planned reboot has stopped.
-    pub fn is_planned_outage(&self, item: &Item) -> bool {
-        self.is_rebooting() && item.object_ids.iter().all(|id| self.rebooting_ids.contains(id))
+    /// Whether the item is about a past outage, of only what a planned reboot had stopped then.
+    pub fn is_planned_outage(&self, tables: &Tables, item: &Item) -> bool {
+        let ids = rebooting_ids(tables, &self.stops, item.ended_at);
+        !ids.is_empty() && item.object_ids.iter().all(|id| ids.contains(id))
     }
 
     fn is_rebooting(&self) -> bool {
@@ -118,12 +106,29 @@ impl Maintenance {
     }
 }
 
+/// The machines that reboot within their time, their daemons, and the services that need them.
+fn rebooting_ids(tables: &Tables, stops: &[MachineStop], time: i64) -> BTreeSet<String> {
+    let mut ids = BTreeSet::new();
+    for stop in stops.iter().filter(|stop| reboots::is_on_time(stop, time)) {
+        ids.extend(tables.get_text::<Node>(&stop.node_id).map(|node| reporter(node).to_owned()));
+        ids.extend(stop.service_ids.iter().chain([&stop.node_id]).cloned());
+    }
+    // The other services of a stack may need its database.
+    let services = ids.iter().filter_map(|id| tables.get_text::<Service>(id));
+    let stacks = BTreeSet::from_iter(services.filter_map(|service| labels::stack(service)));
+    let members = tables
+        .all::<Service>()
+        .filter(|service| labels::stack(service).is_some_and(|stack| stacks.contains(stack)));
+    ids.extend(members.map(|service| service.id.clone()));
+    ids
+}
+
 fn succeeded(update: &ImageUpdate) -> Item {
-    let backup = backup_clause(update);
+    let result = result_clause(update);
     Item {
         kind: IMAGE_UPDATED.to_owned(),
         object_ids: vec![format!("image-update/{}", update.number)],
-        what: format!("{} got the image {}{backup}", service_names(update), shown(&update.image)),
+        what: format!("{} got the image {}{result}", service_names(update), shown(&update.image)),
         title: "the image was updated".to_owned(),
         subject: service_names(update),
         happened_at: update.phase_began_at,
@@ -134,12 +139,18 @@ fn succeeded(update: &ImageUpdate) -> Item {
 fn rolled_back(update: &ImageUpdate) -> Item {
     let (names, image) = (service_names(update), shown(&update.image));
     let what = format!("the update of {names} to {image} was rolled back: {}", update.message);
+    let mut impact =
+        format!("The old image of {names} runs again, and the new one is not tried again.");
+    if !update.backups.is_empty() {
+        impact += " The new one has run, and may have migrated the stack's data. ";
+        impact += &backups_sentence(update);
+    }
     Item {
         kind: "image-rolled-back".to_owned(),
         is_problem: true,
         what: safe_advice::without_commands(&what),
         title: "a new image has failed, and was rolled back".to_owned(),
-        impact: format!("The old image of {names} runs again, and the new one is not tried again."),
+        impact,
         ..succeeded(update)
     }
 }

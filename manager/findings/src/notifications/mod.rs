@@ -86,7 +86,7 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         change.add_to(&mut check);
     }
     let outage = past_outages::without_leader(facts, tables);
-    check.items.extend(outage.filter(|outage| !maintenance.is_planned_outage(outage)));
+    check.items.extend(outage.filter(|outage| !maintenance.is_planned_outage(tables, outage)));
     check.items.extend(maintenance.results());
     check.items.sort_by_key(|item| !item.is_problem);
     Some(check)

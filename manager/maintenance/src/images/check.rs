@@ -1,32 +1,39 @@
-//! Asks registries for the digests of tags, with one request for each tag and login.
+//! Asks registries for the digests of tags, with one request for each tag and login, and stores
+//! what they say.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, stream};
 use skep_control::control::errors::ControlError;
-use skep_deployer::names::IMAGE_LABEL;
-use skep_objects::{
-    auto_update::{DataFormat, FormatRisk, has_data},
-    labels,
-    one_off::purpose_of_service,
-    swarm_images::Name,
+use skep_objects::{labels, names, node::machines, swarm_images::platform_names};
+use skep_proto::{
+    skep::{FailedCheck, NewImage},
+    swarmkit::Service,
 };
-use skep_proto::{skep::NewImage, swarmkit::Service};
 use skep_registry::RegistryError;
 use skep_resources::{
     ReadError, ReadResult as _,
-    image_updates::{available, image_of},
+    image_updates::{digest_in, has_window, image_of, tagged_image},
 };
-use skep_shapes::image::ImageReference;
 use skep_store::{Tables, Tx};
 use tonic::Status;
-use tracing::debug;
+use tracing::{debug, info, warn};
 
-use super::Query;
+use super::{
+    Query,
+    compare::{Comparison, Subject},
+    lookups::{Lookup, Lookups, Tag},
+    outcome::remember,
+};
 use crate::Maintenance;
 
 /// The registries that are asked at a time. Each gets one request after the other.
 const REGISTRIES_MAX: usize = 4;
+/// The time of a check that finds nothing new is stored this often, so an idle swarm stays idle.
+const CHECK_STORED_SECONDS: u64 = 6 * 3600;
 
 /// The errors of a check, by the ID of the service.
 pub type Errors = BTreeMap<String, Arc<RegistryError>>;
@@ -37,20 +44,13 @@ type ByTag<'s> = BTreeMap<Query, Vec<&'s Service>>;
 /// What a registry has said about the tag of a service.
 struct Answer {
     digest: String,
-    major_change: String,
-}
-
-/// The image of a service that has a tag of a registry, and whose digest the user has not written.
-pub fn tagged_image(service: &Service) -> Option<ImageReference<'_>> {
-    let text = image_of(service.task_spec());
-    let written = labels::text(service.spec.as_ref()?, IMAGE_LABEL).unwrap_or_default();
-    let is_own = Name::of(text).is_some() || purpose_of_service(service).is_some();
-    let image = ImageReference::parse(text).filter(|_| !is_own && !written.contains('@'))?;
-    (image.tag.is_some() && image.digest.is_some()).then_some(image)
+    is_login_stale: bool,
+    /// `None` if the service has the digest, or its record has the comparison.
+    comparison: Option<Comparison>,
 }
 
 impl Maintenance {
-    /// Stores the new images of these services. One whose check fails keeps its record.
+    /// Stores the new images of these services. One whose check fails keeps its last answer.
     pub(super) async fn check(&self, services: &[Arc<Service>]) -> Result<Errors, Status> {
         let view = self.store.view();
         let mut by_registry = BTreeMap::<&str, ByTag<'_>>::new();
@@ -60,126 +60,173 @@ impl Maintenance {
             let by_tag = by_registry.entry(image.registry()).or_default();
             by_tag.entry(query(&view, service, tag)).or_default().push(service);
         }
-        let asked = Vec::from_iter(by_registry.values().map(|by_tag| self.ask(&view, by_tag)));
+        let platforms = platform_names(machines(&view));
+        let asked =
+            Vec::from_iter(by_registry.values().map(|by_tag| self.ask(&view, &platforms, by_tag)));
         let answers = stream::iter(asked).buffered(REGISTRIES_MAX).concat().await;
 
-        let (mut found, mut errors) = (Vec::new(), Errors::new());
-        for (service, answer) in answers {
-            match answer {
-                Ok(answer) => found.push((service, answer)),
-                Err(error) => _ = errors.insert(service.id.clone(), error),
-            }
-        }
-        let written = self.store.batch(&found, store_answer).await;
+        let written = self.store.batch(&answers, store_result).await;
         written.into_iter().try_for_each(|result| result.map_err(ControlError::from))?;
-        Ok(errors)
+        let errors = answers
+            .into_iter()
+            .filter_map(|(service, answer)| Some((service.id.clone(), answer.err()?)));
+        Ok(errors.collect())
     }
 
-    /// Asks one registry. If it is down or limits requests, it gets no further ones.
+    /// Asks one registry.
     async fn ask<'s>(
         &self,
         tables: &Tables,
+        platforms: &BTreeSet<String>,
         by_tag: &ByTag<'s>,
-    ) -> Vec<(&'s Service, Result<Answer, Arc<RegistryError>>)> {
-        let (mut answers, mut outage) = (Vec::new(), None);
+    ) -> Vec<(&'s Service, Lookup<Answer>)> {
+        let (mut answers, mut lookups) = (Vec::new(), Lookups::new(self.registries.get()));
         for (query, services) in by_tag {
-            let digest = match outage.clone() {
-                Some(error) => Err(error),
-                None => self.registries.get().digest(query).await.map_err(Arc::new),
+            let tag = match lookups.tag(query).await {
+                Ok(tag) => tag,
+                Err(error) => {
+                    debug!(image = query.image, %error, "cannot check for a new image");
+                    answers.extend(services.iter().map(|&service| (service, Err(error.clone()))));
+                    continue;
+                }
             };
-            if let Err(error) = &digest {
-                debug!(image = query.image, %error, "cannot check for a new image");
-                outage = (error.is_unreachable() || error.is_rate_limit()).then(|| error.clone());
+            let mut query = query.clone();
+            if tag.is_login_stale {
+                query.registry_auth.clear();
             }
             for &service in services {
-                let answer = match digest.clone() {
-                    Ok(digest) => self.compare(tables, service, digest).await.map_err(Arc::new),
-                    Err(error) => Err(error),
-                };
-                answers.push((service, answer));
+                let Some(image) = tagged_image(service) else { continue };
+                let record = skep_resources::get::<NewImage>(tables, &[&service.id]);
+                let record = &record.unreadable_as_absent().unwrap_or_default();
+                let subject = Subject { service, image, record, query: &query, platforms };
+                answers.push((service, answer(&subject, &mut lookups, &tag).await));
             }
         }
         answers
     }
+}
 
-    /// Compares the versions of a database, once for each new digest.
-    async fn compare(
-        &self,
-        tables: &Tables,
-        service: &Service,
-        digest: String,
-    ) -> Result<Answer, RegistryError> {
-        let answer = |major_change: String| Ok(Answer { digest: digest.clone(), major_change });
-        let (Some(spec), Some(image)) = (&service.spec, tagged_image(service)) else {
-            return answer(String::new());
-        };
-        if image.digest == Some(&digest) || !has_data(spec) {
-            return answer(String::new());
-        }
-        if let Some(known) = available(tables, service).unreadable_as_absent()
-            && known.digest == digest
-        {
-            return answer(known.major_change);
-        }
-        let registries = self.registries.get();
-        let new = query(tables, service, image.with_digest(&digest));
-        let Some(new) = registries.database_version(&new).await? else {
-            return answer(String::new());
-        };
-        let old = query(tables, service, image_of(service.task_spec()).to_owned());
-        let old = match registries.database_version(&old).await {
-            Ok(version) => DataFormat::of(version),
-            Err(error) if error.is_unreachable() || error.is_rate_limit() => return Err(error),
-            // The registry has deleted the old image.
-            Err(_) => DataFormat::Unknown,
-        };
-        answer(match old.risk_of(DataFormat::Database(new.clone())) {
-            Some(FormatRisk::Changes { old, new }) => {
-                format!("it is {new}, and the data is of {old}")
-            }
-            Some(FormatRisk::CannotTell) => {
-                format!("it is {new}, and the data may be of another version")
-            }
-            None => String::new(),
-        })
-    }
+/// Compares each new digest only once, because registries count that as a pull.
+async fn answer(subject: &Subject<'_>, lookups: &mut Lookups<'_>, tag: &Tag) -> Lookup<Answer> {
+    let Subject { service, image, record, .. } = subject;
+    let is_known =
+        record.image == image_of(service.task_spec()) && record.compared_digest == tag.digest;
+    let comparison = if is_known || image.digest == Some(&tag.digest) {
+        None
+    } else {
+        Some(subject.compare(lookups, tag).await?)
+    };
+    Ok(Answer { digest: tag.digest.clone(), is_login_stale: tag.is_login_stale, comparison })
+}
+
+fn login(service: &Service) -> &str {
+    let container = service.task_spec().and_then(|task| task.container());
+    let options = container.and_then(|container| container.pull_options.as_ref());
+    options.map_or("", |options| &options.registry_auth)
 }
 
 fn query(tables: &Tables, service: &Service, image: String) -> Query {
-    let container = service.task_spec().and_then(|task| task.container());
-    let login = container.and_then(|container| container.pull_options.as_ref());
     Query {
         image,
-        registry_auth: login.map(|login| login.registry_auth.clone()).unwrap_or_default(),
+        registry_auth: login(service).to_owned(),
         local_registries: labels::stack(service)
             .and_then(|stack| skep_access::local_registries_of_stack(tables, stack)),
     }
 }
 
-/// Writes only what has changed, so a check that finds nothing new writes nothing.
-fn store_answer(tx: &mut Tx, (service, answer): &(&Service, Answer)) -> Result<(), ControlError> {
-    let image = image_of(service.task_spec());
-    let old = match skep_resources::get::<NewImage>(tx, &[&service.id]) {
-        Err(ReadError::Damaged(_)) => None,
-        stored => stored?,
+/// Writes only what has changed.
+fn store_result(
+    tx: &mut Tx,
+    (service, result): &(&Service, Lookup<Answer>),
+) -> Result<(), ControlError> {
+    let (old, is_damaged) = match skep_resources::get::<NewImage>(tx, &[&service.id]) {
+        Err(ReadError::Damaged(_)) => (None, true),
+        stored => (stored?, false),
     };
-    let mut new = NewImage { service_id: service.id.clone(), ..old.clone().unwrap_or_default() };
-    if image.ends_with(&answer.digest) {
-        if new.digest.is_empty() {
-            return Ok(());
+    let old = NewImage { service_id: service.id.clone(), ..old.unwrap_or_default() };
+    let (mut new, now) = (old.clone(), tx.now().seconds);
+    match result {
+        Ok(answer) => {
+            note_answer(&mut new, service, answer, now);
+            if answer.is_login_stale {
+                remove_login(tx, service)?;
+            }
         }
-        new.digest.clear();
-    } else {
-        if new.image != image || new.digest.is_empty() {
-            new.found_at = tx.now().seconds;
-            new.postponed_because.clear();
-        }
-        image.clone_into(&mut new.image);
-        new.digest.clone_from(&answer.digest);
-        new.major_change.clone_from(&answer.major_change);
+        Err(error) if has_window(service) => note_failure(&mut new, service, error, now),
+        Err(_) => {}
     }
-    if old.as_ref() != Some(&new) {
+    if new != old || is_damaged {
         skep_resources::repair(tx, &new)?.apply(tx)?;
     }
+    Ok(())
+}
+
+fn note_answer(record: &mut NewImage, service: &Service, answer: &Answer, now: i64) {
+    let image = image_of(service.task_spec());
+    record.failed_check = None;
+    if record.image != image && (has_window(service) || answer.comparison.is_some()) {
+        forget_comparison(record);
+        image.clone_into(&mut record.image);
+        record.checked_at = 0;
+    }
+    if has_window(service) && record.checked_at.abs_diff(now) >= CHECK_STORED_SECONDS {
+        record.checked_at = now;
+    }
+    if digest_in(image) == answer.digest {
+        forget_comparison(record);
+        record.missed_digest.clear();
+    }
+    let Some(comparison) = &answer.comparison else { return };
+    if comparison.is_same {
+        forget_comparison(record);
+    } else {
+        if record.digest.is_empty() {
+            record.found_at = now;
+        }
+        record.digest.clone_from(&answer.digest);
+    }
+    record.compared_digest.clone_from(&answer.digest);
+    record.is_older = comparison.is_older;
+    record.major_change.clone_from(&comparison.major_change);
+    if let Some(held) = &comparison.repeats {
+        remember(&mut record.tried_digests, &answer.digest);
+        if record.failed_digests.contains(held) {
+            remember(&mut record.failed_digests, &answer.digest);
+        }
+    }
+}
+
+/// Leaves the record without a new image.
+pub fn forget_comparison(record: &mut NewImage) {
+    record.digest.clear();
+    record.compared_digest.clear();
+    record.postponed_because.clear();
+    record.missed_updates = 0;
+}
+
+/// Keeps the first error of a series, unless a refusal follows it.
+fn note_failure(record: &mut NewImage, service: &Service, error: &RegistryError, now: i64) {
+    let is_refused = error.is_denied() || error.is_not_found();
+    let since = match &record.failed_check {
+        Some(failed) if failed.is_refused || !is_refused => return,
+        Some(failed) => failed.since,
+        None => now,
+    };
+    warn!(service = names::service(service), %error, "cannot check for a new image");
+    record.failed_check = Some(FailedCheck { since, error: error.to_string(), is_refused });
+}
+
+/// Engines would pull with the login, and be refused too. Running tasks do not depend on it.
+fn remove_login(tx: &mut Tx, checked: &Service) -> Result<(), ControlError> {
+    let Some(stored) = tx.get_text::<Service>(&checked.id) else { return Ok(()) };
+    if stored.task_spec() != checked.task_spec() {
+        return Ok(());
+    }
+    let mut service = Service::clone(stored);
+    if let Some(container) = service.spec.as_mut().and_then(|spec| spec.container_mut()) {
+        container.pull_options = None;
+    }
+    info!(service = names::service(checked), "removing the refused login of a public image");
+    tx.update(service)?;
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! New images of the tags that run.
 //!
-//! `check` asks the `registries`, and stores the digests: daily and in the windows of services
+//! `check` makes `lookups` in the `registries`, lets `compare` judge each new digest, and stores
+//! the results: daily and in the windows of services
 //! (`schedule`), or on `request`. `queue` makes updates of them, and `update` finishes each:
 //!
 //! 1. `Waiting`: until no machine reboots, and the stack is at rest (`turn`).
@@ -10,6 +11,8 @@
 //! 5. `RollingBack`: after a failure, unless the new image has run on data (`outcome`).
 
 mod check;
+mod compare;
+mod lookups;
 mod outcome;
 mod queue;
 mod registries;

@@ -10,10 +10,12 @@ use skep_proto::{
 use skep_resources::{
     deployment::key,
     get,
-    image_updates::{has_run, image_of},
+    image_updates::{digest_in, has_run, image_of},
     save,
 };
 use skep_store::{Tables, Tx};
+
+use super::check::forget_comparison;
 
 /// A tag that moves back and forth between more digests than this is not worth following.
 const TRIED_MAX: usize = 20;
@@ -78,20 +80,57 @@ fn fail_deployment(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError
     Ok(save(tx, &deployment)?)
 }
 
-/// Records an update that has ended with its services: as tried, or as postponed.
-pub fn record(tx: &mut Tx, update: &ImageUpdate, has_deployed: bool) -> Result<(), ControlError> {
-    let digest = update.image.split_once('@').map_or("", |(_, digest)| digest).to_owned();
-    for service in &update.services {
-        let Some(mut new) = get::<NewImage>(tx, &[&service.id])? else { continue };
-        if update.phase() == Phase::Postponed {
-            new.postponed_because.clone_from(&update.message);
-        } else if has_deployed && !new.tried_digests.contains(&digest) {
-            new.tried_digests.insert(0, digest.clone());
-            new.tried_digests.truncate(TRIED_MAX);
+/// Records an update that has ended, so that later windows know what to do with its digest.
+pub fn record(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
+    let digest = digest_in(&update.image);
+    for updated in &update.services {
+        let Some(mut new) = get::<NewImage>(tx, &[&updated.id])? else { continue };
+        let Some(service) = tx.get_text::<Service>(&updated.id) else { continue };
+        match update.phase() {
+            Phase::Done => note_success(&mut new, &update.image, digest_in(&updated.old_image)),
+            Phase::RolledBack | Phase::Stopped => {
+                remember(&mut new.tried_digests, digest);
+                remember(&mut new.failed_digests, digest);
+            }
+            Phase::Interrupted
+                if image_of(service.task_spec()) == updated.old_image
+                    && has_run(tx, service, &update.image) =>
+            {
+                // The user has rolled it back.
+                remember(&mut new.tried_digests, digest);
+            }
+            _ => {
+                new.postponed_because.clone_from(&update.message);
+                new.missed_updates = new.missed_updates.saturating_add(1);
+                digest.clone_into(&mut new.missed_digest);
+            }
         }
         save(tx, &new)?;
     }
     Ok(())
+}
+
+/// From now on, only the user can take the image away without another update.
+fn note_success(record: &mut NewImage, image: &str, old_digest: &str) {
+    let digest = digest_in(image);
+    record.tried_digests.retain(|tried| tried != old_digest);
+    remember(&mut record.tried_digests, digest);
+    record.replaced_digests.retain(|replaced| replaced != digest);
+    remember(&mut record.replaced_digests, old_digest);
+    record.failed_digests.retain(|failed| failed != digest);
+    record.missed_digest.clear();
+    // A check during the update may have found an even newer digest.
+    if record.digest == digest {
+        forget_comparison(record);
+        image.clone_into(&mut record.image);
+    }
+}
+
+/// Puts a digest at the front of a list.
+pub fn remember(digests: &mut Vec<String>, digest: &str) {
+    digests.retain(|other| other != digest);
+    digests.insert(0, digest.to_owned());
+    digests.truncate(TRIED_MAX);
 }
 
 /// The service and its spec with the image `to`, if it has `from` now.

@@ -14,13 +14,12 @@ use skep_proto::{
 };
 use skep_resources::{
     Typed as _, delete,
-    image_updates::{available, has_ended, image_of, updates},
+    image_updates::{Applications, available, has_ended, image_of, tagged_image, updates},
     numbers, save,
 };
 use skep_store::{Tables, Tx};
 use tonic::Status;
 
-use super::check::tagged_image;
 use crate::Maintenance;
 
 /// The ended updates that are kept, beside those that a command may still be following.
@@ -50,6 +49,17 @@ impl Maintenance {
         }
         Ok(queued)
     }
+}
+
+/// These services, and those that change with them.
+pub fn with_others(tables: &Tables, services: &[Arc<Service>]) -> Vec<Arc<Service>> {
+    let (applications, mut all) = (Applications::new(tables), BTreeMap::new());
+    for service in services {
+        if all.insert(&service.id, service).is_none() {
+            all.extend(applications.others(service).into_iter().map(|other| (&other.id, other)));
+        }
+    }
+    all.into_values().cloned().collect()
 }
 
 fn create(

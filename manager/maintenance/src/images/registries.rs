@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use skep_registry::{Credentials, Registry, RegistryError};
+use skep_registry::{Credentials, ImageDetails, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
 /// An image, and the rights with which it is looked up.
@@ -27,6 +27,17 @@ pub trait Registries: Send + Sync {
 
     /// The major version, if the image is that of a known database.
     async fn database_version(&self, query: &Query) -> Result<Option<String>, RegistryError>;
+
+    /// The digest that a mirror has for the tag, which may be old; `None` if none has one.
+    async fn mirrored_digest(&self, _query: &Query) -> Option<String> {
+        None
+    }
+
+    /// What tells the image from another one of its tag.
+    async fn details(&self, query: &Query) -> Result<ImageDetails, RegistryError> {
+        let database_version = self.database_version(query).await?;
+        Ok(ImageDetails { database_version, ..Default::default() })
+    }
 }
 
 /// The real registries, unless a simulation has set others. Cheap to clone.
@@ -56,13 +67,24 @@ struct Network;
 impl Registries for Network {
     async fn digest(&self, query: &Query) -> Result<String, RegistryError> {
         let (registry, image) = open(query)?;
-        registry.digest(&image, Credentials::read(&query.registry_auth).as_ref()).await
+        registry.own_digest(&image, Credentials::read(&query.registry_auth).as_ref()).await
     }
 
     async fn database_version(&self, query: &Query) -> Result<Option<String>, RegistryError> {
+        Ok(self.details(query).await?.database_version)
+    }
+
+    async fn mirrored_digest(&self, query: &Query) -> Option<String> {
+        let (registry, image) = open(query).ok()?;
+        if !registry.has_mirrors().await {
+            return None;
+        }
+        registry.digest(&image, None).await.ok()
+    }
+
+    async fn details(&self, query: &Query) -> Result<ImageDetails, RegistryError> {
         let (registry, image) = open(query)?;
-        let credentials = Credentials::read(&query.registry_auth);
-        Ok(registry.config(&image, credentials.as_ref()).await?.database_version())
+        registry.details(&image, Credentials::read(&query.registry_auth).as_ref()).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! `skep image update`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use skep_access::Request as _;
 use skep_control::{
@@ -12,11 +12,11 @@ use skep_proto::{
     skep::{ImageStatus, ImageUpdate, UpdateImagesRequest, UpdateImagesResponse},
     swarmkit::Service,
 };
-use skep_resources::image_updates::{Hold, available, image_of};
+use skep_resources::image_updates::{Applications, Cause, available, image_of, tagged_image};
 use skep_store::Tables;
 use tonic::Status;
 
-use super::check::tagged_image;
+use super::{check::Errors, queue::with_others};
 use crate::Maintenance;
 
 /// How long a requested update waits for its turn.
@@ -30,34 +30,12 @@ impl Maintenance {
         request: &UpdateImagesRequest,
     ) -> Result<UpdateImagesResponse, Status> {
         let services = self.requested(&self.store.view(), author, request)?;
+        let services = with_others(&self.store.view(), &services);
         let errors = self.check(&services).await?;
-        let view = self.store.view();
-        let (mut images, mut due) = (Vec::new(), Vec::new());
-        for service in &services {
-            let mut status = ImageStatus {
-                service_id: service.id.clone(),
-                service_name: names::service(service).to_owned(),
-                stack: labels::stack(service).unwrap_or_default().to_owned(),
-                image: image_of(service.task_spec()).to_owned(),
-                ..Default::default()
-            };
-            if let Some(error) = errors.get(&service.id) {
-                status.obstacle = error.to_string();
-            } else if let Some(new) = available(&view, service).map_err(ControlError::from)? {
-                let is_named = !request.service_ids.is_empty();
-                match Hold::of(&view, service, &new) {
-                    Some(hold) if !is_named || matches!(hold, Hold::MajorVersion(_)) => {
-                        status.obstacle = hold.to_string();
-                    }
-                    _ => due.push(service.clone()),
-                }
-                status.new_digest = new.digest;
-            } else {
-                continue;
-            }
-            images.push(status);
-        }
-        images.sort_by(|first, second| first.service_name.cmp(&second.service_name));
+        let images = statuses(&self.store.view(), &services, &errors, &request.service_ids)?;
+        let free = images.iter().filter(|image| image.obstacle.is_empty());
+        let free = BTreeSet::from_iter(free.map(|image| &image.service_id));
+        let due = Vec::from_iter(services.iter().filter(|it| free.contains(&it.id)).cloned());
         let template = ImageUpdate {
             author: author.name().to_owned(),
             start_before: self.now() + WAIT_SECONDS,
@@ -104,4 +82,38 @@ impl Maintenance {
         ids.dedup();
         ids.into_iter().map(named).collect()
     }
+}
+
+/// The services that have a new image, or whose check has failed, by their names.
+fn statuses(
+    tables: &Tables,
+    services: &[Arc<Service>],
+    errors: &Errors,
+    named_ids: &[String],
+) -> Result<Vec<ImageStatus>, ControlError> {
+    let (applications, mut images) = (Applications::new(tables), Vec::new());
+    for service in services {
+        let mut status = ImageStatus {
+            service_id: service.id.clone(),
+            service_name: names::service(service).to_owned(),
+            stack: labels::stack(service).unwrap_or_default().to_owned(),
+            image: image_of(service.task_spec()).to_owned(),
+            ..Default::default()
+        };
+        if let Some(error) = errors.get(&service.id) {
+            images.push(ImageStatus { obstacle: error.to_string(), ..status });
+            continue;
+        }
+        let Some(new) = available(tables, service)? else { continue };
+        let mut others = applications.others(service).into_iter();
+        if let Some(other) = others.find(|other| errors.contains_key(&other.id)) {
+            let name = names::service(other);
+            status.obstacle = format!("{name} has the same image, and its check has failed");
+        } else if let Some(hold) = applications.hold(service, &new, Cause::Request(named_ids)) {
+            status.obstacle = hold.to_string();
+        }
+        images.push(ImageStatus { new_digest: new.digest, ..status });
+    }
+    images.sort_by(|first, second| first.service_name.cmp(&second.service_name));
+    Ok(images)
 }

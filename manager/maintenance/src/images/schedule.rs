@@ -1,7 +1,11 @@
 //! The leader's loop that checks all tags once a day, and those of a service when its window opens.
 //! It keeps its times in memory: a new leader checks again, which repeats no update.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use skep_cron::Window;
 use skep_objects::{
@@ -12,12 +16,18 @@ use skep_proto::{
     skep::{ImageUpdate, NewImage},
     swarmkit::Service,
 };
-use skep_resources::image_updates::{Hold, available, service_names, shown, updates};
+use skep_resources::image_updates::{
+    Applications, Cause, available, service_names, shown, tagged_image, updates,
+};
+use skep_store::Tables;
 use skep_work::Activity;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{check::tagged_image, queue::remove_obsolete};
+use super::{
+    check::Errors,
+    queue::{remove_obsolete, with_others},
+};
 use crate::{
     Maintenance,
     pace::{self, IDLE_INTERVAL, Pace},
@@ -75,14 +85,9 @@ impl Schedule<'_> {
         let maintenance = self.maintenance;
         let now = maintenance.now();
         for (opened_at, services) in self.due_services(now) {
-            let errors = maintenance.check(&services).await?;
-            let view = maintenance.store.view();
-            let may_update = |service: &&Arc<Service>| {
-                let new = available(&view, service);
-                !errors.contains_key(&service.id)
-                    && matches!(new, Ok(Some(new)) if Hold::of(&view, service, &new).is_none())
-            };
-            let outdated = Vec::from_iter(services.iter().filter(may_update).cloned());
+            let checked = with_others(&maintenance.store.view(), &services);
+            let errors = maintenance.check(&checked).await?;
+            let (outdated, unchecked) = sort_out(&maintenance.store.view(), &services, &errors);
             let start_before = opened_at + Window::SECONDS;
             let template = ImageUpdate { is_automatic: true, start_before, ..Default::default() };
             for update in maintenance.queue(&outdated, &template).await? {
@@ -90,7 +95,7 @@ impl Schedule<'_> {
                 maintenance.manager.audit("UpdateImages", object, &update.stack);
             }
             for service in services {
-                let failed_at = errors.contains_key(&service.id).then_some(now);
+                let failed_at = unchecked.contains(&service.id).then_some(now);
                 self.attempts.insert(service.id.clone(), Attempt { opened_at, failed_at });
             }
         }
@@ -124,6 +129,27 @@ impl Schedule<'_> {
         }
         due
     }
+}
+
+/// The services that get their new images now, and the IDs of those that need another check.
+fn sort_out(
+    tables: &Tables,
+    due: &[Arc<Service>],
+    errors: &Errors,
+) -> (Vec<Arc<Service>>, BTreeSet<String>) {
+    let applications = Applications::new(tables);
+    let (mut outdated, mut unchecked) = (Vec::new(), BTreeSet::new());
+    for service in due {
+        let mut members = applications.others(service).into_iter().chain([service]);
+        if members.any(|member| errors.contains_key(&member.id)) {
+            unchecked.insert(service.id.clone());
+        } else if let Ok(Some(new)) = available(tables, service)
+            && applications.hold(service, &new, Cause::Window).is_none()
+        {
+            outdated.push(service.clone());
+        }
+    }
+    (with_others(tables, &outdated), unchecked)
 }
 
 fn window_opened_at(service: &Service, now: i64) -> Option<i64> {

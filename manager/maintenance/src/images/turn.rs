@@ -79,7 +79,8 @@ pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) 
     health.iter().filter(is_watched).map(|health| health.service_id.clone()).collect()
 }
 
-fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
+/// Whether all sites depend on the update.
+pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
     let mut services =
         update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
     services.any(|service| is_proxy(service.task_spec()))

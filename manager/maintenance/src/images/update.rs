@@ -89,6 +89,7 @@ impl Step<'_> {
         };
         match verdict {
             Verdict::Pending => Ok(()),
+            Verdict::Passed if next == Phase::Done => self.enter(next, evidence.untested()).await,
             Verdict::Passed => self.enter(next, update.message.clone()).await,
             Verdict::Interrupted(why) => self.enter(Phase::Interrupted, why).await,
             Verdict::Failed(why) if update.phase() == Phase::RollingBack => {
@@ -233,7 +234,7 @@ impl Step<'_> {
                 );
             }
             if has_ended(&update) {
-                outcome::record(tx, &update, old.phase() >= Phase::Deploying)?;
+                outcome::record(tx, &update)?;
             }
             if update != *old {
                 save(tx, &update)?;
@@ -253,12 +254,12 @@ fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     changed.map(|service| format!("service {} has got another image, or was removed", service.name))
 }
 
-/// The IDs of the services that are backed up first. A step may migrate any database of its stack.
+/// The IDs of the services that are backed up first. An application may migrate any database of its
+/// stack, in a step or when it starts.
 fn saved_services(tables: &Tables, update: &ImageUpdate) -> Vec<String> {
-    let has_steps = update.services.iter().any(|service| service.old_steps.is_some());
     let is_involved = |service: &Service| {
         update.services.iter().any(|updated| updated.id == service.id)
-            || has_steps && labels::stack(service) == Some(&update.stack)
+            || labels::stack(service) == Some(&update.stack)
     };
     let saved = tables
         .all::<Service>()
@@ -281,7 +282,7 @@ fn saved_volumes(run: BackupRun) -> Result<Vec<SavedVolume>, BadBackup> {
             )));
         }
         let is_dump = saved.kind() == backup::Kind::Dump;
-        Ok(SavedVolume { name: saved.volume, backup_id: saved.id, is_dump })
+        Ok(SavedVolume { name: saved.volume, backup_id: saved.id, is_dump, run: run.number })
     });
     saved.collect()
 }

@@ -1,21 +1,28 @@
 //! Whether an update has worked. Pure.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use skep_objects::{
     containers::tasks_of,
-    names,
+    labels, names,
     service::replacement_time,
-    task::{created_at, is_alive, status_error},
-    task_end::has_crashed,
+    task::{created_at, is_alive, is_on_lost_node, status_error},
+    task_end::{has_crashed, status_time, was_interrupted},
+    time::unix_seconds,
     update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
     skep::{Deployment, DeploymentState, ImageUpdate, ServiceHealth, service_health::Level},
     swarmkit::{Service, Task},
 };
-use skep_resources::{ReadError, deployment::key, image_updates::image_of};
+use skep_resources::{
+    ReadError,
+    deployment::key,
+    image_updates::{has_run, image_of},
+};
 use skep_store::Tables;
+
+use super::turn::is_of_proxy;
 
 /// How long the new tasks must run. Nodes need 35 s to report a site that fails.
 const WATCH_SECONDS: u64 = 60;
@@ -70,30 +77,94 @@ impl Evidence<'_> {
 
     /// Whether the new tasks keep running, and the sites answer.
     pub fn of_watch(&self) -> Verdict {
-        if let Some(verdict) = self.failure() {
+        // After a power cut, tasks crash until those that they need are back. So the watch begins
+        // anew, and judges only by the health at its end.
+        if let Some(seconds) = self.seconds_since_power_cut() {
+            return match self.failure() {
+                Some(Verdict::Interrupted(why)) => Verdict::Interrupted(why),
+                _ if seconds < RECOVERY_SECONDS => Verdict::Pending,
+                _ => self.of_health(),
+            };
+        }
+        if let Some(verdict) = self.failure().or_else(|| self.silent_proxy()) {
             return verdict;
         }
-        if self.seconds < WATCH_SECONDS {
-            return Verdict::Pending;
+        if self.seconds < WATCH_SECONDS { Verdict::Pending } else { self.of_health() }
+    }
+
+    /// What a watch that has passed has not shown; empty if all services have run.
+    pub fn untested(&self) -> String {
+        let idle = self.services().filter(|it| !has_run(self.tables, it, &self.update.image));
+        match &Vec::from_iter(idle.map(names::service))[..] {
+            [] => String::new(),
+            idle => format!("it is not tested in {}, where no task runs", idle.join(", ")),
         }
-        let own = |id: &String| self.update.services.iter().any(|service| service.id == *id);
-        let troubled = self.health.iter().filter(|health| {
-            (own(&health.service_id)
-                || self.update.watched_service_ids.contains(&health.service_id))
-                && matches!(health.level(), Level::Problem | Level::Changing)
-        });
+    }
+
+    fn of_health(&self) -> Verdict {
         let mut verdict = Verdict::Passed;
-        for health in troubled {
-            let has_had_time = own(&health.service_id) || self.seconds >= RECOVERY_SECONDS;
-            if health.level() == Level::Problem && has_had_time {
-                let service = self.tables.get_text::<Service>(&health.service_id);
-                let name = service.map_or("", |service| names::service(service));
-                return Verdict::Failed(format!("service {name}: {}", health.summary));
-            } else if self.seconds < RECOVERY_SECONDS {
-                verdict = Verdict::Pending;
+        for health in self.watched_health() {
+            let Some(service) = self.tables.get_text::<Service>(&health.service_id) else {
+                continue;
+            };
+            let has_had_time = self.is_updated(&service.id) || self.seconds >= RECOVERY_SECONDS;
+            match health.level() {
+                Level::Problem if has_had_time => return self.blame(service, health),
+                Level::Problem | Level::Changing if self.seconds < RECOVERY_SECONDS => {
+                    verdict = Verdict::Pending;
+                }
+                _ => {}
             }
         }
         verdict
+    }
+
+    /// The verdict for a service with a problem. A machine that is away is no fault of the image.
+    fn blame(&self, service: &Service, health: &ServiceHealth) -> Verdict {
+        let why = format!("service {}: {}", names::service(service), health.summary);
+        let is_lost = |task: &Task| {
+            is_on_lost_node(self.tables, task)
+                && (is_alive(task) || created_at(task).0 >= self.update.created_at)
+        };
+        if tasks_of(self.tables, service).any(is_lost) {
+            return Verdict::Interrupted(format!("a node is down; {why}"));
+        }
+        Verdict::Failed(why)
+    }
+
+    /// The failure of a proxy that serves none of the sites which worked before. Those have no
+    /// reason to recover by themselves.
+    fn silent_proxy(&self) -> Option<Verdict> {
+        let others = self.watched_health().filter(|health| !self.is_updated(&health.service_id));
+        let mut sites = others.flat_map(|health| &health.sites).peekable();
+        let first = *sites.peek()?;
+        if !is_of_proxy(self.tables, self.update) || sites.any(|it| it.level() != Level::Problem) {
+            return None;
+        }
+        Some(Verdict::Failed(format!("no site answers; {}: {}", first.name, first.summary)))
+    }
+
+    /// The time since an engine last lost a task of the update or its stack, during the watch.
+    fn seconds_since_power_cut(&self) -> Option<u64> {
+        let is_concerned = |service: &&Arc<Service>| {
+            self.is_updated(&service.id) || labels::stack(service) == Some(&self.update.stack)
+        };
+        let services = self.tables.all::<Service>().filter(is_concerned);
+        let tasks = services.flat_map(|service| tasks_of(self.tables, service));
+        let times = tasks.filter(|task| was_interrupted(task)).map(status_time);
+        let after_start = unix_seconds(times.max()?) - self.update.phase_began_at;
+        Some(self.seconds.saturating_sub(u64::try_from(after_start).ok()?))
+    }
+
+    fn watched_health(&self) -> impl Iterator<Item = &ServiceHealth> {
+        self.health.iter().filter(|health| {
+            self.is_updated(&health.service_id)
+                || self.update.watched_service_ids.contains(&health.service_id)
+        })
+    }
+
+    fn is_updated(&self, service_id: &str) -> bool {
+        self.update.services.iter().any(|service| service.id == service_id)
     }
 
     /// Whether the old image runs again.

@@ -20,13 +20,51 @@ use skep_proto::{
 use skep_raft_group::MemberState;
 use skep_resources::{backups::open_runs, image_updates, list_readable, reboots, volumes};
 use skep_store::Tables;
+use skep_usage::Samples;
 
 use super::stop;
 
-pub const LOCKED: &str = "the swarm is locked, so a manager would wait for its key after each \
-    restart; restart one machine at a time by hand, and run 'skep swarm unlock' there";
-pub const TWO_MANAGERS: &str =
-    "of two managers, neither can stop without a loss of the quorum; add a third, or demote one";
+/// Why a machine must not restart now. A text is a name, unless its comment says otherwise.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("manager {0} does not answer, or is still joining")]
+    ManagerAway(String),
+    #[error("node {0} is not ready")]
+    NodeAway(String),
+    #[error(
+        "the swarm is locked, so a manager would wait for its key after each restart; restart one \
+         machine at a time by hand, and run 'skep swarm unlock' there"
+    )]
+    Locked,
+    #[error(
+        "of two managers, neither can stop without a loss of the quorum; add a third, or demote one"
+    )]
+    TwoManagers,
+    #[error("{program} is running on {node}")]
+    Busy { node: String, program: String },
+    /// With its title.
+    #[error("{0} has not ended")]
+    BackupRun(String),
+    #[error("a volume is being moved or copied")]
+    VolumeOperation,
+    #[error("stack {0} is being deployed")]
+    Deployment(String),
+    #[error("an image is being updated")]
+    ImageUpdate,
+    #[error("service {0} is being updated")]
+    ServiceUpdate(String),
+    #[error("node {0} is being drained")]
+    Drain(String),
+    #[error("task {task} of a job runs on {node}")]
+    Job { task: String, node: String },
+    #[error("service {0} is starting")]
+    Starting(String),
+    #[error("{node}: {why}")]
+    Unable { node: String, why: &'static str },
+    /// As `skep doctor` says it.
+    #[error("{0}")]
+    Problem(String),
+}
 
 /// Whether a manager that restarts needs the unlock key.
 pub fn is_locked(tables: &Tables) -> bool {
@@ -38,52 +76,68 @@ pub fn is_one_of_two(members: &[MemberState], node: &Node) -> bool {
     members.len() == 2 && members.iter().any(|member| member.node_id == reporter(node))
 }
 
-/// Why the swarm cannot do without this machine now.
-pub fn absence(tables: &Tables, members: &[MemberState], node: &Node) -> Option<String> {
+/// Why the machine must not go now. It is asked until the machine gets its command.
+pub fn absence(
+    tables: &Tables,
+    members: &[MemberState],
+    samples: &Samples,
+    node: &Node,
+) -> Option<Obstacle> {
     let mut others = members.iter().filter(|member| member.node_id != reporter(node));
     if let Some(member) = others.find(|member| !member.reachable || member.learner) {
-        let name = volumes::hostname(tables, &member.node_id);
-        return Some(format!("manager {name} does not answer, or is still joining"));
+        return Some(Obstacle::ManagerAway(volumes::hostname(tables, &member.node_id).to_owned()));
     }
     let is_away = |other: &&Node| {
         other.id != node.id
             && (reboots::is_stopped(tables, &other.id) || !other.is_ready() && !is_drained(other))
     };
     if let Some(other) = machines(tables).find(is_away) {
-        return Some(format!("node {} is not ready", hostname(other)));
+        return Some(Obstacle::NodeAway(hostname(other).to_owned()));
     }
-    let reasons = [(is_locked(tables), LOCKED), (is_one_of_two(members, node), TWO_MANAGERS)];
-    reasons.into_iter().find_map(|(applies, reason)| applies.then(|| reason.to_owned()))
+    if is_locked(tables) {
+        return Some(Obstacle::Locked);
+    }
+    if is_one_of_two(members, node) {
+        return Some(Obstacle::TwoManagers);
+    }
+    let program = samples.of_machine(node)?.busy_program.clone();
+    (!program.is_empty()).then(|| Obstacle::Busy { node: hostname(node).to_owned(), program })
 }
 
 /// The work that a reboot of this machine would interrupt.
-pub fn work(tables: &Tables, node: &Node) -> Option<String> {
+pub fn work(tables: &Tables, node: &Node) -> Option<Obstacle> {
     let is_changing = |service: &&Service| {
         let phase = UpdatePhase::of(service);
         matches!(phase, UpdatePhase::Updating | UpdatePhase::RollingBack) || phase.is_canary_step()
     };
     if let Some(run) = open_runs(tables).first() {
-        Some(format!("{} has not ended", run.title()))
-    } else if volumes::operations(tables).iter().any(|operation| !operation.has_ended()) {
-        Some("a volume is being moved or copied".to_owned())
-    } else if let Some(deployment) = list_readable::<Deployment>(tables, &[]).find(is_unfinished) {
-        Some(format!("stack {} is being deployed", deployment.stack))
-    } else if !image_updates::updates(tables).iter().all(image_updates::has_ended) {
-        Some("an image is being updated".to_owned())
-    } else if let Some(service) =
-        tables.all::<Service>().map(|service| &**service).find(is_changing)
-    {
-        Some(format!("service {} is being updated", names::service(service)))
-    } else if let Some(other) = machines(tables).find(|other| Drain::of(other).is_some()) {
-        Some(format!("node {} is being drained", hostname(other)))
-    } else {
-        let job = stop::tasks(tables, node).find(|task| is_of_job(task))?;
-        Some(format!("task {} of a job runs on {}", names::task(job), hostname(node)))
+        return Some(Obstacle::BackupRun(run.title()));
     }
+    if volumes::operations(tables).iter().any(|operation| !operation.has_ended()) {
+        return Some(Obstacle::VolumeOperation);
+    }
+    if let Some(deployment) = list_readable::<Deployment>(tables, &[]).find(is_unfinished) {
+        return Some(Obstacle::Deployment(deployment.stack));
+    }
+    if !image_updates::updates(tables).iter().all(image_updates::has_ended) {
+        return Some(Obstacle::ImageUpdate);
+    }
+    if let Some(service) = tables.all::<Service>().map(|service| &**service).find(is_changing) {
+        return Some(Obstacle::ServiceUpdate(names::service(service).to_owned()));
+    }
+    if let Some(other) = machines(tables).find(|other| Drain::of(other).is_some()) {
+        return Some(Obstacle::Drain(hostname(other).to_owned()));
+    }
+    let job = stop::tasks(tables, node).find(|task| is_of_job(task))?;
+    Some(Obstacle::Job { task: names::task(job).to_string(), node: hostname(node).to_owned() })
 }
 
 /// A service that is still starting, of those on the next machine and on the last ones.
-pub fn starting(tables: &Tables, health: &[ServiceHealth], next: Option<&Node>) -> Option<String> {
+pub fn starting(
+    tables: &Tables,
+    health: &[ServiceHealth],
+    next: Option<&Node>,
+) -> Option<Obstacle> {
     let stopped = list_readable::<MachineStop>(tables, &[]).flat_map(|stop| stop.service_ids);
     let tasks = next.into_iter().flat_map(|node| stop::tasks(tables, node));
     let ids = BTreeSet::from_iter(stopped.chain(tasks.map(|task| task.service_id.clone())));
@@ -92,6 +146,6 @@ pub fn starting(tables: &Tables, health: &[ServiceHealth], next: Option<&Node>) 
         .filter(|health| health.level() == Level::Changing && ids.contains(&health.service_id));
     changing.find_map(|health| {
         let service = tables.get_text::<Service>(&health.service_id)?;
-        (!is_job(service)).then(|| format!("service {} is starting", names::service(service)))
+        (!is_job(service)).then(|| Obstacle::Starting(names::service(service).to_owned()))
     })
 }

@@ -26,7 +26,7 @@ use tonic::{Code, Status};
 use tracing::{info, warn};
 
 use super::{
-    obstacles,
+    obstacles::{self, Obstacle},
     start::{inability, window_opened_at},
     stop::{self, RETURN_SECONDS},
 };
@@ -111,22 +111,30 @@ impl Step<'_> {
             return self.end_turn().await;
         }
         let obstacle = inability(&samples, node)
-            .map(|why| format!("{}: {why}", machine.hostname))
+            .map(|why| Obstacle::Unable { node: machine.hostname.clone(), why })
             .or_else(|| self.absence(node))
             .or_else(|| obstacles::work(self.view, node));
         let obstacle = if obstacle.is_some() { obstacle } else { self.trouble(Some(node)).await? };
         let report = match (obstacle, samples.of_machine(node)) {
             (None, Some(report)) => report,
-            (obstacle, _) => return self.wait(obstacle.unwrap_or_default()).await,
+            (obstacle, _) => {
+                return self
+                    .wait(obstacle.as_ref().map(Obstacle::to_string).unwrap_or_default())
+                    .await;
+            }
         };
         let phase = if machine.daemon_only { Phase::Restarting } else { Phase::Emptying };
         let begin = |tx: &mut Tx, turn: &mut RebootedMachine| {
             (turn.boot_id, turn.run_id) = (report.boot_id, report.run_id);
             // The diagnosis has taken some time.
             if let Some(work) = obstacles::work(tx, node) {
-                return Err(ControlError::Precondition(work));
+                return Err(ControlError::Precondition(work.to_string()));
             }
-            let request = EmptyMachineRequest { run_id: report.run_id, will_return: true };
+            let request = EmptyMachineRequest {
+                run_id: report.run_id,
+                will_return: true,
+                is_engine_only: false,
+            };
             if turn.daemon_only {
                 Ok(())
             } else {
@@ -148,7 +156,7 @@ impl Step<'_> {
 
     async fn empty(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
         if let Some(why) = self.absence(node) {
-            return self.call_off(Phase::Waiting, why).await;
+            return self.call_off(Phase::Waiting, why.to_string()).await;
         }
         match reboots::open_stop(self.view, &node.id).map_err(ControlError::from)? {
             Some(stop) if stop.is_empty => {
@@ -193,16 +201,16 @@ impl Step<'_> {
     }
 
     async fn send(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
-        let Maintenance { group, manager, store, .. } = self.maintenance;
+        let Maintenance { group, manager, reports, store, .. } = self.maintenance;
         group.check_disks().await;
         group.read_barrier().await.map_err(ControlError::from)?;
         let members = group.members();
-        if let Some(why) = obstacles::absence(&store.view(), &members, node) {
+        if let Some(why) = obstacles::absence(&store.view(), &members, &reports.samples(), node) {
             let may_be_restarting = self.commanded_at.lock().elapsed() < COMMAND_TIMEOUT;
             return if may_be_restarting {
                 Ok(())
             } else {
-                self.call_off(Phase::Waiting, why).await
+                self.call_off(Phase::Waiting, why.to_string()).await
             };
         }
         let leads = members.iter().any(|member| member.leader && member.node_id == reporter(node));
@@ -231,20 +239,21 @@ impl Step<'_> {
 
     async fn finish(&self) -> Result<(), Status> {
         match self.trouble(None).await? {
-            Some(why) => self.wait(why).await,
+            Some(why) => self.wait(why.to_string()).await,
             None => self.enter(Phase::Done, String::new(), |_, _| Ok(())).await,
         }
     }
 
-    fn absence(&self, node: &Node) -> Option<String> {
-        obstacles::absence(self.view, &self.maintenance.group.members(), node)
+    fn absence(&self, node: &Node) -> Option<Obstacle> {
+        let Maintenance { group, reports, .. } = self.maintenance;
+        obstacles::absence(self.view, &group.members(), &reports.samples(), node)
     }
 
     /// What is wrong with the swarm, or has not started yet.
-    async fn trouble(&self, next: Option<&Node>) -> Result<Option<String>, Status> {
+    async fn trouble(&self, next: Option<&Node>) -> Result<Option<Obstacle>, Status> {
         let manager = &self.maintenance.manager;
         match obstacles::starting(self.view, &manager.service_health().await?, next) {
-            None => manager.problem().await,
+            None => Ok(manager.problem().await?.map(Obstacle::Problem)),
             starting => Ok(starting),
         }
     }

@@ -15,7 +15,10 @@ use skep_store::{Tables, Tx};
 use skep_usage::Samples;
 use tonic::Status;
 
-use super::{obstacles, stop};
+use super::{
+    obstacles::{self, Obstacle},
+    stop,
+};
 use crate::Maintenance;
 
 impl Maintenance {
@@ -96,7 +99,7 @@ impl Maintenance {
     ) -> Result<RebootRound, ControlError> {
         stop::check_managers(tables)?;
         if obstacles::is_locked(tables) {
-            return Err(ControlError::Precondition(obstacles::LOCKED.to_owned()));
+            return Err(ControlError::Precondition(Obstacle::Locked.to_string()));
         }
         for id in &request.node_ids {
             wanted::<Node>(tables, id)?;
@@ -121,7 +124,7 @@ impl Maintenance {
         let machines = self.in_order(able, samples, request);
         let mut nodes = machines.iter().filter_map(|turn| tables.get_text::<Node>(&turn.node_id));
         if nodes.any(|node| obstacles::is_one_of_two(&members, node)) {
-            return Err(ControlError::Precondition(obstacles::TWO_MANAGERS.to_owned()));
+            return Err(ControlError::Precondition(Obstacle::TwoManagers.to_string()));
         }
         Ok(RebootRound { machines, warnings, ..Default::default() })
     }

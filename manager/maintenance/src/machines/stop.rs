@@ -36,12 +36,17 @@ use tracing::info;
 use super::older_manager;
 use crate::Maintenance;
 
-/// The time for tasks to move while a shutdown waits.
-const SHUTDOWN_MOVE_SECONDS: i64 = 60;
+/// A cloud turns a machine off this long after the beginning of its shutdown.
+const SHUTDOWN_SECONDS: i64 = 90;
+/// The time for tasks to move while a shutdown waits. Those with data get their signal after it.
+const SHUTDOWN_MOVE_SECONDS_MIN: i64 = 10;
+const SHUTDOWN_MOVE_SECONDS_MAX: i64 = 30;
 /// The time for an engine to kill a task after its grace period, and to report that.
 const KILL_SECONDS: i64 = 20;
 /// The time for an empty machine to be back.
 pub const RETURN_SECONDS: i64 = 10 * 60;
+/// The time for an engine to be back, if its machine keeps running.
+const ENGINE_RETURN_SECONDS: i64 = 60;
 /// More services than a machine runs.
 const SERVICES_MAX: usize = 2_000;
 
@@ -55,7 +60,9 @@ impl Maintenance {
         self.write(|tx| {
             let daemon = wanted::<Node>(tx, daemon_id)?;
             let node_id = pairing::label(daemon, ENGINE_LABEL).unwrap_or(daemon_id).to_owned();
-            begin(tx, &node_id, request, SHUTDOWN_MOVE_SECONDS)?;
+            let spare = SHUTDOWN_SECONDS - stop_seconds(tx, wanted::<Node>(tx, &node_id)?);
+            let move_seconds = spare.clamp(SHUTDOWN_MOVE_SECONDS_MIN, SHUTDOWN_MOVE_SECONDS_MAX);
+            begin(tx, &node_id, request, move_seconds)?;
             advance(tx, &node_id)
         })
         .await
@@ -66,7 +73,7 @@ impl Maintenance {
 pub fn begin(
     tx: &mut Tx,
     node_id: &str,
-    &EmptyMachineRequest { run_id, will_return }: &EmptyMachineRequest,
+    &EmptyMachineRequest { run_id, will_return, is_engine_only }: &EmptyMachineRequest,
     move_seconds: i64,
 ) -> Result<(), ControlError> {
     check_managers(tx)?;
@@ -86,6 +93,7 @@ pub fn begin(
         node_id: node_id.to_owned(),
         run_id,
         will_return,
+        is_engine_only,
         availability,
         drain_label,
         service_ids: services.into_iter().take(SERVICES_MAX).collect(),
@@ -128,7 +136,8 @@ pub fn advance(tx: &mut Tx, node_id: &str) -> Result<bool, ControlError> {
     let is_over = now >= stop.stop_by || is_lost(&node) || tasks(tx, &node).next().is_none();
     if stop.stop_by != 0 && !stop.is_empty && is_over {
         stop.is_empty = true;
-        stop.return_by = now + RETURN_SECONDS;
+        let seconds = if stop.is_engine_only { ENGINE_RETURN_SECONDS } else { RETURN_SECONDS };
+        stop.return_by = now + seconds;
     }
     if stop != old {
         save(tx, &stop)?;

@@ -9,36 +9,36 @@ use skep_volumes::testing::{CRASHING_DIGEST, MISSING_DIGEST, of_project, service
 
 use super::*;
 
-const WEB: &str = "example.org/web:1";
-const DB: &str = "example.org/db:17";
-const WINDOW: &str = "skep.auto-update=0 9 * * *";
-const HOUR: Duration = Duration::from_secs(3600);
+pub const WEB: &str = "example.org/web:1";
+pub const DB: &str = "example.org/db:17";
+pub const WINDOW: &str = "skep.auto-update=0 9 * * *";
+pub const HOUR: Duration = Duration::from_secs(3600);
 
-fn digest(start: &str) -> String {
+pub fn digest(start: &str) -> String {
     format!("sha256:{:f<64}", start.trim_start_matches("sha256:"))
 }
 
-fn image(tag: &str, start: &str) -> String {
+pub fn image(tag: &str, start: &str) -> String {
     format!("{tag}@{}", digest(start))
 }
 
-fn web() -> Spec {
+pub fn web() -> Spec {
     of_project("shop_web").image(&image(WEB, "a")).replicas(2)
 }
 
-fn db() -> Spec {
+pub fn db() -> Spec {
     service("db").image(&image(DB, "a")).label("skep.volume-backup=files")
 }
 
 impl Swarm {
-    async fn with_image(first: Spec) -> Swarm {
+    pub async fn with_image(first: Spec) -> Swarm {
         let swarm = Swarm::with(first, &["node1"]).await;
         swarm.push(WEB, "a");
         swarm.push(DB, "a");
         swarm
     }
 
-    async fn with_repository(first: Spec) -> Swarm {
+    pub async fn with_repository(first: Spec) -> Swarm {
         let swarm = Swarm::with_image(first).await;
         let access = ResticAccess {
             url: "/backups".into(),
@@ -51,28 +51,28 @@ impl Swarm {
         swarm
     }
 
-    fn push(&self, tag: &str, start: &str) {
+    pub fn push(&self, tag: &str, start: &str) {
         self.outside().digests.insert(tag.to_owned(), digest(start));
     }
 
-    async fn request(&self, names: &[&str]) -> UpdateImagesResponse {
+    pub async fn request(&self, names: &[&str]) -> UpdateImagesResponse {
         let service_ids = names.iter().map(|name| self.service(name).id.clone()).collect();
         let request = UpdateImagesRequest { service_ids, ..Default::default() };
         self.maintenance.update_on_request(&Author::default(), &request).await.unwrap()
     }
 
-    fn updates(&self) -> Vec<ImageUpdate> {
+    pub fn updates(&self) -> Vec<ImageUpdate> {
         updates(&self.store.view())
     }
 
-    async fn end_of_update(&self, number: usize) -> ImageUpdate {
+    pub async fn end_of_update(&self, number: usize) -> ImageUpdate {
         self.wait_for("end", |swarm| swarm.updates().get(number - 1).is_some_and(has_ended)).await;
         self.updates().remove(number - 1)
     }
 
     /// Checks that the service has this image, and that all its tasks run it.
     #[track_caller]
-    fn assert_runs(&self, name: &str, image: &str) {
+    pub fn assert_runs(&self, name: &str, image: &str) {
         assert_eq!(image_of(self.service(name).task_spec()), image);
         let mut running = self.tasks(name);
         running.retain(|task| skep_objects::containers::is_running(task));
@@ -251,7 +251,8 @@ async fn data_holds_an_image_back_without_a_backup_or_a_version() {
     assert!(swarm.request(&[]).await.images[0].obstacle.contains("names no version"));
     swarm.push(latest, "c");
     for (start, version) in [("a", "PostgreSQL 17"), ("c", "PostgreSQL 18")] {
-        swarm.outside().database_versions.insert(digest(start), version.into());
+        let details = ImageDetails { database_version: Some(version.into()), ..Default::default() };
+        swarm.outside().details.insert(digest(start), details);
     }
     assert!(swarm.request(&["db"]).await.images[0].obstacle.contains("it is PostgreSQL 18"));
     assert_eq!(swarm.updates(), []);

@@ -44,7 +44,7 @@ impl Swarm {
     }
 
     async fn empty(&self, node: &str, will_return: bool) {
-        let request = EmptyMachineRequest { run_id: 0, will_return };
+        let request = EmptyMachineRequest { run_id: 0, will_return, is_engine_only: false };
         while !self.maintenance.empty(node, &request).await.unwrap() {
             pass(1).await;
         }
@@ -280,4 +280,18 @@ async fn a_machine_that_was_rebooted_by_hand_meanwhile_has_had_its_turn() {
     swarm.boot("node3").await;
     swarm.boot("node2").await;
     assert_eq!(swarm.next_down().await, "node1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_engine_that_does_not_restart_is_a_problem_within_two_minutes() {
+    let swarm = Swarm::with_managers(&["node1"]).await;
+    let request = EmptyMachineRequest { run_id: 0, will_return: true, is_engine_only: true };
+    while !swarm.maintenance.empty("node3", &request).await.unwrap() {
+        pass(1).await;
+    }
+    swarm.lose("node3").await;
+    pass(30).await;
+    assert_eq!(swarm.news(), [""; 0]);
+    pass(40).await;
+    assert_eq!(swarm.news(), ["node-down"]);
 }

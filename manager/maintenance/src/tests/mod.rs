@@ -3,6 +3,8 @@
 
 mod images;
 mod machines;
+mod new_digests;
+mod year;
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
@@ -13,13 +15,13 @@ use skep_ca::Clock;
 use skep_findings::Facts;
 use skep_proto::{skep::*, swarmkit::Service};
 use skep_raft_group::testing::TestGroup;
-use skep_registry::RegistryError;
+use skep_registry::{ImageDetails, RegistryError};
 use skep_stacks::Deployer;
 use skep_volumes::{
     Volumes,
     testing::{self, Spec, pass},
 };
-use tonic::Status;
+use tonic::{Status, codegen::http::StatusCode};
 
 use crate::{Maintenance, Manager, Query, Registries, RegistriesHandle};
 
@@ -29,8 +31,12 @@ struct Outside {
     /// By the repository and the tag.
     digests: BTreeMap<String, String>,
     /// By the digest.
-    database_versions: BTreeMap<String, String>,
+    details: BTreeMap<String, ImageDetails>,
+    /// By the repository and the tag.
+    mirrored_digests: BTreeMap<String, String>,
     is_registry_down: bool,
+    refuses_logins: bool,
+    refuses_anonymous: bool,
     /// The image and the login of each request for a digest.
     queries: Vec<String>,
     problem: Option<String>,
@@ -63,6 +69,14 @@ impl Registries for Fake {
     async fn digest(&self, query: &Query) -> Result<String, RegistryError> {
         let mut outside = self.outside.lock();
         outside.queries.push(format!("{} {}", query.image, query.registry_auth).trim().to_owned());
+        let is_refused = match query.registry_auth.as_str() {
+            "" => outside.refuses_anonymous,
+            _ => outside.refuses_logins,
+        };
+        if is_refused && !outside.is_registry_down {
+            let (host, text) = ("registry".into(), "denied".into());
+            return Err(RegistryError::Refused { host, status: StatusCode::FORBIDDEN, text });
+        }
         let digest = outside.digests.get(&query.image).filter(|_| !outside.is_registry_down);
         digest
             .cloned()
@@ -70,8 +84,16 @@ impl Registries for Fake {
     }
 
     async fn database_version(&self, query: &Query) -> Result<Option<String>, RegistryError> {
+        Ok(self.details(query).await?.database_version)
+    }
+
+    async fn mirrored_digest(&self, query: &Query) -> Option<String> {
+        self.outside.lock().mirrored_digests.get(&query.image).cloned()
+    }
+
+    async fn details(&self, query: &Query) -> Result<ImageDetails, RegistryError> {
         let digest = query.image.split_once('@').unwrap().1;
-        Ok(self.outside.lock().database_versions.get(digest).cloned())
+        Ok(self.outside.lock().details.get(digest).cloned().unwrap_or_default())
     }
 }
 

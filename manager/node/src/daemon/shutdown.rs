@@ -41,7 +41,11 @@ impl Daemon {
         if request.is_machine {
             hand_over(&node).await;
         }
-        let request = EmptyMachineRequest { run_id, will_return: request.will_return };
+        let request = EmptyMachineRequest {
+            run_id,
+            will_return: request.will_return,
+            is_engine_only: !request.is_machine,
+        };
         let may_stop_all = match wait_until_empty(&node, request).await {
             Ok(()) => true,
             Err(status) => {

@@ -1,4 +1,5 @@
-//! Spreads the tasks of labelled services evenly again when a node has come back and stayed.
+//! Spreads tasks evenly again when a node has come back and stayed: those of labelled services, and
+//! the replicas that an orderly reboot has moved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,12 +8,14 @@ use std::{
 };
 
 use skep_ca::Clock;
-use skep_objects::settings::ServiceSettings;
+use skep_objects::{autoscale::replicas, settings::ServiceSettings};
 use skep_proto::{
     ids::{NodeId, ServiceId},
     local_data::needs_local_data,
+    skep::MachineStop,
     swarmkit::{Node, Service},
 };
+use skep_resources::list_readable;
 use skep_scheduler::placement::node_accepts_tasks;
 use skep_store::{Commit, Event, Kind, Selector, Store, Tables};
 
@@ -103,14 +106,25 @@ pub async fn rebalance_on_return(store: Store, clock: Clock) {
     }
 }
 
+fn services_to_spread(tables: &Tables) -> Vec<ServiceId> {
+    let stops = list_readable::<MachineStop>(tables, &[]).filter(|stop| stop.returned_at != 0);
+    let moved = BTreeSet::from_iter(stops.flat_map(|stop| stop.service_ids));
+    let mut services = Vec::new();
+    for service in tables.all::<Service>().filter(|service| !needs_local_data(service)) {
+        // The other replicas serve while one moves.
+        let has_several = service.spec.as_ref().and_then(replicas).is_some_and(|count| count > 1);
+        let is_labelled = ServiceSettings::of_service(service).rebalance.get().is_some();
+        if is_labelled || has_several && moved.contains(&service.id) {
+            services.extend(service.id.parse::<ServiceId>().ok());
+        }
+    }
+    services
+}
+
 /// A refused write is not repeated: the next leader looks again, and so does the next return.
 async fn spread_evenly(store: &Store, now: SystemTime) {
     let view = store.view();
-    let labelled = |service: &&Arc<Service>| {
-        ServiceSettings::of_service(service).rebalance.get().is_some() && !needs_local_data(service)
-    };
-    let services: Vec<ServiceId> =
-        view.all::<Service>().filter(labelled).filter_map(|s| s.id.parse().ok()).collect();
+    let services = services_to_spread(&view);
     if services.is_empty() {
         return;
     }

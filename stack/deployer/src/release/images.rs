@@ -7,7 +7,9 @@ use skep_proto::{
     skep::{Deployment, DeploymentState, ImageUpdate, StackService},
     swarmkit::{Service, ServiceSpec},
 };
-use skep_resources::image_updates::{has_run, image_of, may_have_migrated, shown, updates};
+use skep_resources::image_updates::{
+    has_run, image_of, may_have_migrated, restores, shown, updates,
+};
 use skep_shapes::image::ImageReference;
 
 use super::Releases;
@@ -200,20 +202,10 @@ pub fn older_image_warning(
 
 /// Names the backups of the update that has replaced the older image.
 fn way_to_old_data(update: Option<&ImageUpdate>) -> String {
-    let mut parts = Vec::new();
-    for saved in update.iter().flat_map(|update| &update.backups) {
-        let (id, volume) = (&saved.backup_id, &saved.name);
-        parts.push(if saved.is_dump {
-            format!("backup {id} has a dump from before")
-        } else {
-            format!(
-                "'skep volume restore --stop --id {id} {volume}' brings back the data from before"
-            )
-        });
-    }
-    if parts.is_empty() {
+    let Some(update) = update.filter(|update| !update.backups.is_empty()) else {
         return "no backup was made for that change, and 'skep backup ls' lists the others"
             .to_owned();
-    }
-    parts.join(", and ")
+    };
+    let commands = restores(update).into_iter().map(|words| format!("'skep {}'", words.join(" ")));
+    format!("{} brings back the data from before", Vec::from_iter(commands).join(" and "))
 }

@@ -14,7 +14,7 @@ use skep_proto::{
     roles::Permission,
     swarmkit::{ContainerSpec, Platform},
 };
-use skep_registry::{Distribution, ImageConfig, Registry, RegistryError};
+use skep_registry::{Distribution, ImageConfig, ImageDetails, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
 use super::{Credentials, login::CredentialsError};
@@ -46,8 +46,7 @@ pub enum LookupError {
 impl LookupError {
     /// Whether the registry has answered that it has no such image.
     pub fn is_not_found(&self) -> bool {
-        let LookupError::Registry(error) = self else { return false };
-        matches!(&**error, RegistryError::Refused { status, .. } if status.as_u16() == 404)
+        matches!(self, LookupError::Registry(error) if error.is_not_found())
     }
 }
 
@@ -102,6 +101,45 @@ impl Answer for ImageConfig {
     ) -> Result<ImageConfig, RegistryError> {
         registry.config(image, credentials).await
     }
+}
+
+impl Answer for ImageDetails {
+    async fn ask(
+        registry: &Registry,
+        _: &str,
+        image: &ImageReference<'_>,
+        credentials: Option<&skep_registry::Credentials>,
+    ) -> Result<ImageDetails, RegistryError> {
+        registry.details(image, credentials).await
+    }
+}
+
+/// The digest of a tag in its registry, whatever the mirrors say.
+struct OwnDigest(String);
+
+impl Answer for OwnDigest {
+    async fn ask(
+        registry: &Registry,
+        _: &str,
+        image: &ImageReference<'_>,
+        credentials: Option<&skep_registry::Credentials>,
+    ) -> Result<OwnDigest, RegistryError> {
+        registry.own_digest(image, credentials).await.map(OwnDigest)
+    }
+}
+
+/// Looks up what tells each image from the others of its tag.
+pub async fn look_up_details(
+    images: BTreeSet<&str>,
+    requester: &Requester,
+) -> BTreeMap<String, Result<ImageDetails, LookupError>> {
+    ask_all(images, requester, None).await
+}
+
+/// Asks the registry itself for the digest of a tag; `None` if that fails.
+pub async fn look_up_own_digest(name: &str, requester: &Requester) -> Option<String> {
+    let OwnDigest(digest) = ask_all([name].into(), requester, None).await.remove(name)?.ok()?;
+    Some(digest)
 }
 
 /// Looks up the configuration of each image.

@@ -55,6 +55,11 @@ async fn a_reboot_interrupts_no_other_work() {
     let table = "
         Waiting backup                         | Waiting, the backup…
         Waiting meanwhile=backup               | Waiting, the backup…
+        Waiting dpkg                           | Waiting, dpkg is running on node2
+        Waiting dpkg daemon-only               | Waiting, dpkg is running on node2
+        Waiting dpkg@3                         | Emptying, out
+        Emptying empty dpkg                    | Waiting, dpkg is running on node2
+        Restarting empty dpkg                  | Waiting, dpkg is running on node2
         Waiting move                           | Waiting, a volume is being moved or copied
         Waiting deployment                     | Waiting, stack shop is being deployed
         Waiting image-update                   | Waiting, an image is being updated

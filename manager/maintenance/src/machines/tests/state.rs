@@ -24,7 +24,7 @@ const NODES: [&str; 3] = ["node1", "node2", "node3"];
 
 /// The words about reports, the raft group, the rest of the manager, and the step itself.
 const NOT_STORED: &str = "silent old-skepd no-access no-systemd no-engine rebooted restarted \
-    outdated needs-reboot unreachable learner deposed problem starting refuses disconnects \
+    outdated dpkg needs-reboot unreachable learner deposed problem starting refuses disconnects \
     new-leader just-commanded --if-needed --daemon-only --dry-run";
 
 #[derive(Clone, Copy)]
@@ -64,6 +64,7 @@ impl State {
                 has_systemd: !is("no-systemd"),
                 needs_reboot: is("needs-reboot"),
                 is_daemon_outdated: is("outdated"),
+                busy_program: if is("dpkg") { "dpkg".into() } else { String::new() },
                 ..Default::default()
             };
             let access = if is("no-access") { ContainerAccess::None } else { ContainerAccess::All };

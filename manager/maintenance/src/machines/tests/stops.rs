@@ -104,7 +104,7 @@ async fn a_shutdown_begins_once_for_each_run_and_keeps_the_first_availability() 
     ";
     check(table, async |case| {
         let run_id = case.state.has("restarted").into();
-        let request = EmptyMachineRequest { run_id, will_return: true };
+        let request = EmptyMachineRequest { run_id, will_return: true, is_engine_only: false };
         case.maintenance.empty("node2", &request).await.unwrap();
         let stop = reboots::open_stop(&case.maintenance.store.view(), "node2").unwrap().unwrap();
         let later = Availability::try_from(stop.availability).unwrap();

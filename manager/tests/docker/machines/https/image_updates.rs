@@ -21,9 +21,9 @@ const PROJECT: &str = "services:
     command: [/busybox, sh, -c, '/busybox cp /release /data/format; ! /busybox grep broken /release && exec /busybox sleep 9999']
     init: true
     restart: always
-    volumes: [data:/data]
+    volumes: [data:/data, log:/log]
     labels: {skep.volume-backup: stop}
-volumes: {data: {}}";
+volumes: {data: {}, log: {}}";
 const FORMAT: &str = "skep exec shop_db /busybox cat /data/format";
 
 fn publish(machine: &Machine, image: &str, release: &str) {

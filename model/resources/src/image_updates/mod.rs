@@ -1,20 +1,28 @@
 //! The new images of services, and the updates that apply them.
 
-use std::fmt;
+mod holds;
+mod status;
 
 use skep_objects::{
-    auto_update::{has_data, unversioned_tag},
-    backups::{BackupPolicy, is_declined},
+    auto_update::{WRITTEN_IMAGE_LABEL, has_data},
+    backups::BackupPolicy,
     containers::tasks_of,
-    labels::{AUTO_UPDATE_ANY_VERSION, VOLUME_BACKUP},
+    labels,
+    one_off::purpose_of_service,
+    swarm_images::Name,
     task_end::{run_time, status_time},
 };
 use skep_proto::{
-    skep::{BackupRepository, ImageUpdate, NewImage, image_update::Phase},
+    skep::{BackupRepository, ImageUpdate, NewImage, SavedVolume, image_update::Phase},
     swarmkit::{Service, Task, TaskSpec, TaskState},
 };
+use skep_shapes::image::ImageReference;
 use skep_store::Tables;
 
+pub use self::{
+    holds::{Applications, Cause, Hold, has_window},
+    status::UpdateStatus,
+};
 use crate::{ReadError, Typed};
 
 impl Typed for NewImage {
@@ -65,17 +73,68 @@ pub fn backup_clause(update: &ImageUpdate) -> &'static str {
     }
 }
 
-/// The arguments of the `skep` commands that undo an update which has stopped. The old image comes
+/// The end of a sentence about an update that has succeeded, with what it could not test.
+pub fn result_clause(update: &ImageUpdate) -> String {
+    match update.message.as_str() {
+        "" => backup_clause(update).to_owned(),
+        untested => format!("{}; {untested}", backup_clause(update)),
+    }
+}
+
+/// A sentence that names the backups of an update that has failed.
+pub fn backups_sentence(update: &ImageUpdate) -> String {
+    let named = |saved: &SavedVolume| format!("{} of {}", short_id(saved), saved.name);
+    match &Vec::from_iter(update.backups.iter().map(named))[..] {
+        [] => "No backup was made before it.".to_owned(),
+        all => format!("The backups from just before it are {}.", all.join(", ")),
+    }
+}
+
+fn short_id(saved: &SavedVolume) -> &str {
+    saved.backup_id.get(..8).unwrap_or(&saved.backup_id)
+}
+
+/// The arguments of the `skep` commands that undo an update which has failed. The old image comes
 /// first, because the new one would change the restored data again.
 pub fn way_back(update: &ImageUpdate) -> Vec<Vec<&str>> {
-    let images = update.services.iter().map(|service| {
-        vec!["service", "update", "--detach", "--image", &service.old_image, &service.name]
-    });
-    let volumes = update
-        .backups
-        .iter()
-        .map(|saved| vec!["volume", "restore", "--stop", "--id", &saved.backup_id, &saved.name]);
-    images.chain(volumes).collect()
+    let mut commands = Vec::new();
+    if update.phase() != Phase::RolledBack {
+        for service in &update.services {
+            let (image, name) = (service.old_image.as_str(), service.name.as_str());
+            commands.push(vec!["service", "update", "--detach", "--image", image, name]);
+        }
+    }
+    commands.extend(restores(update));
+    commands
+}
+
+/// The arguments of the `skep` commands that bring back the data from before an update. Volumes
+/// that were saved at one moment are restored together. A dump is written to a file.
+pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
+    let are_together = |first: &SavedVolume, second: &SavedVolume| {
+        first.run != 0 && first.run == second.run && !first.is_dump && !second.is_dump
+    };
+    let mut commands = Vec::new();
+    for volumes in update.backups.chunk_by(are_together) {
+        let first = &volumes[0];
+        let mut words = vec!["volume", "restore", "--id", &first.backup_id];
+        if first.is_dump {
+            words.extend(["--output", short_id(first)]);
+        } else {
+            words.extend(["--stop", "--together"]);
+        }
+        words.extend(volumes.iter().map(|saved| saved.name.as_str()));
+        commands.push(words);
+    }
+    commands
+}
+
+/// What the commands of [`way_back`] leave to the user, as a sentence.
+pub fn left_to_user(update: &ImageUpdate) -> Option<&'static str> {
+    update.backups.iter().any(|saved| saved.is_dump).then_some(
+        "A dump is only written to a file. Load it into an empty database; see \
+         docs/guides/restores.md.",
+    )
 }
 
 /// The image of a task spec; empty if it has no container.
@@ -102,58 +161,30 @@ pub fn available(tables: &Tables, service: &Service) -> Result<Option<NewImage>,
     Ok(found.filter(|new| !new.digest.is_empty() && new.image == image_of(service.task_spec())))
 }
 
-/// Why a new image is not applied by itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Hold {
-    /// The text is about the versions. Not even a request overrides it.
-    MajorVersion(String),
-    /// The service has had it, and it has failed or was rolled back.
-    Tried,
-    /// The service has data, and this tag.
-    Unversioned(String),
-    /// The service has data.
-    NoBackup,
+/// The image of a service that names a tag of a registry. A built image does not, nor one whose
+/// digest the user has written.
+fn image_of_tag(service: &Service) -> Option<ImageReference<'_>> {
+    let text = image_of(service.task_spec());
+    let written = labels::text(service.spec.as_ref()?, WRITTEN_IMAGE_LABEL).unwrap_or_default();
+    if Name::of(text).is_some() || purpose_of_service(service).is_some() || written.contains('@') {
+        return None;
+    }
+    ImageReference::parse(text).filter(|image| image.tag.is_some() || image.digest.is_none())
 }
 
-impl Hold {
-    /// The first reason that applies.
-    pub fn of(tables: &Tables, service: &Service, new: &NewImage) -> Option<Hold> {
-        let spec = service.spec.as_ref()?;
-        let previous = service.previous_spec.as_ref().and_then(|spec| spec.task.as_deref());
-        if !new.major_change.is_empty() {
-            Some(Hold::MajorVersion(new.major_change.clone()))
-        } else if new.tried_digests.contains(&new.digest)
-            || image_of(previous).ends_with(&new.digest)
-        {
-            Some(Hold::Tried)
-        } else if let Some(tag) = unversioned_tag(spec) {
-            Some(Hold::Unversioned(tag.to_owned()))
-        } else {
-            let is_saved = has_backups(tables, service) || is_declined(spec);
-            (has_data(spec) && !is_saved).then_some(Hold::NoBackup)
-        }
-    }
+/// The image of a service that follows a tag of a registry, and was looked up there.
+pub fn tagged_image(service: &Service) -> Option<ImageReference<'_>> {
+    image_of_tag(service).filter(|image| image.digest.is_some())
 }
 
-impl fmt::Display for Hold {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Hold::MajorVersion(versions) => {
-                write!(f, "{versions}; write a tag with the old version, or upgrade by hand")
-            }
-            Hold::Tried => f.write_str("it has failed before, or was rolled back"),
-            Hold::Unversioned(tag) => write!(
-                f,
-                "the service has data, and the tag {tag} names no version; write one, or add the \
-                 label {AUTO_UPDATE_ANY_VERSION}=true"
-            ),
-            Hold::NoBackup => write!(
-                f,
-                "the service has data, and no backups; add a repository and the label \
-                 {VOLUME_BACKUP}"
-            ),
-        }
-    }
+/// The digest of an image; empty if it has none.
+pub fn digest_in(image: &str) -> &str {
+    image.split_once('@').map_or("", |(_, digest)| digest)
+}
+
+/// The digest that the service had before its last change; empty if it had none.
+pub fn previous_digest(service: &Service) -> &str {
+    digest_in(image_of(service.previous_spec.as_ref().and_then(|spec| spec.task.as_deref())))
 }
 
 /// Whether an update can back the service up first.

@@ -100,6 +100,10 @@ impl Maintenance {
                 Some(succeeded(update))
             }
             Phase::RolledBack => Some(rolled_back(update)),
+            // With data, the service keeps the new image, and that is a finding.
+            Phase::Stopped if update.services.iter().all(|service| !service.has_data) => {
+                Some(rollback_failed(update))
+            }
             _ => None,
         };
         recent.filter_map(result).take(LISTED_MAX)
@@ -152,5 +156,16 @@ fn rolled_back(update: &ImageUpdate) -> Item {
         title: "a new image has failed, and was rolled back".to_owned(),
         impact,
         ..succeeded(update)
+    }
+}
+
+fn rollback_failed(update: &ImageUpdate) -> Item {
+    let (names, image) = (service_names(update), shown(&update.image));
+    let what = format!("the update of {names} to {image} has failed: {}", update.message);
+    Item {
+        what: safe_advice::without_commands(&what),
+        title: "a new image has failed, and so has its rollback".to_owned(),
+        impact: format!("It may have migrated the stack's data. {}", backups_sentence(update)),
+        ..rolled_back(update)
     }
 }

@@ -16,8 +16,9 @@ use skep_proto::{
     skep::{ImageUpdate, NewImage},
     swarmkit::Service,
 };
-use skep_resources::image_updates::{
-    Applications, Cause, available, service_names, shown, tagged_image, updates,
+use skep_resources::{
+    ReadResult as _,
+    image_updates::{Applications, Cause, available, service_names, shown, tagged_image, updates},
 };
 use skep_store::Tables;
 use skep_work::Activity;
@@ -143,7 +144,7 @@ fn sort_out(
         let mut members = applications.others(service).into_iter().chain([service]);
         if members.any(|member| errors.contains_key(&member.id)) {
             unchecked.insert(service.id.clone());
-        } else if let Ok(Some(new)) = available(tables, service)
+        } else if let Some(new) = available(tables, service).unreadable_as_absent()
             && applications.hold(service, &new, Cause::Window).is_none()
         {
             outdated.push(service.clone());

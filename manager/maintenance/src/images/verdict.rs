@@ -169,6 +169,18 @@ impl Evidence<'_> {
 
     /// Whether the old image runs again.
     pub fn of_rollback(&self) -> Verdict {
+        // If the new image has migrated a database, no wait helps the old one.
+        let fails_too = |task: &Task| {
+            has_crashed(task)
+                && image_of(task.spec.as_deref()) != self.update.image
+                && created_at(task).0 >= self.update.phase_began_at
+        };
+        if !self.update.has_not_run
+            && let Some(service) =
+                self.services().find(|it| tasks_of(self.tables, it).any(fails_too))
+        {
+            return Verdict::Failed(format!("the old image of {} exits", names::service(service)));
+        }
         self.rollout(|image| image == self.update.image)
     }
 

@@ -167,7 +167,7 @@ async fn services_with_one_image_change_together_or_not_at_all() {
 
 #[tokio::test(start_paused = true)]
 async fn the_data_of_the_stack_is_saved_before_an_application_without_a_volume_changes() {
-    let database = member("shop_db").volume("data").volume("log").label("skep.volume-backup=stop");
+    let database = member("shop_db").volume("data").label("skep.volume-backup=stop");
     let swarm = Swarm::with_repository(database).await;
     swarm.create(web()).await;
     swarm.push(WEB, CRASHING_DIGEST);
@@ -175,7 +175,7 @@ async fn the_data_of_the_stack_is_saved_before_an_application_without_a_volume_c
     let update = swarm.end_of_update(1).await;
     assert_eq!(update.phase(), Phase::RolledBack, "{update:?}");
     let restore =
-        format!("volume restore --id {} --stop --together data log", update.backups[0].backup_id);
+        format!("volume restore --id {} --stop --together data", update.backups[0].backup_id);
     assert_eq!(Vec::from_iter(way_back(&update).iter().map(|words| words.join(" "))), [restore]);
 }
 

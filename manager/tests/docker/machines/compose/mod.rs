@@ -4,6 +4,7 @@
 pub mod histories;
 mod image;
 mod later;
+mod migration;
 mod probes;
 
 use std::{path::Path, thread};

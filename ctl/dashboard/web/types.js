@@ -48,7 +48,8 @@
  * @typedef {{id: string, has_repository: boolean, unsaved: string[]}} Protection
  *
  * Of a service. `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
- * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number, sites: Site[]}} Health
+ * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number,
+ *   updates?: string, sites: Site[]}} Health
  * @typedef {{name: string, path: string, level: string, text: string}} Site
  *
  * What the machines and their tasks use, and what they have; `total` is 0 for a user of some stacks.

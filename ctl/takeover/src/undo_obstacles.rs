@@ -59,8 +59,8 @@ fn of_network(network: &Network, inventory: &Inventory) -> Option<Obstacle> {
     // A network that each engine creates for itself has no subnets here.
     let subnets = &network.ipam.as_ref()?.configs;
     let subnet = &subnets.iter().find(|config| config.subnet.contains(':'))?.subnet;
-    let mut versions = inventory.nodes.iter().filter_map(engine_version);
-    if versions.all(|(major, _)| major < 23) {
+    let newest = inventory.nodes.iter().filter_map(engine_version).max();
+    if newest.is_some_and(|(major, _)| major < 23) {
         return None;
     }
     let name = network.name();

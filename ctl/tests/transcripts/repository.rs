@@ -128,8 +128,8 @@ fn the_file_of_a_dump_appears_only_when_it_is_complete() {
 fn a_dump_is_not_taken_for_a_restored_volume() {
     let daemon = FakeDaemon::start(World::active());
     has_backup(&daemon, backup::Kind::Dump);
-    let printed = daemon.skep(&["volume", "restore", "--stop", "db"]);
-    assert!(printed.contains("cannot fill a volume") && printed.ends_with("exit 1\n"), "{printed}");
+    let printed = daemon.skep(&["volume", "restore", "--stop", "--output", "dump.sql", "db"]);
+    assert!(printed.contains("only writes a file") && printed.ends_with("exit 2\n"), "{printed}");
 }
 
 #[test]

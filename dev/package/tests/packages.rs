@@ -122,6 +122,25 @@ mod slow {
     }
 
     #[test]
+    fn the_script_keeps_working_programs_if_the_new_ones_cannot_run() {
+        if skipped(missing("the installation script", &["curl", "sha256sum", "unshare"])) {
+            return;
+        }
+        // The folder of the programs is replaced for this shell only.
+        let scene = r#"mount -t tmpfs tmpfs /usr/local/bin; mkdir -p usr/local/bin
+            for name in skep skepd; do echo old > /usr/local/bin/$name; echo 'exit 1' > usr/local/bin/$name; done
+            tar -czf "skep-9.0.0-linux-$(uname -m)-glibc9.0.tar.gz" usr; sha256sum *.gz > SHA256SUMS
+            sh "$1" "file://$PWD" 2>&1 || true; ls -A /usr/local/bin; cat /usr/local/bin/*"#;
+        let folder = tempfile::tempdir().unwrap();
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/install.sh");
+        let mut shell = Command::new("unshare");
+        shell.args(["--mount", "sh", "-ec", scene, "sh"]).arg(script).current_dir(&folder);
+        let said = run(&mut shell).unwrap();
+        assert!(said.contains("skepd does not run here"), "{said}");
+        assert!(said.ends_with("\nskep\nskepd\nold\nold\n"), "{said}");
+    }
+
+    #[test]
     fn each_package_founds_a_swarm_on_a_bare_system() {
         let programs = ["dpkg", "dpkg-query", "chroot", "tar", "strip", "busybox"];
         if skipped(missing("tests of packages", &programs)) {

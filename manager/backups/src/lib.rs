@@ -21,6 +21,7 @@ mod dump;
 #[cfg(any(test, feature = "testing"))]
 mod fake_repository;
 mod keys;
+mod load;
 pub mod local_data;
 mod maintenance;
 mod obsolete;

@@ -1,7 +1,7 @@
 //! Restores volumes and host paths on one node. Each phase is stored, so a new leader continues it.
 //!
 //! 1. `Waiting`: check that the node takes commands, and that no operation uses the volumes.
-//! 2. `Downloading`: the node fetches each backup into a temporary volume.
+//! 2. `Downloading`: the node fetches each backup into a temporary volume. It loads a dump there.
 //! 3. `Replacing`: an import stops the tasks, replaces the data, and starts them again. The pins of
 //!    a lost node move in the transaction that creates this import.
 //!
@@ -15,7 +15,7 @@ use skep_objects::{
 };
 use skep_placement::{copies, paths, pinned_data::in_state, pins, update_waiting_tasks};
 use skep_proto::skep::{
-    BackupRun, ResticCommand, VolumeOperation,
+    BackupRun, ResticCommand, VolumeOperation, backup,
     backup_run::Phase,
     pinned_data::State,
     volume_command::Action,
@@ -65,6 +65,10 @@ impl Runner {
         for volume in self.run.volumes.clone() {
             let backup = volume.backup.unwrap_or_default();
             self.set(|run| (run.done_bytes, run.total_bytes) = (0, backup.size_bytes)).await?;
+            if backup.kind() == backup::Kind::Dump {
+                self.load(&volume.name, &backup).await?;
+                continue;
+            }
             let fetch = ResticCommand { snapshot_id: backup.id, ..Default::default() };
             let fetch = self.command(Action::Fetch, &volume.name, fetch).await?;
             self.transfer(fetch).await?;

@@ -24,6 +24,7 @@ use skep_volumes::{Result, VolumeError, refuse, users, with_companions};
 use crate::{
     Backups,
     choice::{Choice, Mix},
+    load,
     sources::Source,
 };
 
@@ -52,10 +53,7 @@ pub fn named(
     for (saved_name, backup) in requested_backups(tables, choice, request)? {
         let name = restored_name(&saved_name, &request.new_name)?;
         if backup.kind() != backup::Kind::Files {
-            return refuse(format!(
-                "backup {0} of {saved_name} is a dump; 'skep volume restore --id {0} {saved_name}' prints it",
-                backup.short_id()
-            ));
+            load::command(tables, &backup, &request.load)?;
         }
         let host = if data_names::is_volume(&name) {
             replaced_copy(tables, &name, backup.slot, requested_node(request))?

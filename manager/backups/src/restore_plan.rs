@@ -121,6 +121,7 @@ impl Backups {
                 from_node_id: moves_from.map(|host| host.id.clone()).unwrap_or_default(),
                 from_hostname: moves_from.map(|host| host.hostname.clone()).unwrap_or_default(),
                 may_stop: request.stop,
+                command: request.load.clone(),
                 stack: sources::stack(&self.volumes.store.view(), service_name).to_owned(),
                 ..runs::of_kind(Kind::Restore)
             };

@@ -64,9 +64,13 @@ pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) 
     let Some(rights) = rights else { return Ok(()) };
     let names = run.names();
     let has_path = !names.iter().all(|name| skep_objects::data_names::is_volume(name));
-    if run.kind() == Kind::Drill || run.kind() == Kind::Restore && has_path {
+    // Like a drill, the restore of a dump runs a command in a container.
+    let mut backups = run.volumes.iter().flat_map(|volume| &volume.backup);
+    let has_dump = backups.any(|backup| backup.kind() == backup::Kind::Dump);
+    if run.kind() == Kind::Drill || run.kind() == Kind::Restore && (has_path || has_dump) {
         return Err(VolumeError::Denied(
-            "only administrators may do this with drills, and with restores of host paths".into(),
+            "only administrators may do this with drills, and with restores of host paths or dumps"
+                .into(),
         ));
     }
     names.iter().try_for_each(|name| rights.check_volume_change(tables, name))?;

@@ -2814,6 +2814,9 @@ pub struct DrillCommand {
     pub memory_bytes: i64,
     #[prost(int64, tag = "6")]
     pub nano_cpus: i64,
+    /// For a restore of a dump: the path of the volume that it is loaded into. The transfer then gets that volume's data.
+    #[prost(string, tag = "7")]
+    pub loaded_path: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2849,6 +2852,9 @@ pub struct DrillResult {
     /// From the beginning of the download until the check has succeeded.
     #[prost(uint64, tag = "3")]
     pub restore_millis: u64,
+    /// Whether the transfer has the data of loaded_path. Nodes before 0.7 ignore that field.
+    #[prost(bool, tag = "4")]
+    pub is_loaded: bool,
 }
 /// The answer of PROBE, DUMP, SAVE, FETCH and DRILL is a stream of these, each after its length as a varint.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9386,6 +9392,7 @@ pub struct BackupRun {
     /// The service with the label.
     #[prost(string, tag = "11")]
     pub service_name: ::prost::alloc::string::String,
+    /// The shell command that prints the dump. In a restore, the one that the request has given to load it.
     #[prost(string, tag = "12")]
     pub command: ::prost::alloc::string::String,
     /// The services whose running tasks it stops.
@@ -10006,6 +10013,9 @@ pub struct RestoreBackupsRequest {
     /// Also restore the volumes that were saved at the same moment as the named ones.
     #[prost(bool, tag = "9")]
     pub together: bool,
+    /// The shell command that reads a dump from its standard input; empty for that of the service's label.
+    #[prost(string, tag = "10")]
+    pub load: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupRunsRequest {}

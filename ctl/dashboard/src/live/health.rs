@@ -40,6 +40,7 @@ fn row(health: &ServiceHealth) -> Value {
         "running": health.running_tasks,
         "wanted": health.desired_tasks,
         "done": health.completed_tasks,
+        "updates": health.updates,
         "sites": Vec::from_iter(health.sites.iter().map(site_row)),
     })
 }

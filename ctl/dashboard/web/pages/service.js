@@ -122,6 +122,7 @@ export function servicePage(given) {
       ),
     facts([
       ['Image', service.image],
+      ['Updates', health.updates ?? ''],
       ['Mode', service.mode],
       ['Ports', portText(service)],
       [

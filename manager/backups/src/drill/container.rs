@@ -61,7 +61,7 @@ pub fn backups(choice: &Choice, source: &Source, user: &User) -> Result<Vec<Back
     Ok(backups)
 }
 
-/// It has the present spec, whose author has also written the commands of the labels.
+/// The command for a drill, unless the service could fail for another reason than its backup.
 pub fn command(
     tables: &Tables,
     user: &User,
@@ -72,14 +72,26 @@ pub fn command(
     if is_being_updated(&user.service) {
         return refuse(format!("an update of {name} has not ended, so its image may not work"));
     }
-    if let Some(why) = blocked::reason(tables, &user.task) {
-        return refuse(format!("{name} may not start: {why}"));
-    }
     if backups.iter().any(|backup| backup.kind() == Kind::Dump) && options.load.is_empty() {
         return refuse(
             "its backup is a dump; give the command that loads it from its standard input, with \
              --load or the label skep.volume-backup.drill-load",
         );
+    }
+    on_backups(tables, user, backups, options)
+}
+
+/// Builds the container from the current spec. An older task may have more rights than the author
+/// of the commands in the labels.
+pub fn on_backups(
+    tables: &Tables,
+    user: &User,
+    backups: Vec<Backup>,
+    options: DrillOptions,
+) -> Result<DrillCommand> {
+    let name = user.name();
+    if let Some(why) = blocked::reason(tables, &user.task) {
+        return refuse(format!("{name} may not start: {why}"));
     }
     let task = user.service.spec.as_ref().and_then(|spec| spec.task.as_deref());
     let Some(mut container) = task.and_then(|task| task.container()).cloned() else {
@@ -97,6 +109,7 @@ pub fn command(
         options: Some(options),
         memory_bytes: limits.memory_bytes,
         nano_cpus: limits.nano_cpus,
+        loaded_path: String::new(),
     })
 }
 

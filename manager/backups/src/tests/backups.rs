@@ -172,7 +172,7 @@ async fn a_volume_with_a_backup_awaits_its_data_also_if_it_was_unpinned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_is_refused_for_a_dump_or_another_volume_and_warns_of_a_small_disk() {
+async fn a_restore_is_refused_for_another_volume_and_warns_of_a_small_disk() {
     let swarm = Swarm::with_backup().await;
     let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
     let other =
@@ -184,9 +184,6 @@ async fn a_restore_is_refused_for_a_dump_or_another_volume_and_warns_of_a_small_
         RestoreBackupsRequest { volumes, stop: true, dry_run: true, ..Default::default() };
     let plan = swarm.backups.restore(&request, None).await.unwrap();
     assert!(plan.runs.len() == 1 && plan.warnings[0].contains("has room for 0 MiB"), "{plan:?}");
-    swarm.create(service("db").label("skep.volume-backup.command=dump")).await;
-    swarm.finish(Kind::Volumes).await;
-    assert_refused(swarm.start_restore("", true).await, "is a dump");
 }
 
 #[tokio::test(start_paused = true)]

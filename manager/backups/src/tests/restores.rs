@@ -5,6 +5,8 @@ use skep_proto::swarmkit::{Task, TaskState};
 
 use super::*;
 
+const DUMP: &str = "skep.volume-backup.command=dump";
+
 fn of_data() -> RestoreBackupsRequest {
     RestoreBackupsRequest { volumes: vec!["data".into()], stop: true, ..Default::default() }
 }
@@ -104,7 +106,7 @@ async fn a_restore_of_all_fills_a_pruned_volume_on_its_own_node() {
 async fn a_restore_of_all_reports_each_volume_that_it_leaves_out() {
     for (spec, reason) in [
         (database(), "has no backup"),
-        (service("db").label("skep.volume-backup.command=dump"), "is a dump"),
+        (service("db").label(DUMP), "is a dump"),
         (labelled("files").on("node1"), "cannot be restored"),
     ] {
         let swarm = Swarm::with_repository(spec).await;
@@ -476,4 +478,29 @@ async fn a_failed_import_is_repeated_only_between_its_stop_and_its_commit() {
         let run = runs(&swarm.store.view()).pop().unwrap();
         assert_eq!(run.phase() == RunPhase::Failed, fails, "{import:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_replaces_the_data_only_if_it_has_loaded() {
+    for (failure, starts) in [("", vec![0, 1]), ("it is cut", vec![0])] {
+        let swarm = Swarm::with_repository(service("db").label(DUMP)).await;
+        swarm.finish(Kind::Volumes).await;
+        swarm.nodes.disk("node1").writes = Some(9);
+        swarm.nodes.drill.lock().1 = failure.into();
+        let request = RestoreBackupsRequest { load: "psql".into(), ..of_data() };
+        let number = swarm.backups.restore(&request, None).await.unwrap().runs[0].number;
+        let run = swarm.end_of(number).await;
+        pass(20).await;
+        assert!(run.message.contains(failure), "{run:?}");
+        assert_eq!(swarm.starts("db"), starts);
+        assert_eq!(swarm.nodes.drill.lock().0.options.as_ref().unwrap().load, "psql");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_is_not_loaded_if_its_data_could_go_to_another_volume() {
+    let swarm = Swarm::with_repository(service("db").label(DUMP)).await;
+    swarm.finish(Kind::Volumes).await;
+    swarm.create(service("db").label(DUMP).volume("log")).await;
+    assert_refused(swarm.plan(of_data()).await, "does not cover exactly one volume");
 }

@@ -385,6 +385,28 @@ async fn a_reboot_is_no_past_outage_until_a_service_runs_again() {
     }
 }
 
+#[tokio::test]
+async fn a_planned_reboot_is_no_past_outage_if_the_machine_is_back_in_time() {
+    for (will_return, return_by, is_outage) in
+        [(true, 0, false), (true, 500, true), (false, 0, true)]
+    {
+        let tasks = vec![ended(DAY, 48, TaskState::Failed), started(45)];
+        let mut swarm = Swarm::new(service("web", 1), tasks).await;
+        swarm.set_gap(0, 600, 50, true);
+        let stop = skep_proto::skep::MachineStop {
+            node_id: engine("a").id,
+            service_ids: vec![id("web")],
+            will_return,
+            began_at: NOW - 610,
+            return_by: NOW - return_by,
+            returned_at: NOW - 46,
+            ..Default::default()
+        };
+        swarm.save(stop).await;
+        assert_eq!(swarm.past_outage().is_some(), is_outage, "{will_return} {return_by}");
+    }
+}
+
 #[test]
 fn the_commands_in_the_status_of_a_task_are_not_sent() {
     let cause = "task db.1: waiting for volume data; its node is down";

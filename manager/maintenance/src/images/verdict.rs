@@ -261,3 +261,46 @@ impl Evidence<'_> {
         ids.filter_map(|id| self.tables.get_text::<Service>(id)).map(|service| &**service)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::https::PROXY_FOLDER;
+    use skep_proto::{
+        skep::{SiteHealth, UpdatedService},
+        swarmkit::mount::Type,
+    };
+    use skep_volumes::testing::{Swarm, of_project};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_proxy_fails_at_once_only_if_no_site_answers() {
+        let swarm = Swarm::new().await;
+        swarm.write(of_project("a_proxy").image("new").mount(Type::Bind, PROXY_FOLDER)).await;
+        swarm.write(of_project("a_web").image("new")).await;
+        for (updated, levels, has_failed) in [
+            ("aproxy", [Level::Problem, Level::Problem], true),
+            ("aproxy", [Level::Problem, Level::Running], false),
+            ("aweb", [Level::Problem, Level::Problem], false),
+        ] {
+            let update = ImageUpdate {
+                image: "new".into(),
+                services: vec![UpdatedService { id: updated.into(), ..Default::default() }],
+                watched_service_ids: vec!["shop".into()],
+                ..Default::default()
+            };
+            let sites =
+                levels.map(|level| SiteHealth { level: level.into(), ..Default::default() });
+            let health = [ServiceHealth {
+                service_id: "shop".into(),
+                sites: sites.into(),
+                ..Default::default()
+            }];
+            let tables = swarm.store.view();
+            let verdict =
+                Evidence { tables: &tables, update: &update, health: &health, seconds: 35 }
+                    .of_watch();
+            assert_eq!(matches!(verdict, Verdict::Failed(_)), has_failed, "{updated} {levels:?}");
+        }
+    }
+}

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use skep_control::origin::Author;
-use skep_proto::{skep::image_update::Phase, swarmkit::Cluster};
+use skep_objects::{containers::is_running, task_end};
+use skep_proto::{
+    skep::image_update::Phase,
+    swarmkit::{Cluster, Task, TaskState},
+};
 use skep_resources::image_updates::{has_ended, image_of, updates};
 use skep_volumes::testing::{CRASHING_DIGEST, MISSING_DIGEST, of_project, service};
 
@@ -70,12 +74,25 @@ impl Swarm {
         self.updates().remove(number - 1)
     }
 
+    async fn fail_running_task(&self, name: &str, was_node_away: bool) {
+        let old = self.tasks(name).into_iter().find(|task| is_running(task)).unwrap();
+        let fail = |tx: &mut skep_store::Tx| {
+            let mut task = Task::clone(&old);
+            let status = task.status.get_or_insert_default();
+            status.set_state(TaskState::Failed);
+            status.timestamp = Some(tx.now());
+            task_end::record(&old, &mut task, was_node_away);
+            tx.update(task)
+        };
+        self.store.update(fail).await.unwrap();
+    }
+
     /// Checks that the service has this image, and that all its tasks run it.
     #[track_caller]
     pub fn assert_runs(&self, name: &str, image: &str) {
         assert_eq!(image_of(self.service(name).task_spec()), image);
         let mut running = self.tasks(name);
-        running.retain(|task| skep_objects::containers::is_running(task));
+        running.retain(|task| is_running(task));
         assert!(!running.is_empty());
         assert!(running.iter().all(|task| image_of(task.spec.as_deref()) == image));
     }
@@ -214,7 +231,7 @@ async fn the_old_image_never_returns_by_itself_to_data_that_the_new_one_has_had(
     let update = swarm.end_of_update(1).await;
     assert_eq!(update.phase(), Phase::Stopped, "{update:?}");
     pass(600).await;
-    let is_old = |task: &Arc<skep_proto::swarmkit::Task>| {
+    let is_old = |task: &Arc<Task>| {
         skep_objects::task::is_alive(task) && image_of(task.spec.as_deref()) == image(DB, "a")
     };
     assert!(!swarm.tasks("db").iter().any(is_old));
@@ -285,4 +302,21 @@ async fn an_update_gives_way_to_the_user() {
     assert_eq!(swarm.end_of_update(1).await.phase(), Phase::Interrupted);
     pass(60).await;
     swarm.assert_runs("shop_web", &image("example.org/web:2", "c"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_during_the_watch_condemns_the_image_unless_it_follows_a_power_cut() {
+    for (has_power_cut, phase) in [(false, Phase::RolledBack), (true, Phase::Done)] {
+        let swarm = Swarm::with_image(web()).await;
+        swarm.push(WEB, "b");
+        swarm.request(&[]).await;
+        swarm.wait_for("watch", |swarm| swarm.updates()[0].phase() == Phase::Watching).await;
+        pass(15).await;
+        swarm.fail_running_task("shop_web", has_power_cut).await;
+        if has_power_cut {
+            pass(20).await;
+            swarm.fail_running_task("shop_web", false).await;
+        }
+        assert_eq!(swarm.end_of_update(1).await.phase(), phase);
+    }
 }

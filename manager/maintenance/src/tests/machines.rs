@@ -295,3 +295,24 @@ async fn an_engine_that_does_not_restart_is_a_problem_within_two_minutes() {
     pass(40).await;
     assert_eq!(swarm.news(), ["node-down"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn replicas_are_spread_again_after_a_round_and_two_of_them_always_run() {
+    let mut swarm = Swarm::with_managers(&["node1"]).await;
+    swarm.create(of_project("shop_web").replicas(3)).await;
+    let returns = skep_orchestrator::rebalance_on_return(swarm.store.clone(), swarm.clock.clone());
+    swarm.base.loops.spawn(returns);
+    swarm.start(Default::default()).await.unwrap();
+    for _ in NODES {
+        swarm.boot(&swarm.next_down().await).await;
+    }
+    swarm.end_of_round().await;
+    assert!(!swarm.nodes_of("shop_web").contains("node1"));
+    let is_spread = |swarm: &Swarm| {
+        let nodes = swarm.nodes_of("shop_web");
+        assert!(nodes.split(' ').count() >= 2, "{nodes}");
+        NODES.iter().all(|node| nodes.contains(node))
+    };
+    swarm.wait_for("even spread", is_spread).await;
+    assert_eq!(swarm.starts("db"), [0, 1]);
+}

@@ -26,7 +26,9 @@ impl Swarm {
         let now = self.maintenance.now();
         let seconds = DAY - (now - 9 * 3600).rem_euclid(DAY);
         self.clock.advance(std::time::Duration::from_secs(seconds.unsigned_abs()));
-        pass(31).await;
+        // A jump ends the schedule's wait, and spares the steps of the workers in between.
+        tokio::time::advance(crate::pace::IDLE_INTERVAL).await;
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         let have_ended =
             |swarm: &Swarm| swarm.updates().iter().all(skep_resources::image_updates::has_ended);
         self.wait_for("end", have_ended).await;
@@ -167,7 +169,7 @@ async fn services_with_one_image_change_together_or_not_at_all() {
 
 #[tokio::test(start_paused = true)]
 async fn the_data_of_the_stack_is_saved_before_an_application_without_a_volume_changes() {
-    let database = member("shop_db").volume("data").label("skep.volume-backup=stop");
+    let database = member("db").volume("data").label("skep.volume-backup=stop");
     let swarm = Swarm::with_repository(database).await;
     swarm.create(web()).await;
     swarm.push(WEB, CRASHING_DIGEST);

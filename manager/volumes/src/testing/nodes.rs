@@ -177,7 +177,13 @@ impl FakeNodes {
             Action::Drill => {
                 let (last, failure) = &mut *self.drill.lock();
                 *last = restic.drill.clone().unwrap();
-                let drill = Some(DrillResult { failure: failure.clone(), ..Default::default() });
+                let is_loaded = !last.loaded_path.is_empty() && failure.is_empty();
+                if is_loaded {
+                    disk.incoming = content.writes(&last.backups[0].id).unwrap();
+                    disk.is_transfer_lost = false;
+                }
+                let failure = failure.clone();
+                let drill = Some(DrillResult { failure, is_loaded, ..Default::default() });
                 return Ok(ResticProgress { drill, ..Default::default() });
             }
             _ => None,

@@ -7,7 +7,7 @@ use skep_objects::{
     auto_update::{WRITTEN_IMAGE_LABEL, has_data},
     backups::BackupPolicy,
     containers::tasks_of,
-    labels,
+    data_names, labels,
     one_off::purpose_of_service,
     swarm_images::Name,
     task_end::{run_time, status_time},
@@ -109,7 +109,7 @@ pub fn way_back(update: &ImageUpdate) -> Vec<Vec<&str>> {
 }
 
 /// The arguments of the `skep` commands that bring back the data from before an update. Volumes
-/// that were saved at one moment are restored together. A dump is written to a file.
+/// that were saved at one moment are restored together.
 pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
     let are_together = |first: &SavedVolume, second: &SavedVolume| {
         first.run != 0 && first.run == second.run && !first.is_dump && !second.is_dump
@@ -118,7 +118,7 @@ pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
     for volumes in update.backups.chunk_by(are_together) {
         let first = &volumes[0];
         let mut words = vec!["volume", "restore", "--id", &first.backup_id];
-        if first.is_dump {
+        if is_loaded_by_hand(first) {
             words.extend(["--output", short_id(first)]);
         } else {
             words.extend(["--stop", "--together"]);
@@ -129,10 +129,15 @@ pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
     commands
 }
 
+/// A restore loads a dump only into a volume.
+fn is_loaded_by_hand(saved: &SavedVolume) -> bool {
+    saved.is_dump && !data_names::is_volume(&saved.name)
+}
+
 /// What the commands of [`way_back`] leave to the user, as a sentence.
 pub fn left_to_user(update: &ImageUpdate) -> Option<&'static str> {
-    update.backups.iter().any(|saved| saved.is_dump).then_some(
-        "A dump is only written to a file. Load it into an empty database; see \
+    update.backups.iter().any(is_loaded_by_hand).then_some(
+        "The dump of a host path is only written to a file. Load it into an empty database; see \
          docs/guides/restores.md.",
     )
 }

@@ -108,6 +108,7 @@ async fn send(
         dry_run,
         may_mix: options.mix,
         together: options.together,
+        load: options.load.clone().unwrap_or_default(),
     };
     let what = if options.all { "the volumes".to_owned() } else { options.volumes.join(", ") };
     let reply = connection.repository().restore_backups(slow_request(connection, request)).await;

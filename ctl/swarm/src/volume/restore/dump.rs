@@ -1,4 +1,4 @@
-//! Writes a backup that is the output of a command. Only the user knows how to load it.
+//! Writes a backup that is the output of a command to a file, or to standard output.
 
 use std::fmt::Display;
 
@@ -55,14 +55,6 @@ pub async fn write(session: &mut Session, options: &Restore, dump: &Backup) -> R
         bytes(dump.size_bytes),
         age(dump.created_at)
     ));
-    // Whoever gives these expects a restored volume, and must not get exit code 0 without one.
-    let fills_volume = options.stop || options.node.is_some() || options.new_name.is_some();
-    if fills_volume || options.wait.is_detached() {
-        return Err(Failure::Invalid(format!(
-            "{what} cannot fill a volume; write it to a file, without --stop, --node, --as and \
-             --detach, and load it into the database"
-        )));
-    }
     // The dashboard would keep all of it in memory.
     if is_captured() {
         return Err(Failure::Invalid(format!("{what} goes to a file; run this in a terminal")));

@@ -28,8 +28,9 @@ const TARGET: &str = "Where to restore it";
 /// Restore volumes from their backups or from kept data, and pin them
 ///
 /// A volume changes in one step, after all data has arrived. Its node keeps the replaced data for 7
-/// days, or until its disk needs the room. A backup that is a dump goes to standard output. If the
-/// swarm has no repository, the command restores kept data.
+/// days, or until its disk needs the room. With --stop, a dump is loaded into a new database,
+/// which replaces the volume's. Without it, a dump goes to standard output. If the swarm has no
+/// repository, the command restores kept data.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep volume restore --stop shop_db
@@ -83,6 +84,10 @@ pub struct Restore {
     /// Write a dump to this file, which appears only when it is complete [default: standard output]
     #[arg(short, long, help_heading = TARGET, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Shell command that reads a dump from its standard input [default: the label
+    /// skep.volume-backup.drill-load, or else psql or mysql for a dump of all databases]
+    #[arg(long, help_heading = TARGET, value_name = "COMMAND", conflicts_with_all = ["all", "kept", "list", "output"])]
+    load: Option<String>,
     /// Names of the volumes, or host paths as SERVICE:/PATH
     #[arg(required_unless_present = "all", value_parser = NonEmptyStringValueParser::new())]
     volumes: Vec<String>,
@@ -108,6 +113,15 @@ impl Restore {
             }
             return kept_data::restore(&mut session, self).await;
         }
+        if self.fills_volume() {
+            if self.output.is_some() {
+                return Err(Failure::Usage(
+                    "--output only writes a file; leave out --stop, --node, --as and --detach"
+                        .into(),
+                ));
+            }
+            return backups::restore(&mut session, self).await;
+        }
         match dump::find(&session.connection, self).await? {
             Some(backup) => dump::write(&mut session, self, &backup).await,
             None if self.output.is_some() => Err(Failure::Invalid(one_line(&format!(
@@ -126,6 +140,15 @@ impl Restore {
         found.retain(|backup| self.slot.is_none_or(|slot| slot == backup.slot));
         let options = ListOptions { format: Format::Table, quiet: self.wait.is_quiet() };
         rows::print(&mut session.output, &found, &options)
+    }
+
+    /// Whoever gives one of these options expects a restored volume, also from a dump.
+    fn fills_volume(&self) -> bool {
+        self.stop
+            || self.node.is_some()
+            || self.new_name.is_some()
+            || self.load.is_some()
+            || self.wait.is_detached()
     }
 
     /// The first option that kept data does not support.

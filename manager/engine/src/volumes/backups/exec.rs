@@ -1,6 +1,11 @@
 //! Runs a command in a container.
 
-use std::time::Duration;
+use std::{
+    fs::File,
+    io::{self, Read as _, Seek as _, SeekFrom},
+    path::Path,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
@@ -92,6 +97,15 @@ pub async fn run(
 pub fn one_line(output: &[u8]) -> String {
     let end = &output[output.len().saturating_sub(STDERR_BYTES_MAX)..];
     String::from_utf8_lossy(end).replace(char::is_control, " ").trim().to_owned()
+}
+
+/// Like [`one_line`], for output that was written to a file.
+pub fn end_of_file(path: &Path) -> io::Result<String> {
+    let (mut file, mut end) = (File::open(path)?, Vec::new());
+    let start = file.metadata()?.len().saturating_sub(STDERR_BYTES_MAX as u64);
+    file.seek(SeekFrom::Start(start))?;
+    file.read_to_end(&mut end)?;
+    Ok(one_line(&end))
 }
 
 /// Writes the standard output, and returns the end of the standard error.

@@ -24,14 +24,14 @@ exec postgres -h 0.0.0.0 -k /tmp
 "#;
 
 const PACK: &str = r#"set -e; mkdir root; cd root; postgres=$(ls -d /usr/lib/postgresql/* | tail -n 1)
-    programs="$(which nginx redis-server redis-cli curl) $(echo $postgres/bin/{initdb,postgres,psql,pg_isready})"
+    programs="$(which nginx redis-server redis-cli curl) $(echo $postgres/bin/{initdb,postgres,psql,pg_isready,pg_dump,pg_dumpall})"
     modules=$(echo $postgres/lib/{plpgsql,dict_snowball}.so)
     libraries=$(ldd $programs $modules | grep -oP '(=> |^\t)\K/\S+' | sort -u)
     cp --parents --dereference --recursive $programs $modules $libraries /usr/share/postgresql .
     mkdir -p bin etc tmp run var/{log,lib}/nginx var/lib/postgresql/data usr/share/{nginx/html,zoneinfo}
     chmod 1777 tmp; cp /bin/busybox bin/
     for name in $(/bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
-    ln -s $postgres/bin/{initdb,postgres,psql,pg_isready} bin/
+    ln -s $postgres/bin/{initdb,postgres,psql,pg_isready,pg_dump,pg_dumpall} bin/
     printf '%s\n' root:x:0:0::/:/bin/sh postgres:x:70:70::/:/bin/sh nobody:x:99:99::/:/bin/sh > etc/passwd
     printf '%s\n' root:x:0: postgres:x:70: nogroup:x:99: > etc/group
     echo 'from the image' > usr/share/nginx/html/default.html

@@ -31,10 +31,10 @@ services:
     command: start-postgres
     restart: always
     stop_signal: SIGINT
-    volumes: [data:/var/lib/postgresql/data]
+    volumes: [data:/var/lib/postgresql/data, ./init.sql:/docker-entrypoint-initdb.d/init.sql:ro]
     healthcheck: { test: pg_isready -h 127.0.0.1, interval: 1s, start_period: 2m, start_interval: 1s }
     deploy: { endpoint_mode: dnsrr }
-    labels: { skep.volume-backup: stop }
+    labels: { BACKUP }
 volumes: { data: {} }
 "#;
 
@@ -47,6 +47,15 @@ fn publish(machine: &Machine, release: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_printed_commands_bring_back_the_old_release_on_the_old_data() {
+    go_back_after_a_failed_migration("skep.volume-backup: stop").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_commands_load_a_dump() {
+    go_back_after_a_failed_migration("skep.volume-backup.command: pg_dumpall -h 127.0.0.1").await;
+}
+
+async fn go_back_after_a_failed_migration(backup_label: &str) {
     let programs = [&PROGRAMS[..], &["docker-registry", "restic"]].concat();
     if skipped(missing_programs("updates that migrate a database", &programs)) {
         return;
@@ -63,7 +72,10 @@ async fn the_printed_commands_bring_back_the_old_release_on_the_old_data() {
     machine.sh_until("cat registry.log", "listening on");
     machine.sh("echo secret > password; skep backup repository add --password-file password /var/lib/backups");
     publish(machine, 1);
-    fs::write(machine.host().lib_dir().join("compose.yaml"), PROJECT).unwrap();
+    let project = PROJECT.replace("BACKUP", backup_label);
+    fs::write(machine.host().lib_dir().join("compose.yaml"), project).unwrap();
+    // A dump has this table too, so the script must not run before a load.
+    machine.sh("echo 'create table settings (name text);' > init.sql");
     machine.sh("skep up --quiet -p shop");
     machine.sh_until(
         "skep exec shop_web psql -h db -c \"insert into orders values ('honey')\"",

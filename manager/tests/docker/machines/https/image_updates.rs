@@ -33,6 +33,16 @@ fn publish(machine: &Machine, image: &str, release: &str) {
     ));
 }
 
+/// Gives the tag of the site a new index, which has only its present image.
+const WRAP_IN_INDEX: &str = r#"url=127.0.0.1:5000/v2/web/manifests/latest
+    types=application/vnd.oci.image.manifest.v1+json,application/vnd.docker.distribution.manifest.v2+json
+    type=$(curl -sf -H "Accept: $types" -o manifest -w '%{content_type}' $url)
+    index=application/vnd.oci.image.index.v1+json
+    printf '{"schemaVersion":2,"mediaType":"%s","manifests":[{"mediaType":"%s","digest":"sha256:%s","size":%s,%s}]}' \
+        $index $type $(sha256sum < manifest | cut -c -64) $(wc -c < manifest) \
+        "$(docker version -f '"platform":{"os":"linux","architecture":"{{.Client.Arch}}"}')" |
+        curl -sf -X PUT -H "Content-Type: $index" --data-binary @- $url"#;
+
 async fn start() -> Option<Lab> {
     if skipped(missing("a registry and backups", &["docker-registry", "restic"])) {
         return None;
@@ -74,6 +84,11 @@ mod timed {
                 .sh("skep image update --stack shop")
                 .starts_with("No new images for 2 services")
         );
+
+        let tasks = machine.sh("skep service ps --quiet shop_web");
+        machine.sh(WRAP_IN_INDEX);
+        machine.sh("skep up --quiet -p shop; skep image update --stack shop");
+        assert_eq!(machine.sh("skep service ps --quiet shop_web"), tasks);
 
         load::without_failure(
             |_| release().map(drop),

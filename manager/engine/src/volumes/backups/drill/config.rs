@@ -17,6 +17,9 @@ use crate::volumes::backups::exec::shell;
 /// Where the container has the dump.
 pub const DUMP_PATH: &str = "/.skep-dump";
 
+/// The official images of databases run the scripts in this folder when they create a database.
+const INIT_SCRIPTS: &str = "/docker-entrypoint-initdb.d";
+
 /// The backups on this disk.
 #[derive(Clone)]
 pub struct Restored {
@@ -58,6 +61,21 @@ impl Check {
     }
 }
 
+/// Gives the container an empty folder in place of the scripts that fill a new database.
+pub fn hide_init_scripts(command: &mut DrillCommand) {
+    let is_script = |path: &str| Path::new(path).starts_with(INIT_SCRIPTS);
+    command
+        .files
+        .retain(|file| !file.target.as_ref().is_some_and(|target| is_script(&target.name)));
+    let mounts = &mut command.container.get_or_insert_default().mounts;
+    mounts.retain(|mount| !is_script(&mount.target));
+    mounts.push(Mount {
+        r#type: Type::Tmpfs.into(),
+        target: INIT_SCRIPTS.into(),
+        ..Default::default()
+    });
+}
+
 /// `binds` are further read-only files, in the form of `docker run --volume`.
 pub fn of_container(
     command: &DrillCommand,
@@ -88,6 +106,7 @@ pub fn of_container(
         "User": spec.user,
         "WorkingDir": spec.dir,
         "Hostname": hostname,
+        "StopSignal": spec.stop_signal,
         "OpenStdin": spec.open_stdin,
         "Labels": labels,
         "Healthcheck": { "Test": ["NONE"] },

@@ -13,6 +13,8 @@ use skep_client::demux::Demux;
 use skep_docker::server::engine::{get, post};
 use skep_proto::skep::{DrillCommand, DrillFile};
 use skep_restic::Progress;
+use tokio::io::AsyncWrite;
+use tonic::Status;
 use tracing::debug;
 
 use super::{
@@ -24,6 +26,7 @@ use super::{
 };
 use crate::volumes::{
     Volumes,
+    anonymous::is_anonymous,
     docker::{Docker, failed, generate_name, is_generated_name},
     streams::blocking,
 };
@@ -35,6 +38,8 @@ const NAME_PREFIX: &str = "skep-drill-";
 const SECRETS_FOLDER: &str = "/dev/shm";
 const LOG_LINES: u32 = 5;
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// A database that is killed after this time recovers from its log when it starts.
+const STOP_SECONDS: u32 = 60;
 
 /// What has become of a command.
 pub enum Ran {
@@ -75,9 +80,9 @@ impl Container {
         Ok(container)
     }
 
-    pub async fn run(&self, words: &[String]) -> Done<Ran> {
+    pub async fn run(&self, words: &[String], stdout: impl AsyncWrite + Unpin) -> Done<Ran> {
         let progress = Progress::default();
-        let exit = exec::run(&self.docker, &self.name, words, tokio::io::sink(), &progress).await;
+        let exit = exec::run(&self.docker, &self.name, words, stdout, &progress).await;
         if exit.as_ref().is_ok_and(|exit| exit.code == 0) {
             return exit.map(Ran::Command);
         }
@@ -90,6 +95,24 @@ impl Container {
             Some(end) => Ok(Ran::ContainerExited(end)),
             None => exit.map(Ran::Command),
         }
+    }
+
+    pub async fn stop(&self) -> Done {
+        let stop = post(&format!("/containers/{}/stop?t={STOP_SECONDS}", self.name), &json!({}));
+        self.docker.0.call(stop, CALL_TIMEOUT).await.map(drop).map_err(failed)
+    }
+
+    /// The folder of the anonymous volume that is mounted at this path.
+    pub async fn folder_at(&self, path: &str) -> Done<PathBuf> {
+        let state: Value =
+            self.docker.read(get(&format!("/containers/{}/json", self.name))).await?;
+        for mount in state["Mounts"].as_array().into_iter().flatten() {
+            let text = |key: &str| mount[key].as_str().unwrap_or_default();
+            if Path::new(text("Destination")) == Path::new(path) && is_anonymous(text("Name")) {
+                return Ok(text("Source").into());
+            }
+        }
+        Err(Status::failed_precondition(format!("the container has no new volume at {path}")))
     }
 
     pub async fn remove(self) -> Done {
@@ -106,9 +129,7 @@ impl Container {
             return Ok(None);
         }
         if state["OOMKilled"] == true {
-            return Err(tonic::Status::resource_exhausted(
-                "the container of the drill ran out of memory",
-            ));
+            return Err(Status::resource_exhausted("the container of the drill ran out of memory"));
         }
         let logs = get(&format!("/containers/{name}/logs?stdout=1&stderr=1&tail={LOG_LINES}"));
         let mut frames = self.docker.0.call(logs, CALL_TIMEOUT).await.unwrap_or_default();

@@ -4,17 +4,19 @@
 //! 2. Restore the backups into one temporary volume.
 //! 3. Start a `container` on them. For a dump, load it into that container.
 //! 4. Repeat the check until it succeeds, the container exits, or the time is up.
+//! 5. For the restore of a dump, stop the container, and give its volume's data to the transfer.
 //!
 //! An error means that the drill could not be run. If the service does not work on the backup, the
 //! result says so. What a drill leaves when it is interrupted goes with its temporary volume.
 
 mod config;
 mod container;
-mod cut_dump;
+mod sql_dump;
 
 use std::{
     collections::BTreeMap,
-    fs::{self, Permissions},
+    fs::{self, File, Permissions},
+    io::BufReader,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::Duration,
@@ -22,7 +24,7 @@ use std::{
 
 use serde_json::Value;
 use skep_docker::server::engine::get;
-use skep_folder_copy::room;
+use skep_folder_copy::{Target, room};
 use skep_input::duration::duration_text;
 use skep_proto::skep::{
     Backup, DrillCommand, DrillResult, ResticProgress, VolumeCommand, backup::Kind,
@@ -34,9 +36,16 @@ use tonic::Status;
 use self::{
     config::{Check, DUMP_PATH, Restored},
     container::{Container, Ran},
+    sql_dump::Format,
 };
 use super::{Done, ROOM_INTERVAL, details, exec, unreadable};
-use crate::volumes::{Volumes, docker::encoded, streams::blocking, transfers::Transfer};
+use crate::volumes::{
+    Volumes,
+    docker::encoded,
+    kept::folders,
+    streams::{blocking, disk_error},
+    transfers::{Incoming, Transfer},
+};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The waits before each attempt to load a dump. An image that creates a new database often starts
@@ -49,6 +58,8 @@ const RELOAD_TIME_MAX: Duration = Duration::from_secs(60);
 const DUMP_ROOM_FACTOR: u64 = 3;
 /// A drill ends before the disk reaches its reserve, at which the node would delete kept data.
 const ROOM_MARGIN_BYTES: u64 = 64 << 20;
+/// The file in the temporary volume that gets the error output of a load.
+const LOAD_LOG: &str = "load.log";
 
 enum Outcome {
     /// With what has succeeded.
@@ -62,7 +73,8 @@ struct Drill<'d> {
     command: &'d DrillCommand,
     transfer: &'d Transfer,
     health_check: Option<Check>,
-    check: Check,
+    /// `None` only in a restore, where a load without errors is enough.
+    check: Option<Check>,
     timeout: Duration,
 }
 
@@ -98,18 +110,23 @@ impl Volumes {
         };
         let restore_millis = began.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
 
-        drop(self.transfers.lock().take(&command.name, command.transfer_id));
+        let is_loaded = is_restore(order) && matches!(outcome, Ok(Outcome::Passed(_)));
+        if !is_loaded {
+            drop(self.transfers.lock().take(&command.name, command.transfer_id));
+        }
         drop(transfer);
         self.refresh().await?;
         let result = match outcome? {
-            Outcome::Passed(proof) => DrillResult { proof, restore_millis, ..Default::default() },
+            Outcome::Passed(proof) => {
+                DrillResult { proof, restore_millis, is_loaded, ..Default::default() }
+            }
             Outcome::Failed(failure) => DrillResult { failure, ..Default::default() },
         };
         Ok(ResticProgress { drill: Some(result), ..Default::default() })
     }
 
     /// The health check, and the check that decides.
-    async fn checks(&self, order: &DrillCommand) -> Done<(Option<Check>, Check)> {
+    async fn checks(&self, order: &DrillCommand) -> Done<(Option<Check>, Option<Check>)> {
         let spec = order.container.clone().unwrap_or_default();
         self.docker
             .pull(&spec.image, &spec.pull_options.clone().unwrap_or_default().registry_auth)
@@ -118,12 +135,13 @@ impl Volumes {
             self.docker.read(get(&format!("/images/{}/json", encoded(&spec.image)))).await?;
         let health_check = Check::of_health(&spec, &image);
         let command = order.options.as_ref().map_or("", |options| &options.command);
-        let check = Check::of_command(command).or_else(|| health_check.clone()).ok_or_else(|| {
-            Status::failed_precondition(
+        let check = Check::of_command(command).or_else(|| health_check.clone());
+        if check.is_none() && !is_restore(order) {
+            return Err(Status::failed_precondition(
                 "the service has no health check; give a command that succeeds only on good data, \
                  with --command or the label skep.volume-backup.drill-command",
-            )
-        })?;
+            ));
+        }
         Ok((health_check, check))
     }
 
@@ -156,15 +174,26 @@ impl Drill<'_> {
     async fn run(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Outcome> {
         let restored = self.restore(restic, folder, progress).await?;
         let Some(dump) = restored.dump.clone() else {
-            let container = self.start(&restored).await?;
-            return self.until_passed(&container, &self.check).await;
+            let container = self.start(self.command, &restored).await?;
+            return self.check(&container).await;
         };
-        if let Some(failure) = blocking(move || cut_dump::find(&dump)).await? {
+        let (format, missing_end) = blocking(move || {
+            let format = Format::of(&dump)?;
+            Ok((format, format.missing_end(&dump)?))
+        })
+        .await?;
+        if let Some(failure) = missing_end {
             return Ok(Outcome::Failed(failure));
+        }
+        let load = self.load_command(format)?;
+        let mut command = self.command.clone();
+        // This dump has all that the scripts have created, and would collide with it.
+        if format == Format::PostgresServer {
+            config::hide_init_scripts(&mut command);
         }
         let mut failure = String::new();
         for delay in LOAD_DELAYS {
-            let container = self.start(&restored).await?;
+            let container = self.start(&command, &restored).await?;
             if let Some(check) = &self.health_check {
                 // It may need the data, so the load is tried anyway.
                 let _ = timeout_at(
@@ -175,8 +204,8 @@ impl Drill<'_> {
             }
             sleep(delay).await;
             let began = Instant::now();
-            match self.load(&container).await? {
-                Outcome::Passed(_) => return self.until_passed(&container, &self.check).await,
+            match self.load(&container, &load, format, folder.join(LOAD_LOG)).await? {
+                Outcome::Passed(_) => return self.after_load(container, folder).await,
                 Outcome::Failed(why) => failure = why,
             }
             container.remove().await?;
@@ -206,21 +235,47 @@ impl Drill<'_> {
         Ok(restored)
     }
 
-    async fn start(&self, restored: &Restored) -> Done<Container> {
-        Container::start(
-            &self.volumes.docker,
-            self.command,
-            restored,
-            &self.transfer.temporary_name,
-        )
-        .await
+    async fn start(&self, command: &DrillCommand, restored: &Restored) -> Done<Container> {
+        Container::start(&self.volumes.docker, command, restored, &self.transfer.temporary_name)
+            .await
     }
 
-    async fn load(&self, container: &Container) -> Done<Outcome> {
-        let load = self.command.options.as_ref().map_or("", |options| &options.load);
-        let words = exec::shell(&format!(r#"run "$1" < {DUMP_PATH} >&2"#), load);
-        match container.run(&words).await? {
-            Ran::Command(exit) if exit.code == 0 => Ok(Outcome::Passed(exit.output)),
+    fn load_command(&self, format: Format) -> Done<String> {
+        let given = self.command.options.as_ref().map_or("", |options| &options.load);
+        if !given.is_empty() {
+            return Ok(given.to_owned());
+        }
+        format.default_load().ok_or_else(|| {
+            Status::failed_precondition(
+                "only you know how to load this dump; add --load with the command that reads it \
+                 from its standard input, such as --load 'psql -U postgres DATABASE'",
+            )
+        })
+    }
+
+    async fn load(
+        &self,
+        container: &Container,
+        load: &str,
+        format: Format,
+        log: PathBuf,
+    ) -> Done<Outcome> {
+        // Only the errors are kept: a large dump has millions of statements.
+        let words = exec::shell(&format!(r#"run "$1" < {DUMP_PATH} 2>&1 > /dev/null"#), load);
+        let output = tokio::fs::File::create(&log).await.map_err(disk_error)?;
+        let mut ran = container.run(&words, output).await?;
+        let read = move || {
+            Ok((format.first_error(BufReader::new(File::open(&log)?))?, exec::end_of_file(&log)?))
+        };
+        let (error, end) = blocking(read).await?;
+        if let Ran::Command(exit) = &mut ran {
+            exit.output = end;
+        }
+        match ran {
+            Ran::Command(exit) if exit.code == 0 => Ok(match error {
+                Some(error) => Outcome::Failed(format!("the dump does not load: {error}")),
+                None => Outcome::Passed(exit.output),
+            }),
             Ran::Command(exit) if exit.has_not_run() => {
                 Err(Status::failed_precondition(format!("the command that loads the dump {exit}")))
             }
@@ -231,11 +286,39 @@ impl Drill<'_> {
         }
     }
 
+    /// Checks the loaded database. In a restore, its files then become the data of the transfer.
+    async fn after_load(&self, container: Container, folder: &Path) -> Done<Outcome> {
+        let outcome = self.check(&container).await?;
+        if !is_restore(self.command) || matches!(outcome, Outcome::Failed(_)) {
+            return Ok(outcome);
+        }
+        container.stop().await?;
+        let loaded = container.folder_at(&self.command.loaded_path).await?;
+        let folder = folder.to_owned();
+        let target = blocking(move || {
+            // The container's volume gets the dump, and is removed with it.
+            folders::exchange(&loaded, &folder)?;
+            rustix::fs::syncfs(File::open(&folder)?)?;
+            Target::open(&folder)
+        })
+        .await?;
+        container.remove().await?;
+        *self.transfer.incoming.lock().await = Incoming::Open(target.into());
+        Ok(outcome)
+    }
+
+    async fn check(&self, container: &Container) -> Done<Outcome> {
+        match &self.check {
+            Some(check) => self.until_passed(container, check).await,
+            None => Ok(Outcome::Passed("the dump has loaded".to_owned())),
+        }
+    }
+
     async fn until_passed(&self, container: &Container, check: &Check) -> Done<Outcome> {
         let Check { name, words } = check;
         let deadline = Instant::now() + self.timeout;
         let mut last = "has not ended".to_owned();
-        while let Ok(ran) = timeout_at(deadline, container.run(words)).await {
+        while let Ok(ran) = timeout_at(deadline, container.run(words, tokio::io::sink())).await {
             match ran? {
                 Ran::Command(exit) if exit.code == 0 && exit.output.is_empty() => {
                     return Ok(Outcome::Passed(format!("{name} has succeeded")));
@@ -256,6 +339,10 @@ impl Drill<'_> {
             duration_text(self.timeout)
         )))
     }
+}
+
+fn is_restore(command: &DrillCommand) -> bool {
+    !command.loaded_path.is_empty()
 }
 
 async fn until_room_is_short(folder: &Path) -> Status {

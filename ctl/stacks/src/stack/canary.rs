@@ -125,9 +125,7 @@ impl Abort {
                 newest.deployment.progress.iter().filter(|service| !service.has_converged);
             newest.is_active() || unconverged.any(|service| was_aborted(&service.name))
         });
-        let Some(worked) =
-            records.iter().find(|record| record.deployment.has_worked).filter(|_| is_deploying)
-        else {
+        if !is_deploying || !records.iter().any(|record| record.deployment.has_worked) {
             eprintln!(
                 "Warning: these canaries belong to no deployment of 'skep stack deploy', so no other service goes back"
             );
@@ -135,8 +133,9 @@ impl Abort {
                 return Ok(());
             }
             return wait_for(&session, &services, &self.wait, Operation::Rollback).await;
-        };
-        let source = Some(Source::RollbackTo(worked.deployment.number));
+        }
+        // The leader chooses the deployment, as for `stack rollback`.
+        let source = Some(Source::RollbackTo(0));
         let request = DeploymentRequest {
             stack: self.stack.clone(),
             source,
@@ -146,9 +145,7 @@ impl Abort {
         let plan = deployments::plan(&session.connection, &request).await?;
         merges::restore(&mut session, &self.stack, &plan, self.dry_run.is_asked()).await?;
         if self.dry_run.is_asked() {
-            session
-                .output
-                .line(format!("Would roll back to deployment {}", worked.deployment.number))?;
+            session.output.line(format!("Would roll back to deployment {}", plan.rollback_to))?;
             return show::dry_run(&mut session, &request, plan, show::Values::OfFiles).await;
         }
         let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;

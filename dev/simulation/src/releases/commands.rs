@@ -66,6 +66,9 @@ impl History {
             2 => {
                 let other = self.random_up();
                 let request = self.prepare(&other).await?;
+                if !other.folder.has_git {
+                    self.model.untracked_code.extend(other.commit["web"].code().into_keys());
+                }
                 self.submit(&other, request).await?;
             }
             _ => {}
@@ -196,6 +199,11 @@ impl History {
         self.settle().await?;
         let model = &mut self.model;
         model.unrepaired.retain(|key| !versions.contains_key(key));
+        for key in &model.stopped {
+            let before = model.worked.last().map(|state| state[key]);
+            let pairs = model.allowed[key].first().zip(before);
+            model.unconfirmed.extend(pairs.map(|(now, before)| (*key, *now, before)));
+        }
         model.worked.push(
             model.allowed.iter().filter_map(|(key, all)| Some((*key, *all.first()?))).collect(),
         );
@@ -213,6 +221,7 @@ impl History {
             if !version.crashes {
                 model.allowed.entry(key).or_default().insert(*version);
                 model.down.remove(key);
+                model.is_restored &= *key != "web";
             } else if had_no_task {
                 model.down.insert(key);
             }
@@ -257,13 +266,8 @@ impl History {
         }
         timeline::record("user", "abort");
         self.swarm.decide_canary(false).await?;
-        let records = self.swarm.history();
-        let number = records
-            .iter()
-            .find(|record| record.deployment.has_worked)
-            .map_or(0, |it| it.deployment.number);
         self.model.stopped.retain(|key| !versions.contains_key(key));
-        self.roll_back(number, true, &[last_good]).await
+        self.roll_back(0, true, &[last_good]).await
     }
 
     pub(super) async fn undo(&mut self) -> Result<(), Violation> {
@@ -319,7 +323,7 @@ impl History {
         .to_vec();
         for key in SERVICES {
             let (allowed, is_stopped) =
-                (expected.iter().map(|state| state[key]).collect(), self.is_stopped(key));
+                (self.model.after_rollback(key, &expected), self.is_stopped(key));
             let before = self.model.allowed.insert(key, allowed).unwrap_or_default();
             if is_stopped && !before.is_disjoint(&self.model.allowed[key]) {
                 // It stays stopped if the rollback does not change it.

@@ -24,6 +24,12 @@ pub struct Model {
     pub has_last_failed: bool,
     /// The services whose failed or aborted release no deployment has replaced yet.
     pub unrepaired: BTreeSet<&'static str>,
+    /// A service, a release that a failed deployment has brought, and the release before it. The
+    /// service was stopped during the next deployment, which so could not confirm the release.
+    pub unconfirmed: BTreeSet<(&'static str, Version, Version)>,
+    /// The files that a checkout without Git has brought while another command ran. That command
+    /// has not seen them, and nothing shows their deletion, so they may stay.
+    pub untracked_code: BTreeSet<String>,
     /// The newest image that has run on the database's data.
     pub newest_image: u32,
     /// Whether a command has warned that the data gets an older one.
@@ -40,6 +46,17 @@ impl Model {
         let before = self.worked.iter().rfind(|other| *other != last);
         // The last deployment may have differed only by a release that does not run.
         before.into_iter().chain((!self.unrepaired.is_empty()).then_some(last)).cloned().collect()
+    }
+
+    /// What a service may run after a rollback to one of these states.
+    pub fn after_rollback(&self, key: &str, states: &[Versions]) -> BTreeSet<Version> {
+        let mut versions = BTreeSet::from_iter(states.iter().map(|state| state[key]));
+        for (service, unconfirmed, before) in self.unconfirmed.iter().rev() {
+            if *service == key && versions.contains(unconfirmed) {
+                versions.insert(*before);
+            }
+        }
+        versions
     }
 
     /// `variables`, `images`: checks each task that has started.
@@ -97,8 +114,10 @@ impl Model {
         if self.is_restored {
             running.remove("web");
         }
+        let expected = running.get("web").map(|version| version.code()).unwrap_or_default();
+        code.retain(|path, _| expected.contains_key(path) || !self.untracked_code.contains(path));
         match running.get("web") {
-            Some(version) if code != version.code() => {
+            Some(version) if code != expected => {
                 Err(violation!("files: web runs {version:?} with {code:?}"))
             }
             _ => Ok(running),

@@ -62,7 +62,7 @@ pub fn replicas(service: &str) -> u64 {
 pub struct Folder {
     pub path: PathBuf,
     id: u64,
-    has_git: bool,
+    pub has_git: bool,
 }
 
 impl Folder {

@@ -16,7 +16,9 @@ use std::{
 };
 
 use skep_input::duration::duration_text;
-use skep_objects::{cron::is_scheduled, service::is_job, task_end::system_time};
+use skep_objects::{
+    cron::is_scheduled, service::is_job, task_end::system_time, update_phase::UpdatePhase,
+};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
@@ -288,9 +290,13 @@ impl Rollout {
             // An earlier attempt may have been written without being recorded.
             let may_be_written =
                 item.attempted.is_some() && item.seen_version != live.map(|live| live.spec_version);
+            // After an update that has not completed, some tasks may have this spec already.
+            let phase = live.map_or(UpdatePhase::None, |live| UpdatePhase::of(live));
+            let gets_new_tasks =
+                differs(&spec) && (phase == UpdatePhase::None || phase.has_ended());
             if old.is_some()
                 && self.must_restart(item, deployment)
-                && !differs(&spec)
+                && !gets_new_tasks
                 && !may_be_written
             {
                 compare::force_update(&mut spec);

@@ -116,6 +116,16 @@ async fn answer(subject: &Subject<'_>, lookups: &mut Lookups<'_>, tag: &Tag) -> 
     } else {
         Some(subject.compare(lookups, tag).await?)
     };
+    // A mirror that is behind must not make a known new image look withdrawn.
+    let has_new_image = record.image == image_of(service.task_spec()) && !record.digest.is_empty();
+    let is_current =
+        image.digest == Some(&tag.digest) || comparison.as_ref().is_some_and(|it| it.is_same);
+    if let Some(outage) = &tag.outage
+        && has_new_image
+        && is_current
+    {
+        return Err(outage.clone());
+    }
     Ok(Answer { digest: tag.digest.clone(), is_login_stale: tag.is_login_stale, comparison })
 }
 

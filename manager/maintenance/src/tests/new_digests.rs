@@ -107,6 +107,17 @@ async fn a_mirror_is_believed_only_if_its_image_is_newer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mirror_that_is_behind_does_not_hide_a_new_image_that_waits() {
+    let swarm = Swarm::with_image(web().label(WINDOW)).await;
+    swarm.push(WEB, MISSING_DIGEST);
+    swarm.next_window().await;
+    swarm.outside().is_registry_down = true;
+    swarm.outside().mirrored_digests.insert(WEB.into(), digest("a"));
+    swarm.next_window().await;
+    assert!(!swarm.status("shop_web").starts_with("up to date"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tag_that_moves_back_is_followed_unless_the_service_has_data() {
     let swarm = Swarm::with_repository(db().label(WINDOW)).await;
     swarm.create(web().label(WINDOW)).await;

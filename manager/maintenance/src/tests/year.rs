@@ -3,6 +3,7 @@
 
 use rand::Rng as _;
 use skep_objects::labels::VOLUME_BACKUP;
+use skep_proto::skep::NewImage;
 use skep_resources::image_updates::{digest_in, image_of};
 use skep_volumes::testing::{CRASHING_DIGEST, of_project, service};
 
@@ -18,18 +19,26 @@ struct Year {
     published: BTreeMap<&'static str, Vec<String>>,
     /// For each service, the windows since it had the good image of its tag.
     behind: BTreeMap<&'static str, u32>,
+    /// The digests that a tag had while its registry answered.
+    seen: std::collections::BTreeSet<String>,
 }
 
 impl Year {
     async fn new(seed: u64) -> Year {
         let database = service("db").image(&image(DB, "a")).label(&format!("{VOLUME_BACKUP}=off"));
-        let swarm = Swarm::with_image(database.label(WINDOW)).await;
+        let swarm = Swarm::with_image(database.label("skep.sticky=true").label(WINDOW)).await;
         for name in ["shop_web", "shop_worker"] {
             swarm.create(with_login(of_project(name).image(&image(WEB, "a")).label(WINDOW))).await;
         }
         swarm.describe("a", 0);
         let published = [WEB, DB].map(|tag| (tag, vec![digest("a")])).into();
-        Year { swarm, rng: StdRng::seed_from_u64(seed), published, behind: BTreeMap::new() }
+        Year {
+            swarm,
+            rng: StdRng::seed_from_u64(seed),
+            published,
+            behind: BTreeMap::new(),
+            seen: [].into(),
+        }
     }
 
     /// The day on which the image of a digest was built.
@@ -84,7 +93,10 @@ impl Year {
             let (wanted, runs) = (self.built(digest), self.running(name));
             let id = self.swarm.service(name).id.clone();
             let alarm = items.iter().find(|item| item.object_ids.contains(&id));
-            let what = format!("day {day}: {name} has {runs} after {ran}, not {wanted}; {alarm:?}");
+            let record = skep_resources::get::<NewImage>(&self.swarm.store.view(), &[&id]);
+            let what = format!(
+                "day {day}: {name} has {runs} after {ran}, not {wanted}; {alarm:?}, {record:?}"
+            );
             if wanted == ran && !is_down {
                 assert_eq!(self.newest_task(name), task, "it has restarted; {what}");
             }
@@ -96,7 +108,14 @@ impl Year {
             }
             let behind = self.behind.entry(name).or_default();
             let is_behind = runs != wanted && !digest.contains(CRASHING_DIGEST);
-            *behind = if is_behind { *behind + 1 } else { 0 };
+            // During an outage, Skep can know no more than the mirror, unless it has seen more.
+            let knows_only_mirror = is_down
+                && self.swarm.outside().mirrored_digests.contains_key(tag)
+                && !self.seen.contains(digest);
+            *behind = if is_behind && !knows_only_mirror { *behind + 1 } else { 0 };
+            if is_reachable {
+                self.seen.insert(digest.clone());
+            }
             assert!(*behind <= WINDOWS_MAX || alarm.is_some(), "nobody was told; {what}");
         }
     }
@@ -119,10 +138,12 @@ async fn each_service_has_the_newest_good_image_or_somebody_was_told() {
     run(1, 120).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[test]
 #[ignore = "takes long; run it with: cargo test -p skep-maintenance -- --ignored many_years"]
-async fn many_years() {
-    for seed in 1..=500 {
-        run(seed, 365).await;
+fn many_years() {
+    let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    for seed in number("SKEP_FIRST_SEED", 1)..=number("SKEP_LAST_SEED", 500) {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().start_paused(true).build().unwrap().block_on(run(seed, 365));
     }
 }

@@ -63,6 +63,7 @@ async fn go_back_after_a_failed_migration(backup_label: &str) {
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
     image::import(&machines);
+    machine.start_skepd(&[]);
     machine.init();
     let config =
         "{version: 0.1, storage: {filesystem: {rootdirectory: data}}, http: {addr: ':5000'}}";

@@ -59,7 +59,7 @@ async fn a_fresh_clone_deploys_its_changes_and_removes_nothing_that_git_ignores(
 
     let up = "cd clone && skep up --quiet --pull never";
     machine.sh("cd clone && echo 2 > app/new && git rm -q app/old");
-    machine.refuses(up, 1, "not in Git, and this checkout lacks them: ./conf/local");
+    machine.refuses(up, 1, "Git does not show their deletion: ./conf/local");
     machine.sh(&format!("cp shop/conf/local clone/conf && {up}"));
     assert_eq!(
         machine.sh("skep exec shop_app grep -r . /app | sort"),

@@ -37,7 +37,7 @@ pub struct Arguments {
         default_value = "/run/skep/control.sock"
     )]
     socket: PathBuf,
-    /// Remote managers, with commas, in place of the socket; needs SKEP_TOKEN
+    /// Remote managers, with commas, in place of the socket, for SKEP_TOKEN; or ssh://USER@HOST
     #[arg(
         long,
         global = true,
@@ -174,6 +174,9 @@ enum Command {
     Completion(completion::Completion),
     #[command(name = "__complete", hide = true)]
     Complete(completion::Complete),
+    /// Connect the standard streams to the control socket, for an address with ssh://
+    #[command(hide = true)]
+    DialStdio,
 }
 
 impl Command {
@@ -194,13 +197,14 @@ impl Command {
 
 /// Runs the command that `arguments` say.
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Arguments { choice, timeout, command, .. } = arguments;
+    let Arguments { socket, choice, timeout, command, .. } = arguments;
     let target = || choice.target();
     match command {
         Command::Completion(completion) => completion.run(Arguments::command()),
         Command::Complete(complete) => {
             complete.run(skep_input::without_empty_variables(Arguments::command())).await
         }
+        Command::DialStdio => remote::ssh::dial_stdio(&socket).await,
         Command::Stack(stack::Command::Config(config)) => config.run(),
 
         Command::Backup(backup::Command::Inspect(inspect)) => inspect.run(),
@@ -306,6 +310,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         | Command::Info(_)
         | Command::Version(_)
         | Command::Takeover(_)
+        | Command::DialStdio
         | Command::Completion(_)
         | Command::Complete(_) => Ok(()),
     }

@@ -15,10 +15,14 @@ const PROJECT_OPTIONS: [(&str, &str); 7] = [
 
 const SCALE_TIP: &str = "set deploy.replicas in the file and run 'skep up'; until the next \
                          deployment, 'skep service scale PROJECT_SERVICE=3' works too";
+const STOP_TIME_TIP: &str =
+    "stop_grace_period in the file sets the time in which a service must stop";
+const NEW_VOLUMES_TIP: &str = "anonymous volumes keep their data; to start with an empty one, run \
+    'skep stop SERVICE', find it in 'skep volume ls', and remove it with 'skep volume rm'";
 const FULL_NAME_TIP: &str = "write the service as PROJECT_SERVICE, such as shop_web";
 
 /// Commands and options that `skep` does not have, and what to do instead.
-const TIPS: [(&str, &str); 18] = [
+const TIPS: [(&str, &str); 23] = [
     ("pull", "'skep image update' deploys new images, and so does 'skep up --pull always'"),
     (
         "build",
@@ -28,14 +32,19 @@ const TIPS: [(&str, &str); 18] = [
     ("ls", "'skep stack ls' lists the projects"),
     ("images", "'skep ps' shows the images"),
     ("top", "'skep stats' shows what the services use"),
-    ("kill", "'skep stop' stops services"),
+    ("kill", "'skep stop' stops services, and 'skep exec SERVICE kill -s SIGNAL 1' sends a signal"),
     ("rm", "'skep down' removes the project, and 'skep service rm' one service"),
     ("scale", SCALE_TIP),
     ("rollback", "'skep stack rollback PROJECT' returns to the last deployment that worked"),
     ("watch", "'skep up' deploys changed files"),
     ("up --scale", SCALE_TIP),
     ("ps --services", "'skep ps --format {{.Service}}' prints the names"),
-    ("down -t", "stop_grace_period in the file sets the time in which a service must stop"),
+    ("down -t", STOP_TIME_TIP),
+    ("stop -t", STOP_TIME_TIP),
+    ("restart -t", STOP_TIME_TIP),
+    ("up -t", STOP_TIME_TIP),
+    ("up -V", NEW_VOLUMES_TIP),
+    ("up --renew-anon-volumes", NEW_VOLUMES_TIP),
     ("cp --project-name", FULL_NAME_TIP),
     ("port-forward --project-name", FULL_NAME_TIP),
     ("port", "'skep ps' shows the published ports"),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use skep_shapes::image::ImageReference;
+
 use crate::{
     Error, Project,
     forms::{Entry, image},
@@ -22,6 +24,14 @@ pub struct Build {
     local_name: Option<String>,
     /// Whether the service has `image` too.
     pub has_image: bool,
+}
+
+impl Build {
+    /// Whether its image names no registry, and so would come from Docker Hub.
+    pub fn has_short_name(&self) -> bool {
+        let name = self.local_name.as_deref().and_then(ImageReference::parse);
+        name.is_some_and(|name| name.host.is_none())
+    }
 }
 
 impl Project {

@@ -32,7 +32,7 @@ pub use builds::Build;
 pub use error::{Error, Note, grouped};
 pub use forms::port;
 pub use kept::{Edit, Edited};
-pub use names::{dns_label as service_name, is_path_volume};
+pub use names::{dns_label as service_name, is_anonymous_volume, is_path_volume};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use proxy::ProxyFile;
@@ -41,6 +41,6 @@ pub use source::{
     load_uploaded, load_uploaded_project, project_name, read_env_file,
 };
 pub use translation::{
-    Checkout, ComposeProject, Context, FileMerge, Image, MergeBase, Pull, START_PERIOD,
-    Translation, common_platforms, shell_option,
+    AdoptedVolume, Checkout, ComposeProject, Context, FileMerge, Image, MergeBase, Pull,
+    START_PERIOD, Translation, common_platforms, shell_option,
 };

@@ -21,6 +21,8 @@ pub const CHUNK_BYTES: usize = 64 << 10;
 pub const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
 /// With this query, the operation `State` returns `ImageEntrypoint` and `ImageCmd` instead.
 pub const IMAGE_COMMAND_QUERY: &str = "image-command";
+/// With this query, it returns `Listeners`: the addresses on which the container accepts TCP.
+pub const LISTENERS_QUERY: &str = "listeners";
 /// Frames that wait for the connection.
 const QUEUED_FRAMES: usize = 4;
 /// The largest response that is read whole.

@@ -16,6 +16,7 @@ use crate::{
     remote::{
         self, Credential, JOIN_TOKEN_PREFIX, Remote,
         contexts::{Contexts, LOCAL},
+        ssh::SshHost,
     },
 };
 
@@ -45,6 +46,8 @@ enum Chosen {
 #[derive(Clone, Debug)]
 pub enum Target {
     Socket(PathBuf),
+    /// The control socket of another machine.
+    Ssh(SshHost),
     Remote(Remote),
 }
 
@@ -98,6 +101,9 @@ impl Choice {
         let name = match self.chosen {
             Chosen::Socket => LOCAL.to_owned(),
             Chosen::Addresses(addresses) => {
+                if let Some(host) = SshHost::parse(&addresses)? {
+                    return Ok(Target::Ssh(host));
+                }
                 let token = token_variable().ok_or_else(|| {
                     Failure::Usage(format!(
                         "a remote manager needs a token; set {TOKEN_VARIABLE}, or use 'skep login'"
@@ -113,7 +119,7 @@ impl Choice {
         };
         match name.as_str() {
             LOCAL => Ok(Target::Socket(self.socket)),
-            name => Contexts::read()?.remote(name).map(Target::Remote),
+            name => Contexts::read()?.target(name),
         }
     }
 }
@@ -132,14 +138,14 @@ impl Target {
         timeout: Duration,
     ) -> Result<Connection, Failure> {
         let given = user_token_variable();
-        let socket = match (self, &given) {
+        let connection = match (self, &given) {
             (Target::Remote(remote), None) => return remote.open(timeout).await,
             (Target::Remote(remote), Some(token)) => {
                 return remote.with_token(token)?.open(timeout).await;
             }
-            (Target::Socket(socket), _) => socket,
+            (Target::Socket(socket), _) => Connection::open_as(user_agent, socket, timeout).await?,
+            (Target::Ssh(host), _) => host.open(user_agent, timeout).await?,
         };
-        let connection = Connection::open_as(user_agent, socket, timeout).await?;
         let Some(given) = given else { return Ok(connection) };
         let token = Some(remote::token_for_socket(&connection, &given).await?);
         Ok(connection.on_behalf_of(&OnBehalfOf { token, browser: None }))
@@ -160,7 +166,7 @@ impl Target {
     pub fn socket(&self) -> Result<&Path, Failure> {
         match self {
             Target::Socket(socket) => Ok(socket),
-            Target::Remote(_) => Err(Failure::Usage(format!(
+            Target::Remote(_) | Target::Ssh(_) => Err(Failure::Usage(format!(
                 "this command is about one machine; run it there, with --context {LOCAL}"
             ))),
         }

@@ -4,7 +4,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::Write as _,
     path::PathBuf,
-    process::Stdio,
     time::Duration,
 };
 
@@ -20,7 +19,7 @@ use skep_oci::digest;
 use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};
 
 use crate::{
-    docker::{self, LocalImage},
+    docker::{self, Compose, LocalImage},
     local_engine::LocalEngine,
     no_temporary_file,
     platforms::{self, Platforms},
@@ -115,8 +114,18 @@ impl Builds<'_> {
     }
 
     async fn build(&self, platform: &str, services: &[(&Service, String)]) -> Result<(), Failure> {
-        let files = [temporary(&self.file)?, temporary(&self.override_file(platform, services))?];
-        let mut command = compose().await?;
+        let Compose { mut command, reads_documents } = Compose::find().await.ok_or_else(|| {
+            Failure::Invalid("the file has 'build', which needs Docker with Compose 2 or newer on this machine; install it, or use images of a registry with --no-build".into())
+        })?;
+        let texts = [self.file.clone(), self.override_file(platform, services)];
+        let mut files = Vec::new();
+        if reads_documents {
+            // Docker's snap has a /tmp of its own, so it gets no names of temporary files.
+            let input = temporary(&texts.join("\n---\n"))?.reopen().map_err(no_temporary_file)?;
+            command.args(["--file", "-"]).stdin(input);
+        } else {
+            files = texts.iter().map(|text| temporary(text)).collect::<Result<_, _>>()?;
+        }
         command.args(["--project-name", &self.stack.to_lowercase(), "--env-file", "/dev/null"]);
         command.arg("--project-directory").arg(&self.folder).envs(&self.env);
         for file in &files {
@@ -232,23 +241,6 @@ fn temporary(text: &str) -> Result<tempfile::NamedTempFile, Failure> {
 fn image_name(key: &str) -> String {
     let hashed = || format!("service-{}", digest::short(&digest::of(key.as_bytes())));
     if is_component(key) { key.to_owned() } else { hashed() }
-}
-
-/// The plugin, or else the program of its own.
-async fn compose() -> Result<tokio::process::Command, Failure> {
-    for (program, words) in [("docker", &["compose"][..]), ("docker-compose", &[])] {
-        let mut version = docker::command(program);
-        let printed = version.args(words).arg("version").stderr(Stdio::null()).output().await;
-        // Version 1 prints "docker-compose version".
-        if printed.is_ok_and(|printed| printed.stdout.starts_with(b"Docker Compose")) {
-            let mut command = docker::command(program);
-            command.args(words);
-            return Ok(command);
-        }
-    }
-    Err(Failure::Invalid(
-        "the file has 'build', which needs Docker with Compose 2 or newer on this machine; install it, or use images of a registry with --no-build".into(),
-    ))
 }
 
 fn without_variant(platform: &str) -> String {

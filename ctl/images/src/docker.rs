@@ -6,6 +6,9 @@ use serde::Deserialize;
 use skep_ctl_base::errors::{Failure, one_line};
 use tokio::process::Command;
 
+/// The first version of Compose that reads all documents of a file.
+const DOCUMENTS_SINCE: [u32; 2] = [2, 24];
+
 /// What `docker image inspect` says.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -56,6 +59,32 @@ pub fn command(program: &str) -> Command {
     command
 }
 
+/// The user's Docker Compose.
+pub struct Compose {
+    pub command: Command,
+    /// Whether it merges the documents of one file as it merges files.
+    pub(crate) reads_documents: bool,
+}
+
+impl Compose {
+    /// The plugin, or else the program of its own. `None` without version 2 or a newer one.
+    pub async fn find() -> Option<Compose> {
+        for (program, words) in [("docker", &["compose"][..]), ("docker-compose", &[])] {
+            let mut version = command(program);
+            let printed = version.args(words).arg("version").stderr(Stdio::null()).output().await;
+            let printed = printed.map(|printed| printed.stdout).unwrap_or_default();
+            // Version 1 prints "docker-compose version".
+            let Some(version) = printed.strip_prefix(b"Docker Compose") else { continue };
+            let version = String::from_utf8_lossy(version);
+            let numbers = version.split(|c: char| !c.is_ascii_digit()).flat_map(str::parse::<u32>);
+            let mut command = command(program);
+            command.args(words);
+            return Some(Compose { command, reads_documents: numbers.ge(DOCUMENTS_SINCE) });
+        }
+        None
+    }
+}
+
 /// What the command prints, which must succeed.
 pub async fn output(arguments: &[&str]) -> Result<String, Failure> {
     finish(command("docker").args(arguments).stdout(Stdio::piped()), arguments).await
@@ -79,6 +108,11 @@ pub fn cannot_run(error: std::io::Error) -> Failure {
 pub async fn inspect(name: &str) -> Result<LocalImage, Failure> {
     let printed = output(&["image", "inspect", "--format", "{{json .}}", "--", name]).await?;
     LocalImage::parse(&printed)
+}
+
+/// Pulls an image with the user's logins.
+pub async fn pull(name: &str) -> Result<(), Failure> {
+    output(&["image", "pull", "--quiet", "--", name]).await.map(drop)
 }
 
 /// Takes a name off an image. The layers stay for the next build.

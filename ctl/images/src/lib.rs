@@ -23,7 +23,11 @@ mod upload;
 use clap::Subcommand;
 use skep_ctl_base::{errors::Failure, session::Session};
 
-pub use self::list::declared_volumes;
+pub use self::{
+    docker::{Compose, pull},
+    list::declared_volumes,
+    local_engine::LocalEngine,
+};
 
 /// The commands of `skep image`.
 #[derive(Debug, Subcommand)]

@@ -1,7 +1,7 @@
 //! Calls the user's engine through its socket, if it runs on this machine. A call takes a few
 //! milliseconds, and a start of `docker` ten times as long.
 
-use reqwest::{Client, Method};
+use reqwest::{Client, Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use skep_ctl_base::errors::{Failure, one_line};
 use tokio::sync::OnceCell;
@@ -32,7 +32,7 @@ impl LocalEngine {
         (hostname::get().ok()? == info["Name"].as_str()?).then_some(engine)
     }
 
-    pub async fn inspect(&self, name: &str) -> Result<LocalImage, Failure> {
+    pub(crate) async fn inspect(&self, name: &str) -> Result<LocalImage, Failure> {
         LocalImage::parse(&self.call(Method::GET, &format!("images/{name}/json")).await?)
     }
 
@@ -61,7 +61,33 @@ impl LocalEngine {
         self.call(Method::POST, &path).await.is_ok_and(|progress| !has_error(&progress))
     }
 
+    /// Reads an object or a list.
+    pub async fn read(&self, path: &str) -> Result<Value, Failure> {
+        Ok(serde_json::from_str(&self.call(Method::GET, path).await?).unwrap_or_default())
+    }
+
+    /// Creates or changes an object. With `Value::Null`, the request has no body.
+    pub async fn post(&self, path: &str, body: &Value) -> Result<(), Failure> {
+        let mut request = self.request(Method::POST, path);
+        if !body.is_null() {
+            request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
+        }
+        LocalEngine::send(request).await.map(drop)
+    }
+
+    pub async fn delete(&self, path: &str) -> Result<(), Failure> {
+        self.call(Method::DELETE, path).await.map(drop)
+    }
+
     async fn call(&self, method: Method, path: &str) -> Result<String, Failure> {
+        LocalEngine::send(self.request(method, path)).await
+    }
+
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.0.request(method, format!("http://docker/{path}"))
+    }
+
+    async fn send(request: RequestBuilder) -> Result<String, Failure> {
         let failed = |why: &str| {
             Failure::Invalid(format!(
                 "a request to the Docker Engine has failed: {}",
@@ -69,12 +95,12 @@ impl LocalEngine {
             ))
         };
         let unanswered = |_| failed("it does not answer; check that Docker runs");
-        let request = self.0.request(method, format!("http://docker/{path}"));
         let response =
             request.header("x-registry-auth", NO_LOGIN).send().await.map_err(unanswered)?;
         let status = response.status();
         let text = response.text().await.map_err(unanswered)?;
-        if status.is_success() {
+        // The second status is that of a container which is started or stopped already.
+        if status.is_success() || status == StatusCode::NOT_MODIFIED {
             return Ok(text);
         }
         let error: Value = serde_json::from_str(&text).unwrap_or_default();

@@ -1,7 +1,8 @@
 //! The steps of `skep up`, `stack deploy` and `stack redeploy`, after they have loaded their files.
 //!
 //! 1. Check the files, and print their warnings.
-//! 2. Build the images, if asked, and send them to the managers.
+//! 2. Build the images, if asked, and send them to the managers. An adoption then stops the
+//!    containers of Compose.
 //! 3. Make the objects. The translation of a Compose project also pins its images.
 //! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
 //! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and send the
@@ -25,7 +26,7 @@ use skep_stack::{ComposeProject, FileMerge, Objects, Project, Translation};
 
 use crate::{
     project::{ComposeOptions, anonymous, merges::Merges, seed::seed, volumes},
-    stack::{RolloutOptions, StackOptions, deployments, files::kept_files, images},
+    stack::{RolloutOptions, StackOptions, deployments, files::kept_files, images, ports},
 };
 
 /// Loaded files, with the options for their meaning.
@@ -72,6 +73,7 @@ impl Sequence {
                 let mut context = options.check(session, project).await?;
                 running.clone_from(&context.running);
                 options.build(&self, &session.connection, project, &mut context).await?;
+                options.stop_compose(&self, project, &context).await?;
                 let translation =
                     options.translate(&self, &session.connection, project, context).await?;
                 (project.name().to_owned(), translation)
@@ -122,7 +124,11 @@ impl Sequence {
         }
         self.rollout.confirm(&session.connection, &request).await?;
         if let (Input::Compose(_, options), Some(Source::File(file))) = (&input, &request.source) {
-            volumes::check_unused(session, &stack, file, empty_paths).await?;
+            // In the dry run of an adoption, the containers of Compose still run.
+            if options.adoption.is_none() || !self.rollout.is_dry_run() {
+                let with_ipv6 = volumes::check_unused(session, &stack, file, empty_paths).await?;
+                ports::warn_of_ipv6(file, &running, with_ipv6);
+            }
             anonymous::check(&session.connection, &request).await?;
             let mut merges = Merges::check(&session.connection, merges).await?;
             if self.rollout.is_dry_run() {

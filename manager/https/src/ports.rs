@@ -134,7 +134,7 @@ impl Https {
         let corrected = exposed.and_then(|port| advice(service.spec.as_ref()?, port));
         let advice = corrected.unwrap_or_else(|| {
             format!(
-                "the program must listen on 0.0.0.0, and another port is written as \
+                "the program may still be starting; if it uses another port, write \
                  skep.https={}:PORT{}",
                 site.name, site.path
             )

@@ -14,6 +14,8 @@ pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 pub const FILES_DIGEST: &str = "org.skep.files";
 /// A label of containers of `skep up`: the names of the service that lead to the container itself.
 pub const OWN_NAMES: &str = "org.skep.own-names";
+/// A label of services of `skep up`; see [`crate::host_names`].
+pub const HOST_NAMES: &str = "org.skep.host-names";
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,6 +21,7 @@ pub mod data_group;
 pub mod data_names;
 pub mod dns_names;
 pub mod engine_fields;
+pub mod host_names;
 pub mod host_paths;
 pub mod htpasswd;
 pub mod https;

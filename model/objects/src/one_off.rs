@@ -122,6 +122,7 @@ pub fn fill_templates(container: &mut ContainerSpec, service: &str, slot: u64) {
         }
         *text = filled;
     };
+    fill(&mut container.hostname);
     container.env.iter_mut().for_each(fill);
     for mount in &mut container.mounts {
         fill(&mut mount.source);

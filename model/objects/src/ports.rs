@@ -2,6 +2,9 @@
 
 use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
 
+/// The idle time after which a container probes a connection. It affects only that container.
+pub const KEEPALIVE_SYSCTL: &str = "net.ipv4.tcp_keepalive_time";
+
 /// Whether two services cannot both publish these. A host port is bound only where a task runs.
 pub fn conflict(one: &PortConfig, other: &PortConfig) -> bool {
     key(one) == key(other)

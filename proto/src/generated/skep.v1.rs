@@ -2319,6 +2319,15 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// Set if the services mount the paths of the project in place.
+    #[prost(message, optional, tag = "14")]
+    pub in_place: ::core::option::Option<project_record::Folder>,
+    /// By service, also a removed one: the host names of its slots, as the label org.skep.host-names has them.
+    #[prost(btree_map = "string, string", tag = "15")]
+    pub host_names: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {
@@ -2349,6 +2358,14 @@ pub mod project_record {
         pub volume: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
         pub subpath: ::prost::alloc::string::String,
+    }
+    /// The project's folder on a node.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Folder {
+        #[prost(string, tag = "1")]
+        pub path: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub hostname: ::prost::alloc::string::String,
     }
 }
 /// Stored: the variables of 'skep env'.
@@ -3674,6 +3691,9 @@ pub struct ListStackObstaclesResponse {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The nodes that were asked, and have a public IPv6 address.
+    #[prost(string, repeated, tag = "3")]
+    pub ipv6_hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The first message describes the volume, and the others have the archive.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3981,6 +4001,9 @@ pub struct Leftovers {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Whether its machine has a public IPv6 address.
+    #[prost(bool, tag = "7")]
+    pub has_ipv6: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeFacts {

@@ -11,14 +11,17 @@ use skep_proto::{
 };
 
 use super::{
-    Context,
+    AdoptedVolume, Context,
     binds::shell_option,
     draft::{Draft, Mounted},
     record::{Earlier, EarlierMount},
     report::Report,
     volumes::{FIRST_SLOT, SLOT},
 };
-use crate::{forms::Entry, names, objects::Stack, source::cleaned};
+use crate::{Seed, forms::Entry, names, objects::Stack, source::cleaned};
+
+/// The `VOLUME` of the images of PostgreSQL since version 18.
+const POSTGRES_HOME: &str = "/var/lib/postgresql";
 
 /// Gives the anonymous volumes of a service and of its image their names.
 pub fn name(
@@ -40,12 +43,26 @@ pub fn name(
         Service { stack: stack.name, key: draft.key, name: &name, slot, earlier, context };
     let image = draft.entry.get("image").unwrap_or(draft.entry.clone());
     // A job often runs the client of a database's image, and should not be tied to a node for it.
-    let declared = if is_job_spec(&draft.spec) { Vec::new() } else { service.declared() };
+    let mut declared = if is_job_spec(&draft.spec) { Vec::new() } else { service.declared() };
+    // The container of Compose shows them also if the image is unknown. But it has those of
+    // `volumes_from` too.
+    if draft.entry.get("volumes_from").is_none() {
+        declared.extend(service.adopted().map(|volume| volume.target.clone()));
+        declared.sort();
+    }
     for target in declared {
-        if !draft.has_mount_at(Path::new(&target)) {
-            let mount = Mount { r#type: Type::Volume.into(), target, ..Mount::default() };
-            draft.mounts.push(Mounted { mount, entry: image.clone() });
+        if draft.has_mount_at(Path::new(&target)) {
+            continue;
         }
+        let is_needless = target == POSTGRES_HOME
+            && has_mount_for_postgres(draft)
+            && !service.has_volume_at(&target);
+        let kind = if is_needless { Type::Tmpfs } else { Type::Volume };
+        if is_needless {
+            report.change(&image, format!("the database has a mount, so {target} is in memory"));
+        }
+        let mount = Mount { r#type: kind.into(), target, ..Mount::default() };
+        draft.mounts.push(Mounted { mount, entry: image.clone() });
     }
     for Mounted { mount, entry } in &mut draft.mounts {
         if mount.r#type() == Type::Volume && mount.source.is_empty() {
@@ -53,6 +70,36 @@ pub fn name(
             mount.volume_options.get_or_insert_default().labels = stack.labels(Default::default());
         }
     }
+}
+
+/// Whether a mount has the folder of PostgreSQL's data: that of `PGDATA`, or that of a version.
+fn has_mount_for_postgres(draft: &Draft) -> bool {
+    let variable = draft.container.env.iter().find_map(|pair| pair.strip_prefix("PGDATA="));
+    draft.mounts.iter().any(|Mounted { mount, .. }| match variable {
+        Some(folder) => Path::new(folder).starts_with(&mount.target),
+        None => {
+            let below = Path::new(&mount.target).strip_prefix(POSTGRES_HOME);
+            below.is_ok_and(|below| below.components().count() == 2 && below.ends_with("docker"))
+        }
+    })
+}
+
+/// The first content of the volumes that take the place of Compose's anonymous ones.
+pub fn adopted_seeds(stack: &str, drafts: &[Draft], context: &Context) -> Vec<Seed> {
+    let mut seeds = Vec::<Seed>::new();
+    for adopted in context.adopted.iter().flatten() {
+        let draft = drafts.iter().find(|draft| draft.name() == adopted.service);
+        let mut mounts = draft.into_iter().flat_map(|draft| &draft.mounts);
+        let is_here = |here: &&Mounted| Path::new(&here.mount.target) == Path::new(&adopted.target);
+        let Some(Mounted { mount, .. }) = mounts.find(is_here) else { continue };
+        let volume = mount.source.replace(SLOT, &adopted.slot.to_string());
+        // Services may share one by `volumes_from`.
+        let is_known = seeds.iter().any(|seed| seed.volume == volume);
+        if names::is_anonymous_volume(stack, &volume) && !is_known {
+            seeds.push(Seed { volume, source: Some(adopted.folder.clone()), ..Seed::default() });
+        }
+    }
+    seeds
 }
 
 struct Service<'s> {
@@ -70,14 +117,30 @@ impl Service<'_> {
         let mut paths = match self.context.image_volumes.get(self.name) {
             Some(paths) => Vec::from_iter(paths.iter().filter(|path| is_target(path)).cloned()),
             None => {
-                let task = self.context.translated(self.name).and_then(|spec| spec.task.as_deref());
-                let all = mounts(task).iter();
-                let named = all.filter(|mount| mount.source == self.volume(&mount.target));
+                let named = self.running_mounts().iter().filter(|mount| {
+                    mount.source == self.volume(&mount.target)
+                        || mount.r#type() == Type::Tmpfs && mount.target == POSTGRES_HOME
+                });
                 named.map(|mount| mount.target.clone()).collect()
             }
         };
         paths.sort();
         paths
+    }
+
+    fn running_mounts(&self) -> &[Mount] {
+        mounts(self.context.translated(self.name).and_then(|spec| spec.task.as_deref()))
+    }
+
+    /// Whether the service has had a volume at this target.
+    fn has_volume_at(&self, target: &str) -> bool {
+        let volume = self.volume(target);
+        self.has_data(&volume) || self.running_mounts().iter().any(|mount| mount.source == volume)
+    }
+
+    fn adopted(&self) -> impl Iterator<Item = &AdoptedVolume> {
+        let all = self.context.adopted.iter().flatten();
+        all.filter(|volume| volume.service == self.name && is_target(&volume.target))
     }
 
     /// The volume for a target, which may be that of the service before it was renamed.
@@ -109,6 +172,8 @@ impl Service<'_> {
             format!("the anonymous volume at {target} becomes {}", volume.replace(SLOT, "SLOT"));
         if self.has_data(&volume) {
             report.change(entry, becomes);
+        } else if self.adopted().any(|volume| Path::new(&volume.target) == Path::new(target)) {
+            report.change(entry, format!("{becomes}, with a copy of its files"));
         } else {
             report.note(entry, format!("{becomes}, and starts empty"), "");
             report.starts_empty(self.key, target);

@@ -225,7 +225,7 @@ fn storage(mount: &Mount) -> Option<Storage> {
     (is_local && !name.is_empty() && !name.contains("{{")).then_some(Storage::Volume(name))
 }
 
-fn writes_data(mount: &Mount) -> bool {
+pub fn writes_data(mount: &Mount) -> bool {
     !mount.readonly && !mount.source.is_empty() && !is_system(mount)
 }
 

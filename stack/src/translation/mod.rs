@@ -1,9 +1,10 @@
 //! Translates a Compose project to swarm objects that mean what it means to `docker compose`.
 //!
 //! First `fields`, `networks`, `ports` and `restart` rewrite the files to what `stack deploy` would
-//! need. From the specs of those files, `volumes`, `binds`, `aliases` and `groups` then make the
-//! final ones, and `starts`, `payload_modes`, `updates` and `engines` add what a swarm needs to
-//! behave like Compose. `record` and `variables` compare the project with its last deployment.
+//! need. From the specs of those files, `volumes`, `binds` or `in_place`, `aliases` and `groups`
+//! then make the final ones, and `starts`, `servers`, `payload_modes`, `updates` and `engines` add
+//! what a swarm needs to behave like Compose.
+//! `record` and `variables` compare the project with its last deployment.
 //! `report` collects what each step has to say, so a user sees all causes at once.
 
 mod aliases;
@@ -15,6 +16,7 @@ mod engines;
 mod fields;
 mod groups;
 mod images;
+mod in_place;
 mod losses;
 mod networks;
 mod payload_modes;
@@ -22,6 +24,7 @@ mod ports;
 mod record;
 mod report;
 mod restart;
+mod servers;
 mod starts;
 mod updates;
 mod variables;
@@ -32,9 +35,12 @@ use std::{
     path::PathBuf,
 };
 
-use skep_objects::labels::{self, COMPOSE};
+use skep_objects::{
+    host_names::HostNames,
+    labels::{self, COMPOSE},
+};
 use skep_proto::{
-    skep::{ProjectRecord, VolumeFiles},
+    skep::{ProjectRecord, VolumeFiles, project_record::Folder},
     swarmkit::{ContainerSpec, ServiceSpec},
 };
 
@@ -109,6 +115,26 @@ pub struct Context {
     pub image_checks: BTreeMap<String, bool>,
     /// Whether the network of Skep's proxy exists.
     pub has_proxy: bool,
+    /// Whether each manager that can lead has at least this version.
+    pub has_current_managers: bool,
+    /// The folder whose paths the services mount, if they are not copied.
+    pub in_place: Option<Folder>,
+    /// The host names that containers have now, by the name of the service: those of Compose, or
+    /// of tasks that have none from Skep.
+    pub host_names: BTreeMap<String, HostNames>,
+    /// Set if the deployment takes over the containers of Compose: their anonymous volumes.
+    pub adopted: Option<Vec<AdoptedVolume>>,
+}
+
+/// An anonymous volume of a container of Compose.
+#[derive(Clone, Debug)]
+pub struct AdoptedVolume {
+    /// The name of the service in the swarm.
+    pub service: String,
+    pub slot: u64,
+    pub target: String,
+    /// Where the engine of this machine has its files.
+    pub folder: PathBuf,
 }
 
 impl Context {
@@ -162,6 +188,11 @@ impl ComposeProject {
     /// The base of the relative paths in the files.
     pub fn folder(&self) -> &std::path::Path {
         &self.folder
+    }
+
+    /// Whether a service mounts a path of the project.
+    pub fn has_own_paths(&self) -> bool {
+        !self.own_paths.is_empty()
     }
 
     /// Whether one of Compose's own variables, such as `COMPOSE_REMOVE_ORPHANS`, is turned on.
@@ -248,14 +279,18 @@ impl ComposeProject {
             volumes::check_host_paths(self, stack, draft, &earlier, context, report);
         }
         volumes::inherit(&mut drafts, report)?;
+        in_place::mount(self, &mut drafts, &earlier, context, report);
         let paths = binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
+        objects.seeds.extend(anonymous::adopted_seeds(stack.name, &drafts, context));
         report.record.mounts = earlier.next_mounts(&drafts, &paths);
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
         aliases::add(&mut drafts, &objects.external_networks, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         groups::assign(&mut drafts, report);
         for draft in &mut drafts {
-            starts::prepare(draft, objects, context, report);
+            let host_names = servers::host_names(draft, context);
+            starts::prepare(draft, objects, host_names.as_ref(), context, report);
+            servers::prepare(draft, host_names, context, report);
             updates::start_first(draft, report);
             engines::require(draft, context, report);
         }

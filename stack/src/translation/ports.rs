@@ -2,6 +2,8 @@
 
 use std::{collections::HashSet, net::IpAddr};
 
+use skep_proto::swarmkit::port_config::PublishMode;
+
 use super::{edit, networks::is_on_host, report::Report};
 use crate::{
     Error,
@@ -28,7 +30,13 @@ pub fn rewrite(
         let Some(first) = published.first() else { continue };
         match address(&entry)?.filter(|address| !address.is_unspecified()) {
             // Files name `0.0.0.0` and `[::]` in two entries.
-            None if seen.insert(published.clone()) => kept.push(entry.node.clone()),
+            None if seen.insert(published.clone()) => {
+                if first.publish_mode() == PublishMode::Ingress {
+                    let what = "is open on all nodes over IPv4; for IPv6, give it 'mode: host'";
+                    report.change(&entry, format!("port {} {what}", first.target_port));
+                }
+                kept.push(entry.node.clone());
+            }
             None => {}
             Some(address) if address.to_canonical().is_loopback() => {
                 let target = first.target_port;

@@ -36,7 +36,12 @@ impl<'r> Report<'r> {
             missing_paths: BTreeSet::new(),
             decided_paths: Vec::new(),
             merges: Vec::new(),
-            record: ProjectRecord { salt: context.record.salt.clone(), ..Default::default() },
+            record: ProjectRecord {
+                salt: context.record.salt.clone(),
+                in_place: context.in_place.clone(),
+                host_names: context.record.host_names.clone(),
+                ..Default::default()
+            },
             postponed: BTreeSet::new(),
         }
     }

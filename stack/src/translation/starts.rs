@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::{labels::OWN_NAMES, service::is_job_spec};
+use skep_objects::{host_names::HostNames, labels::OWN_NAMES, service::is_job_spec};
 use skep_proto::swarmkit::{ContainerSpec, HealthConfig};
 
 use super::{Context, draft::Draft, report::Report};
@@ -20,7 +20,13 @@ const HOST_NAME_BYTES_MAX: usize = 63;
 /// Parts of the names of variables and options whose value is a host.
 const HOST_WORDS: [&str; 5] = ["host", "addr", "bind", "listen", "advertise"];
 
-pub fn prepare(draft: &mut Draft, objects: &Objects, context: &Context, report: &mut Report) {
+pub fn prepare(
+    draft: &mut Draft,
+    objects: &Objects,
+    host_names: Option<&HostNames>,
+    context: &Context,
+    report: &mut Report,
+) {
     if is_job_spec(&draft.spec) {
         return;
     }
@@ -41,7 +47,7 @@ pub fn prepare(draft: &mut Draft, objects: &Objects, context: &Context, report: 
     };
     let names = own_names(draft, objects, has_check);
     if !names.is_empty() && may_add(|running| running.labels.contains_key(OWN_NAMES), report) {
-        resolve_locally(draft, &names, report);
+        resolve_locally(draft, &names, host_names, report);
     }
     if has_check && needs_start_period(draft) && may_add(has_start_period, report) {
         extend_start_period(draft, report);
@@ -129,6 +135,15 @@ fn has_host(line: &str, name: &str) -> bool {
     })
 }
 
+/// Whether a variable or the command says clearly that the server listens on this name.
+fn listens_on(container: &ContainerSpec, name: &str) -> bool {
+    let command = [&container.command[..], &container.args].concat().join(" ");
+    container.env.iter().chain([&command]).any(|line| {
+        let lower = line.to_ascii_lowercase();
+        has_host(line, name) && (lower.contains("listen") || lower.contains("bind"))
+    })
+}
+
 /// The text before and after each place where the name is a whole word.
 fn occurrences<'t>(text: &'t str, name: &'t str) -> impl Iterator<Item = (&'t str, &'t str)> {
     let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
@@ -140,10 +155,19 @@ fn occurrences<'t>(text: &'t str, name: &'t str) -> impl Iterator<Item = (&'t st
 
 /// The engine writes the host name into `/etc/hosts`, with the container's address. Further names
 /// can only lead to the loopback address.
-fn resolve_locally(draft: &mut Draft, names: &[String], report: &mut Report) {
+fn resolve_locally(
+    draft: &mut Draft,
+    names: &[String],
+    kept: Option<&HostNames>,
+    report: &mut Report,
+) {
     let container = &mut draft.container;
+    let kept = Vec::from_iter(kept.into_iter().flat_map(|kept| kept.0.values()));
     for name in names {
-        if container.hostname.is_empty() && name.len() <= HOST_NAME_BYTES_MAX {
+        // Data may be filed under a name that a replica has had. But a server that listens on this
+        // name would only get the loopback address.
+        let may_rename = kept.iter().all(|kept| *kept == name) || listens_on(container, name);
+        if container.hostname.is_empty() && name.len() <= HOST_NAME_BYTES_MAX && may_rename {
             container.hostname.clone_from(name);
         } else {
             container.hosts.push(format!("127.0.0.1 {name}"));

@@ -10,8 +10,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Credential, Remote};
-use crate::{errors::Failure, input};
+use super::{Credential, Remote, ssh::SshHost};
+use crate::{errors::Failure, input, target::Target};
 
 /// The context of this machine's control socket.
 pub const LOCAL: &str = "local";
@@ -32,7 +32,7 @@ pub struct Context {
     /// The addresses of the managers that the swarm reported last.
     pub managers: Vec<String>,
     pub user: String,
-    /// Empty after a logout.
+    /// Empty after a logout, and for an address with `ssh://`.
     pub token: String,
     /// The digest of the CA, which the next login must find again.
     pub ca: String,
@@ -97,15 +97,18 @@ impl Contexts {
             .ok_or_else(|| Failure::NotFound { noun: "context", name: name.to_owned() })
     }
 
-    pub fn remote(&self, name: &str) -> Result<Remote, Failure> {
+    pub fn target(&self, name: &str) -> Result<Target, Failure> {
         let context = self.get(name)?;
         let addresses = context.addresses.join(",");
+        if let Some(host) = SshHost::parse(&addresses)? {
+            return Ok(Target::Ssh(host));
+        }
         let token = context.token.parse().map_err(|_| {
             Failure::Invalid(format!("context {name} is logged out; run 'skep login {addresses}', or 'skep context use {LOCAL}'"))
         })?;
         let remote = Remote::new(&addresses, Credential::Token(token))?;
         remote.managers.add(&context.managers);
-        Ok(Remote { context: Some(name.to_owned()), ..remote })
+        Ok(Target::Remote(Remote { context: Some(name.to_owned()), ..remote }))
     }
 
     /// Stores the managers of a context, if they have changed.

@@ -22,6 +22,7 @@ use super::{
     commands::grants_text,
     contexts::{Context, Contexts, LOCAL},
     exchange,
+    ssh::SshHost,
 };
 use crate::{
     browser,
@@ -36,10 +37,12 @@ pub(super) const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Sign in to a remote swarm, and make it the current context
 ///
-/// Without --provider, the token comes from SKEP_TOKEN or the standard input.
+/// Without --provider, the token comes from SKEP_TOKEN or the standard input. An address with
+/// ssh:// needs no token: it uses your ssh, and the control socket of that machine.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep login manager-1.example.org
+  skep login ssh://root@manager-1.example.org
   skep login --provider corp --name production 192.0.2.1")]
 pub struct Login {
     /// Sign in with a browser at this identity provider
@@ -60,13 +63,41 @@ pub struct Login {
     /// Print a code to enter in a browser on any machine, as over SSH
     #[arg(long, requires = "provider")]
     device: bool,
-    /// Address of a manager, or several with commas
+    /// Address of a manager, or several with commas, or ssh://[USER@]HOST[:PORT]
     #[arg(value_name = "HOST[:PORT]")]
     managers: String,
 }
 
+fn check_name(name: &str) -> Result<(), Failure> {
+    if name == LOCAL || name.is_empty() {
+        return Err(Failure::Usage(format!(
+            "a context cannot be called {name:?}; choose another --name"
+        )));
+    }
+    Ok(())
+}
+
+/// Stores a context, and makes it the current one.
+fn make_current(name: &str, context: Context) -> Result<(), Failure> {
+    let mut all = Contexts::read()?;
+    all.contexts.insert(name.to_owned(), context);
+    name.clone_into(&mut all.current);
+    all.write()?;
+    for variable in TARGET_VARIABLES {
+        if env::var_os(variable).is_some_and(|value| !value.is_empty()) {
+            eprintln!(
+                "Warning: {variable} is set and overrides the current context; unset it, or use --context"
+            );
+        }
+    }
+    Ok(())
+}
+
 impl Login {
     pub async fn run(self, limit: Duration) -> Result<(), Failure> {
+        if let Some(host) = SshHost::parse(&self.managers)? {
+            return self.with_ssh(host, limit).await;
+        }
         let managers = Managers::parse(&self.managers)?;
         let addresses = managers.all();
         let known =
@@ -80,11 +111,7 @@ impl Login {
             .clone()
             .or_else(|| Some(known.as_ref()?.0.clone()))
             .unwrap_or_else(|| host.to_owned());
-        if name == LOCAL || name.is_empty() {
-            return Err(Failure::Usage(format!(
-                "a context cannot be called {name:?}; choose another --name"
-            )));
-        }
+        check_name(&name)?;
         let credential = match &self.provider {
             None => Credential::parse(&read_token()?, self.ca.clone())?,
             Some(provider) => {
@@ -106,32 +133,30 @@ impl Login {
                 .await
                 .map_err(Failure::call("sign in"))?;
         }
-        let mut all = Contexts::read()?;
         let (user, ca) = (identity.name.clone(), token.ca().to_string());
-        all.contexts.insert(
-            name.clone(),
-            Context {
-                addresses,
-                managers: identity.managers,
-                user,
-                token: token.expose().to_owned(),
-                ca,
-            },
-        );
-        all.current.clone_from(&name);
-        all.write()?;
-        for variable in TARGET_VARIABLES {
-            if env::var_os(variable).is_some_and(|value| !value.is_empty()) {
-                eprintln!(
-                    "Warning: {variable} is set and overrides the current context; unset it, or use --context"
-                );
-            }
-        }
+        let token = token.expose().to_owned();
+        make_current(&name, Context { addresses, managers: identity.managers, user, token, ca })?;
         Output::stdout().line(format!(
             "Logged in as {} ({}). The current context is {name}.",
             identity.name,
             grants_text(&identity.grants)
         ))
+    }
+
+    async fn with_ssh(self, host: SshHost, limit: Duration) -> Result<(), Failure> {
+        if self.provider.is_some() {
+            return Err(Failure::Usage("ssh signs you in, so leave out --provider".into()));
+        }
+        let name = self.name.unwrap_or_else(|| host.host.clone());
+        check_name(&name)?;
+        if Contexts::read()?.contexts.get(&name).is_some_and(|known| !known.token.is_empty()) {
+            return Err(Failure::Usage(one_line(&format!(
+                "context {name} has a token, which would be lost; choose another --name"
+            ))));
+        }
+        host.open("skep", limit).await?.status().await?;
+        make_current(&name, Context { addresses: vec![host.url], ..Context::default() })?;
+        Output::stdout().line(format!("Connected through ssh. The current context is {name}."))
     }
 
     async fn with_browser(

@@ -1,13 +1,15 @@
 //! A swarm that is reached over the network, as a user.
 //!
 //! `dial` connects to any of its managers, `contexts` remembers swarms, `login` adds one, and
-//! `commands` has `skep context`, `logout` and `whoami`.
+//! `commands` has `skep context`, `logout` and `whoami`. `ssh` reaches the control socket of one
+//! machine instead.
 
 pub mod commands;
 pub(crate) mod contexts;
 mod device;
 mod dial;
 pub mod login;
+pub mod ssh;
 
 use std::{env, time::Duration};
 

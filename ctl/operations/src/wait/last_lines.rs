@@ -74,6 +74,13 @@ impl LastLines {
         (!lines.is_empty()).then_some(LastLines { name, lines })
     }
 
+    /// Whether a line has this host name as a whole word.
+    pub fn mention(&self, name: &str) -> bool {
+        let is_separator = |c: char| !c.is_alphanumeric() && !matches!(c, '-' | '_' | '.');
+        let mut words = self.lines.iter().flat_map(|line| line.split(is_separator));
+        words.any(|word| word.trim_end_matches('.') == name)
+    }
+
     /// Prints them on standard error.
     pub fn print(&self) {
         eprintln!("Last output of {}:", one_line(&self.name));

@@ -20,8 +20,12 @@ use tonic::Status;
 
 pub(crate) use self::state::add_hints;
 pub use self::{
-    copy::Copy, exec::Exec, forward::PortForward, project::ProjectChoice, run::Run,
-    state::health_check_failure,
+    copy::Copy,
+    exec::Exec,
+    forward::PortForward,
+    project::ProjectChoice,
+    run::Run,
+    state::{health_check_failure, listeners},
 };
 use skep_ctl_base::{
     connect::Connection,

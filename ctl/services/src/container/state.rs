@@ -1,7 +1,7 @@
-//! What only a task's container can tell about its trouble: OOM kills, and the output of a failing
-//! health check.
+//! What only a task's container can tell about its trouble: OOM kills, the output of a failing
+//! health check, and the addresses on which it listens.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use futures::future::join_all;
 use serde_json::Value;
@@ -81,9 +81,19 @@ pub async fn health_check_failure(connection: &Connection, task_id: &str) -> Opt
     failed_check(&container_state(connection, task_id).await.ok()?)
 }
 
+/// The addresses on which the task accepts TCP connections; `None` if its node cannot tell.
+pub async fn listeners(connection: &Connection, task_id: &str) -> Option<Vec<SocketAddr>> {
+    let mut answer = ask_state(connection, task_id, containers::LISTENERS_QUERY).await.ok()?;
+    serde_json::from_value(answer.get_mut("Listeners")?.take()).ok()
+}
+
 async fn container_state(connection: &Connection, task_id: &str) -> Result<Value, Status> {
-    let (backend, call) =
-        (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
+    ask_state(connection, task_id, "").await
+}
+
+async fn ask_state(connection: &Connection, task_id: &str, query: &str) -> Result<Value, Status> {
+    let call = ContainerCall::new(task_id, ContainerOperation::State);
+    let (backend, call) = (connection.backend(), ContainerCall { query: query.into(), ..call });
     let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
     let body = answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer")))?;
     Ok(serde_json::from_slice(&body).unwrap_or_default())

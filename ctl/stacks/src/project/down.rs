@@ -1,6 +1,6 @@
 //! `skep down`.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -9,11 +9,12 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::dry_run::DryRun;
+use skep_deployer::content::listed;
 use skep_input::duration::duration;
 use skep_objects::labels::{self, COMPOSE};
-use skep_stack::{is_path_volume, project_name};
+use skep_stack::{is_anonymous_volume, is_path_volume, project_name, service_name};
 
-use super::{files::ProjectOptions, memory::Memory, volumes};
+use super::{choice::key, files::ProjectOptions, memory::Memory, to_compose::Return, volumes};
 use crate::stack::{files::invalid, list::services, remove::Removal};
 
 const HEADING: &str = "Data";
@@ -22,10 +23,14 @@ const HEADING: &str = "Data";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep down
+  skep down --to-compose
   skep down -p shop --volumes --keep-folders")]
 pub struct Down {
     #[command(flatten)]
     project: ProjectOptions,
+    /// Give the project and its current data back to Docker Compose on this machine, and start it
+    #[arg(long, help_heading = HEADING, conflicts_with = "volumes")]
+    to_compose: bool,
     /// Remove the volumes too, also those of mounted folders such as ./data
     #[arg(short, long, help_heading = HEADING)]
     volumes: bool,
@@ -43,12 +48,21 @@ pub struct Down {
     wait: Option<Duration>,
     #[command(flatten)]
     dry_run: DryRun,
+    /// Compose takes services here, and `skep` names the right command.
+    #[arg(hide = true)]
+    services: Vec<String>,
 }
 
 impl Down {
     /// Removes the project. As in Compose, one that is not there is no error.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let stack = project_name(&self.project.search()).map_err(invalid)?;
+        if let Some(key) = self.services.first() {
+            return Err(Failure::Usage(one_line(&format!(
+                "'skep down' removes the whole project; 'skep stop {key}' stops one service, and 'skep service rm {}' removes it",
+                service_name(&stack, key)
+            ))));
+        }
         // The name of a folder can be that of any stack by chance.
         let services = services(&session.connection, &stack).await?;
         if !services.is_empty() && !services.iter().any(|service| labels::has(service, COMPOSE)) {
@@ -65,8 +79,16 @@ impl Down {
             is_dry_run: self.dry_run.is_asked(),
             is_detached: false,
             wait: self.wait,
-            names_left_data: !self.volumes,
+            names_left_data: !self.volumes && !self.to_compose,
         };
+        if self.to_compose {
+            let back = Return::check(&session.connection, &self.project, &stack).await?;
+            if !removal.is_dry_run {
+                return back.run(&mut session, &removal, &services).await;
+            }
+            removal.remove_if_present(&mut session, &stack).await?;
+            return back.preview(&mut session);
+        }
         match removal.remove(&mut session, &stack).await {
             Err(Failure::NotFound { noun: "stack", .. }) => {
                 eprintln!("Project {stack} has no services.")
@@ -75,6 +97,8 @@ impl Down {
         }
         if self.volumes {
             volumes::remove(&mut session, &stack, &services, spared, removal.is_dry_run).await?;
+        } else {
+            tell_where_data_is(&session.connection, &stack).await;
         }
         Ok(())
     }
@@ -102,5 +126,27 @@ impl Down {
             return Err(Failure::Invalid("aborted: nothing was removed".into()));
         }
         Ok(Vec::new())
+    }
+}
+
+/// A plain `docker compose up` would run on the data from before the first `skep up`.
+async fn tell_where_data_is(connection: &Connection, stack: &str) {
+    let Ok(memory) = Memory::read(connection, stack, "").await else { return };
+    let mut paths = BTreeSet::new();
+    for mount in memory.record().into_iter().flat_map(|record| &record.mounts) {
+        if mount.is_read_only {
+            continue;
+        } else if !mount.path.is_empty() {
+            paths.insert(mount.path.clone());
+        } else if is_anonymous_volume(stack, &mount.source) {
+            paths.insert(format!("{}:{}", key(stack, &mount.service), mount.target));
+        }
+    }
+    if !paths.is_empty() {
+        let text = format!(
+            "the current data of {} is in these volumes, where Docker Compose would not find it; 'skep down --to-compose' gives it back",
+            listed(Vec::from_iter(paths), ", ")
+        );
+        eprintln!("Note: {}", one_line(&text));
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::{connect::Connection, errors::Failure};
-use skep_proto::skep::{GetProjectRequest, GetProjectResponse, ProjectRecord};
+use skep_proto::skep::{
+    GetProjectRequest, GetProjectResponse, ProjectRecord, project_record::Folder,
+};
 use skep_stack::Context;
 use tonic::{Code, Status};
 
@@ -52,6 +54,11 @@ impl Memory {
         self.0.as_ref()?.record.as_ref()
     }
 
+    /// The folder whose paths the services mount in place.
+    pub fn in_place(&self) -> Option<Folder> {
+        self.record()?.in_place.clone()
+    }
+
     /// Whether each possible leader changes the files in volumes itself.
     pub fn leader_changes_files(&self) -> bool {
         self.0.as_ref().is_some_and(|found| found.changes_files)
@@ -73,6 +80,7 @@ impl Memory {
         Context {
             record,
             volume_files: Some(lists.collect()),
+            has_current_managers: found.changes_files,
             has_plain_workers: found.has_plain_workers,
             newest_engine: Some(found.newest_engine).filter(|version| *version != 0),
             ..Context::default()

@@ -2,14 +2,19 @@
 //!
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
 //! result like any other stack. `memory` reads what the swarm has of earlier deployments.
+//! `adoption` takes a project over from `docker compose`, and `to_compose` gives it back.
 
+mod adoption;
 pub(crate) mod anonymous;
 mod checkout;
 pub(crate) mod choice;
+mod containers;
 mod down;
 pub mod env;
 mod files;
+mod host_names;
 mod images;
+mod in_place;
 mod lifecycle;
 mod logs;
 pub(crate) mod memory;
@@ -21,6 +26,7 @@ pub(crate) mod ps;
 mod restarts;
 pub(crate) mod seed;
 mod steps;
+mod to_compose;
 mod up;
 pub(crate) mod volumes;
 

@@ -54,19 +54,25 @@ pub async fn adopt(
             continue;
         };
         let ran = parsed.with_digest(&digest);
-        if digest.is_empty() {
+        if ran == pinned.image {
+            continue;
+        }
+        let found = match digest.as_str() {
+            "" => None,
+            _ => look_up([ran.as_str()].into(), &images.requester, None).await.remove(&ran),
+        };
+        // The containerd image store has a digest also for an image that no registry has ever had.
+        // Other nodes could not pull it.
+        if found.as_ref().is_none_or(|found| found.as_ref().is_err_and(|it| it.is_not_found())) {
             let text = format!(
-                "{name} comes from its registry, and Compose ran an image that was made on the node"
+                "{name} comes from its registry, and Compose ran an image that was made on the node, or that the registry has deleted; to keep that one, use 'pull_policy: never'"
             );
             eprintln!("Warning: {}", one_line(&text));
-        } else if ran != pinned.image {
-            let text =
-                format!("{name} stays the image that Compose ran; the registry has a newer one");
-            eprintln!("Note: {}", one_line(&text));
-            // The registry may have deleted it. Its node still has it.
-            let found = look_up([ran.as_str()].into(), &images.requester, None).await.remove(&ran);
-            *pinned = found.and_then(Result::ok).unwrap_or(Pinned { image: ran, ..pinned.clone() });
+            continue;
         }
+        let text = format!("{name} stays the image that Compose ran; the registry has a newer one");
+        eprintln!("Note: {}", one_line(&text));
+        *pinned = found.and_then(Result::ok).unwrap_or(Pinned { image: ran, ..pinned.clone() });
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The steps of a [`Sequence`] for files with the meaning of `docker compose`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use skep_ctl_base::{
     connect::Connection,
@@ -10,11 +10,17 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
-use skep_objects::proxy;
-use skep_proto::swarmkit::{Network, ServiceSpec};
+use skep_objects::{proxy, swarm_images::has_registry};
+use skep_proto::{
+    skep::project_record::Folder,
+    swarmkit::{Network, ServiceSpec},
+};
+use skep_resources::image_updates::image_of;
 use skep_stack::{Checkout, ComposeProject, Context, Note, Translation, fields::is_ignorable};
 
 use super::{
+    adoption::Adoption,
+    host_names,
     images::{Images, PullPolicy},
     memory::Memory,
     new_images, other_stacks, restarts, volumes,
@@ -44,6 +50,9 @@ pub struct ComposeOptions {
     pub folder_id: Option<String>,
     /// `None` in an edit and an upload.
     pub checkout: Option<Checkout>,
+    /// The folder whose paths the services mount in place.
+    pub in_place: Option<Folder>,
+    pub adoption: Option<Arc<Adoption>>,
 }
 
 impl ComposeOptions {
@@ -73,7 +82,14 @@ impl ComposeOptions {
         if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
             other_stacks::warn_of_same_services(connection, project).await?;
         }
+        let host_names = match &self.adoption {
+            Some(adoption) => adoption.host_names(),
+            None => host_names::of_tasks(connection, project.name(), &running).await?,
+        };
         Ok(Context {
+            host_names,
+            in_place: self.in_place.clone(),
+            adopted: self.adoption.as_ref().map(|adoption| adoption.volumes()),
             ignored: self.ignored.clone(),
             seeded: self.seed.clone(),
             code: self.code.clone(),
@@ -100,7 +116,12 @@ impl ComposeOptions {
     ) -> Result<(), Failure> {
         let builds = ProjectBuilds::of(project.files(), project.name())?;
         if !sequence.build || builds.is_empty() {
-            builds.without_named_images().use_last_images(project.files_mut());
+            let runs_build = |key: &str| {
+                let running = context.running.get(&project.service_name(key));
+                self.pull != Some(PullPolicy::Always)
+                    && running.is_some_and(|spec| !has_registry(image_of(spec.task.as_deref())))
+            };
+            builds.without_named_images(runs_build).use_last_images(project.files_mut());
             return Ok(());
         }
         // A mistake in the file is found before a long build.
@@ -113,6 +134,24 @@ impl ComposeOptions {
             context.image_checks.insert(project.service_name(&key), has_check);
         }
         Ok(())
+    }
+
+    /// In an adoption, stops the containers of Compose. That comes after the builds, and before
+    /// the translation, which lists the files of the mounted folders.
+    pub async fn stop_compose(
+        &self,
+        sequence: &Sequence,
+        project: &ComposeProject,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        let Some(adoption) = &self.adoption else { return Ok(()) };
+        // A mistake in the file must stop nothing.
+        translate(project, context)?;
+        if sequence.rollout.is_dry_run() {
+            adoption.preview();
+            return Ok(());
+        }
+        adoption.stop().await
     }
 
     /// Makes the objects, prints the warnings, and pins the images.
@@ -129,7 +168,8 @@ impl ComposeOptions {
         images.requester = Requester::of(connection).await?.unwrap_or(nobody);
         images.renews_latest = self.checkout.is_some();
         images.look_up(&context).await;
-        if self.checkout.is_some() && context.running.is_empty() && self.memory.record().is_none() {
+        let is_new = context.running.is_empty() && self.memory.record().is_none();
+        if self.checkout.is_some() && is_new || self.adoption.is_some() {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }

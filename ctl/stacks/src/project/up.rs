@@ -1,10 +1,12 @@
 //! `skep up`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use skep_ctl_base::{
     console::{Uploads, is_captured, uploads},
     errors::Failure,
+    input,
+    question::has_terminal,
     session::Session,
 };
 use skep_stack::{
@@ -13,8 +15,14 @@ use skep_stack::{
 };
 
 use super::{
-    ComposeOptions, checkout, files::ProjectOptions, images::PullPolicy, memory::Memory, orphans,
-    other_stacks,
+    ComposeOptions,
+    adoption::{Adoption, Consent},
+    checkout,
+    files::ProjectOptions,
+    images::PullPolicy,
+    in_place,
+    memory::Memory,
+    orphans, other_stacks,
 };
 use crate::{
     sequence::{Input, Login, Sequence},
@@ -32,6 +40,7 @@ const HEADING: &str = "Translation";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep up --dry-run
+  skep up --adopt --in-place
   skep up web
   skep up -f compose.yaml -f compose.production.yaml -p shop --remove-orphans
   skep up --seed ./data --ignore privileged
@@ -39,6 +48,12 @@ const HEADING: &str = "Translation";
 pub struct Up {
     #[command(flatten)]
     project: ProjectOptions,
+    /// Replace the containers that Compose runs on this machine, and take over their data
+    #[arg(long, help_heading = HEADING, conflicts_with = "services")]
+    adopt: bool,
+    /// Mount the project's paths from this machine, as Compose does; the project remembers it
+    #[arg(long, help_heading = HEADING, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    in_place: Option<bool>,
     /// Deploy without these fields, which a swarm cannot follow
     #[arg(long, help_heading = HEADING, value_name = "FIELD,…", value_delimiter = ',')]
     ignore: Vec<String>,
@@ -110,16 +125,74 @@ impl Up {
         let rollout = rollout.leaving(project.inactive_services());
         let prune = selection.services.is_empty()
             && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
+        options.in_place = options.memory.in_place();
+        if options.checkout.is_some() {
+            let choice = Choice { adopts: self.adopt, in_place: self.in_place };
+            choice.apply(&session, &project, &selection, &rollout, &mut options).await?;
+        }
+        let adoption = options.adoption.clone();
         let needs_note = rollout.is_detached() && !rollout.is_quiet() && !is_captured();
-        Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout }
-            .run(&mut session, Input::Compose(Box::new(project), Box::new(options)))
-            .await?;
+        let sequence =
+            Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout };
+        let input = Input::Compose(Box::new(project), Box::new(options));
+        let outcome = sequence.run(&mut session, input).await;
+        match adoption {
+            Some(adoption) => adoption.end(&mut session, outcome).await?,
+            None => outcome?,
+        }
         // In Compose, `up -d` returns when the new containers run.
         if needs_note {
             eprintln!(
                 "Note: with -d, the deployment continues in the background; to wait for the containers and the result, leave out -d or add --wait"
             );
         }
+        Ok(())
+    }
+}
+
+/// The options that concern this machine.
+struct Choice {
+    adopts: bool,
+    in_place: Option<bool>,
+}
+
+impl Choice {
+    /// Completes them with questions, if Compose has the project here.
+    async fn apply(
+        mut self,
+        session: &Session,
+        project: &ComposeProject,
+        selection: &Selection,
+        rollout: &RolloutOptions,
+        options: &mut ComposeOptions,
+    ) -> Result<(), Failure> {
+        if self.adopts && rollout.is_detached() {
+            let why = "--adopt waits for the result, to start Compose's containers again after a failure; leave out --detach";
+            return Err(Failure::Usage(why.into()));
+        }
+        let is_whole = selection.services.is_empty() && !rollout.is_detached();
+        let consent = if self.adopts || is_whole && rollout.is_dry_run() {
+            Consent::Given
+        } else if is_whole && rollout.may_ask() && has_terminal() {
+            Consent::Ask
+        } else {
+            Consent::Missing
+        };
+        let connection = &session.connection;
+        options.adoption = Adoption::find(connection, project, consent).await?.map(Arc::new);
+        let is_open = self.in_place.is_none() && options.in_place.is_none();
+        if options.adoption.is_some()
+            && consent == Consent::Ask
+            && is_open
+            && project.has_own_paths()
+        {
+            eprintln!(
+                "The mounted folders can stay in place, as under Compose. Otherwise Skep copies them into volumes, and you can deploy from other machines too."
+            );
+            self.in_place = Some(input::confirmed("Keep them in place? [y/N] ")?);
+        }
+        options.in_place =
+            in_place::choose(connection, project, &options.memory, self.in_place).await?;
         Ok(())
     }
 }

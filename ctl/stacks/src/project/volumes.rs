@@ -28,8 +28,10 @@ use skep_proto::{
     },
     swarmkit::{Service, ServiceSpec},
 };
+use skep_stack::{is_anonymous_volume, is_path_volume};
 use tonic::{Code, Request, Status};
 
+use super::memory::Memory;
 use crate::stack::{deployments::Follower, list, steps::knows_projects};
 
 /// The leader asks nodes, and a node that hangs takes this long to be given up.
@@ -50,6 +52,31 @@ pub async fn list(
         Err(status) if status.code() == Code::Unimplemented => Ok(Default::default()),
         Err(status) => Err(Failure::call(format!("list the volumes of {stack}"))(status)),
     }
+}
+
+/// The stack's volumes that stand for paths of the project or for anonymous volumes. Compose
+/// would not use them.
+pub async fn copies(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
+    let mut names = list(connection, stack).await?.names;
+    names.retain(|name| is_copy(stack, name));
+    Ok(names)
+}
+
+fn is_copy(stack: &str, name: &str) -> bool {
+    is_path_volume(stack, name) || is_anonymous_volume(stack, name)
+}
+
+/// Removes the [`copies`] of a stack that has no services.
+pub async fn remove_copies(session: &mut Session, stack: &str) -> Result<(), Failure> {
+    let names = list(&session.connection, stack).await?.names;
+    if !names.iter().any(|name| is_copy(stack, name)) {
+        return Ok(());
+    }
+    let memory = Memory::read(&session.connection, stack, "").await?;
+    let mounts = memory.record().into_iter().flat_map(|record| &record.mounts);
+    let mounted = mounts.filter(|mount| !mount.is_bind).map(|mount| mount.source.clone());
+    let spared = names.into_iter().chain(mounted).filter(|name| !is_copy(stack, name));
+    remove(session, stack, &[], spared.collect(), false).await
 }
 
 /// The digests that these images have on the nodes where Compose has run the project.
@@ -85,12 +112,13 @@ async fn leftovers(
 
 /// Refuses a project that still runs under `docker compose`, and one whose data the leader would
 /// not keep with its services. `empty_paths` are those that get no data from `docker compose`.
+/// Returns the nodes that have a public IPv6 address.
 pub async fn check_unused(
     session: &mut Session,
     stack: &str,
     file: &StackFile,
     empty_paths: Vec<String>,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let connection = &session.connection;
     let specs = Vec::from_iter(file.services.iter().filter_map(|service| service.spec.as_ref()));
     check_leader(connection, stack, &specs).await?;
@@ -101,20 +129,18 @@ pub async fn check_unused(
         network_names: networks.map(|network| network.name.clone()).collect(),
         ..Default::default()
     };
-    let obstacles = leftovers(connection, request).await?.obstacles;
+    let ListStackObstaclesResponse { obstacles, ipv6_hostnames, .. } =
+        leftovers(connection, request).await?;
     if obstacles.is_empty() {
-        return Ok(());
+        return Ok(ipv6_hostnames);
     }
-    let first = if empty_paths.is_empty() {
+    let loss = if empty_paths.is_empty() {
         String::new()
     } else {
-        format!(
-            ". But these paths would start empty: {}. To keep one, first run 'docker compose stop' and 'docker compose cp -a SERVICE:PATH FOLDER' there; then mount that folder from the project, and add --seed FOLDER",
-            empty_paths.join(", ")
-        )
+        format!(", but these paths would start empty: {}", empty_paths.join(", "))
     };
     Err(Failure::Invalid(one_line(&format!(
-        "{}. If the project is from Docker Compose, run 'docker compose down' there, without --volumes; the stack then gets its named volumes{first}",
+        "{}. If the project is from Docker Compose, run 'skep up --adopt' as root in its folder there, which takes over all its data. Or run 'docker compose down' there, without --volumes; the stack then gets its named volumes{loss}",
         obstacles.join("; ")
     ))))
 }

@@ -22,9 +22,11 @@ impl ProjectBuilds {
         })
     }
 
-    /// Leaves out the services that name an image of a registry.
-    pub fn without_named_images(mut self) -> ProjectBuilds {
-        self.builds.retain(|build| !build.has_image);
+    /// Leaves out the services that name an image of a registry. A short name is only that of the
+    /// build, if the service with that key `runs_build`.
+    pub fn without_named_images(mut self, runs_build: impl Fn(&str) -> bool) -> ProjectBuilds {
+        self.builds
+            .retain(|build| !build.has_image || build.has_short_name() && runs_build(&build.key));
         self
     }
 

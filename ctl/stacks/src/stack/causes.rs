@@ -19,6 +19,8 @@ use skep_proto::{
 };
 use tokio::time::{Instant, timeout};
 
+use crate::project::choice::key;
+
 /// The most services that are looked at in one go, and the time for all of them.
 const SERVICES_MAX: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(6);
@@ -92,6 +94,7 @@ impl Causes {
                 {
                     display.end();
                     lines.print();
+                    warn_of_missing_names(deployment, name, &lines);
                     self.with_output.insert(name.clone());
                 }
                 if !self.with_check.contains(name)
@@ -105,6 +108,21 @@ impl Causes {
         };
         // The progress and the error matter more.
         let _ = timeout(TIMEOUT, print).await;
+    }
+}
+
+/// Under Compose, a name resolves as soon as its container starts.
+fn warn_of_missing_names(deployment: &Deployment, service: &str, lines: &LastLines) {
+    let starting = unfinished(deployment).filter(|other| other.state() == TaskState::Starting);
+    for other in starting.filter(|other| other.name != service) {
+        let name = key(&deployment.stack, &other.name);
+        if lines.mention(name) {
+            let text = format!(
+                "{service} has failed with a message about {name}. In a swarm, that name resolves only when {} is healthy. Add 'condition: service_healthy' to depends_on; and if the health check of {name} needs {service}, let it check only its own container",
+                other.name
+            );
+            eprintln!("Warning: {}", one_line(&text));
+        }
     }
 }
 

@@ -38,10 +38,13 @@ use tokio::time::Instant;
 use super::{
     causes::Causes,
     deployments::{self, Follower},
-    fallback,
+    fallback, ports,
     show::{self, Values},
     silent_nodes, steps, verdict,
 };
+
+/// More configs and secrets than this share one line. A mounted folder has one for each file.
+pub const PAYLOAD_LINES_MAX: usize = 5;
 
 /// The options of commands that start a deployment.
 #[derive(Debug, clap::Args)]
@@ -100,6 +103,7 @@ impl RolloutOptions {
         follow(session, &request.stack, number, &plan, &self.wait).await?;
         if !self.wait.is_detached() {
             silent_nodes::warn(&session.connection, &request.stack).await;
+            ports::check(&session.connection, &request.stack, &plan).await;
         }
         certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
         let specs =
@@ -356,6 +360,10 @@ fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failu
     }
     for network in plan.networks.iter().filter(|change| change.action() == ChangeAction::Create) {
         output.line(format!("Creating network {}", one_line(show::network_name(network))))?;
+    }
+    let changed = plan.payloads.iter().filter(|change| change.new.is_some()).count();
+    if changed > PAYLOAD_LINES_MAX {
+        return output.line(format!("Creating {changed} configs and secrets"));
     }
     for change in &plan.payloads {
         let Some(new) = &change.new else { continue };

@@ -21,6 +21,7 @@ mod kept;
 mod left_data;
 pub(crate) mod list;
 mod policy;
+pub(crate) mod ports;
 mod private_values;
 mod redeploy;
 pub(crate) mod remove;

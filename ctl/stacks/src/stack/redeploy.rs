@@ -77,7 +77,11 @@ impl Redeploy {
                 }
                 Input::Compose(
                     project,
-                    Box::new(ComposeOptions { memory, ..ComposeOptions::ignoring(&ignored)? }),
+                    Box::new(ComposeOptions {
+                        in_place: memory.in_place(),
+                        memory,
+                        ..ComposeOptions::ignoring(&ignored)?
+                    }),
                 )
             }
         };

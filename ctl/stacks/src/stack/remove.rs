@@ -29,7 +29,9 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    deployments, left_data,
+    deployments,
+    follow::PAYLOAD_LINES_MAX,
+    left_data,
     list::{of_stack, services},
 };
 
@@ -87,6 +89,22 @@ pub struct Removal {
 }
 
 impl Removal {
+    /// It waits until the tasks have stopped, and does not speak of their data.
+    pub const WHOLE: Removal =
+        Removal { is_dry_run: false, is_detached: false, wait: None, names_left_data: false };
+
+    /// Like [`Removal::remove`], and a stack that is not there is no error.
+    pub async fn remove_if_present(
+        &self,
+        session: &mut Session,
+        stack: &str,
+    ) -> Result<(), Failure> {
+        match self.remove(session, stack).await {
+            Err(Failure::NotFound { noun: "stack", .. }) => Ok(()),
+            removed => removed,
+        }
+    }
+
     /// Removes the services, networks, secrets, configs and history of a stack.
     pub async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
         let Session { connection, output } = session;
@@ -149,10 +167,17 @@ impl Removal {
         }
         // The history goes last.
         payloads.sort_by_key(|stored| is_copy(&stored.payload));
+        let has_many =
+            payloads.iter().filter(|stored| !is_copy(&stored.payload)).count() > PAYLOAD_LINES_MAX;
+        if has_many {
+            output.line(format!("Removing {} configs and secrets", payloads.len()))?;
+        }
         for stored in &payloads {
             let noun = stored.payload.kind.noun();
             let name = one_line(&stored.payload.name);
-            output.line(format!("Removing {noun} {name}"))?;
+            if !has_many {
+                output.line(format!("Removing {noun} {name}"))?;
+            }
             let remove = async || payloads::remove(connection, stored).await;
             when_released(stack, &format!("remove {noun} {name}"), remove).await?;
         }

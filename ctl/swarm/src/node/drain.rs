@@ -97,6 +97,10 @@ impl Drain {
             return session.output.table(COLUMNS, leaving.iter().map(row));
         }
 
+        if self.move_volumes {
+            check_none_waits(&leaving)?;
+        }
+
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
         let at_deadline = match self.at_deadline {
             Some(AtDeadline::Activate) => DeadlineAction::Activate,
@@ -157,6 +161,19 @@ impl Drain {
         }
         Ok(())
     }
+}
+
+/// Refuses if a task would stay down although the volumes have moved, as one with a host path does.
+fn check_none_waits(leaving: &[LeavingTask]) -> Result<(), Failure> {
+    let Some(task) = leaving.iter().find(|task| task.is_sticky) else { return Ok(()) };
+    let LeavingTask { name, node, data, .. } = task;
+    let cause = match data.as_slice() {
+        [] => "it is sticky".to_owned(),
+        data => format!("it needs {}", data.join(" and ")),
+    };
+    Err(Failure::Invalid(one_line(&format!(
+        "{node} is not drained: {name} cannot move, because {cause}. To drain anyway and let it wait for the node, leave out --move-volumes"
+    ))))
 }
 
 /// The last column of a dry run.

@@ -1,6 +1,6 @@
 //! The privileges of a container, its secrets and configs, and its log driver.
 
-use skep_objects::quote::bare;
+use skep_objects::{ports::KEEPALIVE_SYSCTL, quote::bare};
 use skep_proto::swarmkit::{Config, ContainerSpec, Driver, Privileges, config_reference::Target};
 
 use super::{Checked, Checker, never};
@@ -50,7 +50,9 @@ impl Checker<'_> {
                 )?;
             }
         }
-        self.needs_feature(!container.sysctls.is_empty(), Feature::Sysctls, "a sysctl")?;
+        // `skep up` sets this one itself, and engines refuse it on the network of the host.
+        let has_sysctl = container.sysctls.keys().any(|name| name != KEEPALIVE_SYSCTL);
+        self.needs_feature(has_sysctl, Feature::Sysctls, "a sysctl")?;
         self.needs_feature(!container.ulimits.is_empty(), Feature::Sysctls, "a ulimit")?;
         self.needs_feature(container.oom_score_adj < 0, Feature::Sysctls, "a negative OOM score")?;
         self.needs_feature(

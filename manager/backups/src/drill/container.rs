@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use skep_objects::{
-    data_names,
+    data_names, host_names,
     host_paths::is_of_system,
     one_off::fill_templates,
     quote::bare,
@@ -98,6 +98,10 @@ pub fn on_backups(
         return refuse(format!("{name} runs no container"));
     };
     fill_templates(&mut container, name, user.task.slot);
+    if container.hostname.is_empty() {
+        let annotations = user.service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+        container.hostname = host_names::of_slot(annotations, user.task.slot).unwrap_or_default();
+    }
     container.pull_options = pull_options(tables, &container);
     container.mounts =
         container.mounts.iter().filter_map(|all| isolated(tables, user, all, &backups)).collect();

@@ -14,7 +14,7 @@ use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde_json::{Value, json};
-use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY};
+use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY, LISTENERS_QUERY};
 use skep_docker::server::{
     engine::{self, CONTAINER_HEADERS, Engine},
     error::ApiError,
@@ -132,6 +132,10 @@ impl Answerer {
                 let command =
                     json!({ "ImageEntrypoint": config["Entrypoint"], "ImageCmd": config["Cmd"] });
                 axum::response::IntoResponse::into_response(axum::Json(command))
+            }
+            Operation::State if call.query == LISTENERS_QUERY => {
+                let listeners = json!({ "Listeners": super::listeners::of(&container).await });
+                axum::response::IntoResponse::into_response(axum::Json(listeners))
             }
             Operation::State => {
                 let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });

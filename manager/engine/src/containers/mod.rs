@@ -5,6 +5,7 @@ mod answer;
 mod broken;
 mod exposed_ports;
 mod forward;
+mod listeners;
 mod request;
 mod sample;
 mod sampler;

@@ -9,6 +9,7 @@ use super::Volumes;
 
 /// A label of the containers that Compose starts.
 const CONTAINER_NUMBER: &str = "com.docker.compose.container-number";
+const IPV6_ADDRESSES: &str = "/proc/self/net/if_inet6";
 
 impl Volumes {
     pub(super) async fn leftovers(&self, command: &VolumeCommand) -> Result<Leftovers, Status> {
@@ -42,6 +43,13 @@ impl Volumes {
                 .image_digests
                 .extend(self.docker.digest_of(name).await?.map(|digest| (name.clone(), digest)));
         }
+        let addresses = tokio::fs::read_to_string(IPV6_ADDRESSES).await.unwrap_or_default();
+        found.has_ipv6 = has_public_address(&addresses);
         Ok(found)
     }
+}
+
+/// Each line begins with an address in hexadecimal digits. The public ones are in 2000::/3.
+fn has_public_address(addresses: &str) -> bool {
+    addresses.lines().any(|line| line.starts_with(['2', '3']))
 }

@@ -30,6 +30,7 @@ mod shell;
 mod shop;
 mod shop_takeover;
 pub mod sockets;
+mod ssh;
 mod stale_vxlan;
 mod started_tasks;
 mod sticky;

@@ -56,6 +56,8 @@ impl Volumes {
         let (mut obstacles, mut copies) = (Vec::new(), Vec::new());
         let answers = Vec::from_iter(answers.into_iter().flatten());
         let image_digests = images_of_compose(request, &answers);
+        let with_ipv6 = answers.iter().filter(|(_, found)| found.has_ipv6);
+        let ipv6_hostnames = with_ipv6.map(|(node, _)| hostname(node).to_owned()).collect();
         let view = self.store.view();
         let mut specs = view.all::<Service>().filter_map(|service| service.spec.as_ref());
         let is_new = !specs.any(|spec| labels::text(spec, STACK) == Some(stack));
@@ -87,7 +89,7 @@ impl Volumes {
         // The plan must know these volumes, and the inventory may be seconds behind.
         self.store.batch(&copies, inventory::add).await;
         obstacles.truncate(OBSTACLES_MAX);
-        Ok(ListStackObstaclesResponse { obstacles, image_digests })
+        Ok(ListStackObstaclesResponse { obstacles, image_digests, ipv6_hostnames })
     }
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {

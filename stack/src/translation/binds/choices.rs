@@ -92,6 +92,11 @@ impl Choices {
         code.chain(self.data.iter().map(|path| (path.as_path(), true)))
     }
 
+    /// Adds a path as `--seed` does.
+    pub fn seed(&mut self, path: &Path) {
+        self.seeded.push(path.to_owned());
+    }
+
     /// Whether a mounted path must become a volume with a copy. Data can be nowhere else.
     pub fn is_seeded(&self, path: &Path) -> bool {
         self.seeded.iter().any(|seeded| seeded == path)

@@ -153,6 +153,9 @@ fn by_content(source: &Source, content: Option<Content>, context: &Context) -> D
     let written = source.binds.iter().filter(|bind| !bind.is_read_only);
     let targets = Vec::from_iter(written.map(|bind| bind.target.as_path()));
     match guess::purpose(&content, &source.relative, &targets) {
+        Purpose::Data(_) if guess::is_database_folder(&source.absolute) => {
+            Decision::Refused(format!("{shown} is a database: {}", advice_for_data(&shown)))
+        }
         Purpose::Data(name) => Decision::Refused(format!(
             "{shown} has data, such as {name}: {}; if it is only read, add :ro",
             advice_for_data(&shown)

@@ -41,7 +41,10 @@ pub fn explain(
         let before = earlier.at(&bind.service_name, &bind.target).filter(|old| old.is_bind);
         let host_path = before.map(|old| &old.source).or(converted.map(|mount| &mount.source));
         let is_chosen = choices.above(&source.absolute) == Some(Side::Checkout);
-        match host_path.filter(|_| !is_chosen) {
+        // A project that was in place gets a copy of that very path.
+        let is_copied = place.start != Start::Empty
+            && host_path.is_some_and(|path| source.absolute == std::path::Path::new(path));
+        match host_path.filter(|_| !is_chosen && !is_copied) {
             Some(path)
                 if place.start == Start::Empty && before.is_some_and(|old| !old.is_read_only) =>
             {
@@ -61,7 +64,8 @@ pub fn explain(
             }
             _ => new(source, place, entry, report),
         }
-        if context.removed_volumes.contains(&place.volume) {
+        let gets_current_data = is_copied || context.adopted.is_some();
+        if context.removed_volumes.contains(&place.volume) && !gets_current_data {
             let what =
                 format!("{shown} does not get the data that its volume had before it was removed");
             let instead =

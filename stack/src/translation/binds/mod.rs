@@ -113,8 +113,9 @@ pub fn translate(
     context: &Context,
     report: &mut Report,
 ) -> PathsOfVolumes {
-    let mut sources = take_sources(project, drafts);
-    let choices = Choices::new(project, &sources, context, report);
+    let mut sources =
+        if context.in_place.is_some() { BTreeMap::new() } else { take_sources(project, drafts) };
+    let mut choices = Choices::new(project, &sources, context, report);
     let refused =
         renamed::resolve(stack.name, &mut sources, drafts, &choices, earlier, context, report);
     // The content of a folder depends on what becomes of the paths below it.
@@ -124,13 +125,16 @@ pub fn translate(
             // Advice about its content would lead away from the data.
             Decision::Empty(None)
         } else {
-            decide::decide(
-                project,
-                source,
-                choices.is_seeded(&source.absolute),
-                &decisions,
-                context,
-            )
+            let decide =
+                |is_seeded| decide::decide(project, source, is_seeded, &decisions, context);
+            match decide(choices.is_seeded(&source.absolute)) {
+                // An adoption has stopped the programs that write there, so all can be copied.
+                Decision::Refused(_) if context.adopted.is_some() && source.absolute.exists() => {
+                    choices.seed(&source.absolute);
+                    decide(true)
+                }
+                decision => decision,
+            }
         };
         kept::note(stack, source, &decision);
         decisions.insert(&source.absolute, decision);

@@ -23,7 +23,7 @@ fn a_path_that_would_arrive_incomplete_or_changed_is_refused() {
 #[test]
 fn data_below_a_volume_is_copied_only_on_request() {
     let project = project("./d:/all, ./d/db:/db", &[("d/db/PG_VERSION", "17")]);
-    assert_lines(&project.refusals(&Context::default()), &["./d/db has data"]);
+    assert_lines(&project.refusals(&Context::default()), &["./d/db is a database"]);
     assert_eq!(project.up_with(&seeding("d")).objects.seeds.len(), 1);
 }
 

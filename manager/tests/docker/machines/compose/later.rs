@@ -53,15 +53,15 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     machine.sh("echo edited > shop/large/a");
     machine.refuses(UP, 1, "add --replace ./large/a");
     machine.sh("echo old > shop/large/a");
-    assert!(machine.sh(UP).contains("does not have this checkout's ./data/a"));
+    let (name, said) = (inside("hostname"), machine.sh(UP));
+    assert!(said.contains("./data is data") && !said.contains("--replace ./data"), "{said}");
     assert_eq!(machine.sh(UP), "");
     assert_eq!(machine.sh(CONTAINERS), before);
 
     machine.sh("echo new | tee shop/{data,conf,large}/a");
-    machine.refuses(UP, 1, "have changes in ./data/a");
-    machine.sh(&format!("{UP} --keep ./data"));
+    machine.sh(UP);
     let shown = "cat /data/a /etc/app/a /large/a; hostname";
-    assert_eq!(inside(shown), "rows\nnew\nnew\napp");
+    assert_eq!(inside(shown), format!("rows\nnew\nnew\n{name}"));
 
     save(machine, "    pre_start: [{command: 'false'}]");
     machine.refuses(

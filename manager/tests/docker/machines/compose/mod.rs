@@ -1,10 +1,13 @@
 //! The same projects give the same answers under `docker compose` on one engine, and under
 //! `skep up` on three machines. The kernel may lack IPVS, so the files ask for `dnsrr`.
 
+mod adoption;
+mod applications;
 pub mod histories;
 mod image;
 mod later;
 mod migration;
+mod ports;
 mod probes;
 
 use std::{path::Path, thread};

@@ -1,0 +1,212 @@
+//! Reaches the control socket of another machine through the system's `ssh`.
+//!
+//! `ssh` runs `skep dial-stdio` there, which copies between its standard streams and the socket.
+//! The user's settings of SSH apply, and `ssh` prints its own questions and errors.
+
+use std::{
+    io,
+    os::{fd::OwnedFd, unix::net::UnixStream as BlockingStream},
+    path::Path,
+    time::Duration,
+};
+
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
+    net::UnixStream,
+    process::Command,
+};
+
+use crate::{
+    connect::{Connection, endpoint},
+    errors::{Failure, one_line},
+};
+
+const SCHEME: &str = "ssh://";
+/// `dial-stdio` prints this when it is connected. A shell's profile may print other text before.
+const GREETING: &[u8] = b"skep dial-stdio 1\n";
+const TEXT_BEFORE_GREETING_BYTES_MAX: usize = 64 << 10;
+/// Without this option, `ssh` waits for minutes for a machine that is down.
+const CONNECT_TIMEOUT_OPTION: &str = "ConnectTimeout=30";
+
+/// An address of the form `ssh://[USER@]HOST[:PORT][/SOCKET]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SshHost {
+    pub url: String,
+    user: Option<String>,
+    pub host: String,
+    port: Option<u16>,
+    socket: Option<String>,
+}
+
+impl SshHost {
+    /// `None` for an address of another kind.
+    pub fn parse(address: &str) -> Result<Option<SshHost>, Failure> {
+        let url = address.trim();
+        let Some((scheme, rest)) = url.split_at_checked(SCHEME.len()) else { return Ok(None) };
+        if !scheme.eq_ignore_ascii_case(SCHEME) {
+            return Ok(None);
+        }
+        let invalid = |cause: &str| {
+            Failure::Usage(one_line(&format!(
+                "{cause}; write the address as ssh://[USER@]HOST[:PORT][/SOCKET]"
+            )))
+        };
+        let (authority, socket) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (user, host_and_port) = match authority.rsplit_once('@') {
+            Some((user, rest)) => (Some(user), rest),
+            None => (None, authority),
+        };
+        if user.is_some_and(|user| user.contains(':')) {
+            return Err(invalid("ssh takes no password in an address"));
+        }
+        let (host, port) = match host_and_port.rsplit_once(':') {
+            Some((host, port)) if !host_and_port.ends_with(']') => {
+                (host, Some(port.parse().map_err(|_| invalid("the port is not valid"))?))
+            }
+            _ => (host_and_port, None),
+        };
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        if !is_name(host) || user.is_some_and(|user| !is_name(user)) {
+            return Err(invalid("the user or the host is not valid"));
+        }
+        Ok(Some(SshHost {
+            url: url.to_owned(),
+            user: user.map(str::to_owned),
+            host: host.to_owned(),
+            port,
+            socket: (socket.len() > 1).then(|| socket.to_owned()),
+        }))
+    }
+
+    /// Connects. Every call then gets `timeout` as its deadline, unless the call says otherwise.
+    pub async fn open(
+        &self,
+        user_agent: &'static str,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
+        let unreachable = |why: &dyn std::fmt::Display| {
+            Failure::NoManager(one_line(&format!("{}: {why}", self.url)))
+        };
+        // Opened by hand: the transport would hide why it failed.
+        let mut first = Some(self.dial().await.map_err(|error| unreachable(&error))?);
+        let host = self.clone();
+        let connector = tower::service_fn(move |_| {
+            let (opened, host) = (first.take(), host.clone());
+            async move {
+                match opened {
+                    Some(stream) => Ok(TokioIo::new(stream)),
+                    // The transport dials again when the connection was lost.
+                    None => host.dial().await.map(TokioIo::new),
+                }
+            }
+        });
+        let endpoint = endpoint().user_agent(user_agent).map_err(|error| unreachable(&error))?;
+        let channel = endpoint.connect_with_connector(connector).await;
+        Ok(Connection::new(channel.map_err(|error| unreachable(&error))?, timeout))
+    }
+
+    /// Starts `ssh`, which ends when the stream is closed. There is no timeout, because a person
+    /// may have to type a password.
+    async fn dial(&self) -> io::Result<UnixStream> {
+        let (ours, theirs) = BlockingStream::pair()?;
+        let (input, output) = (OwnedFd::from(theirs.try_clone()?), OwnedFd::from(theirs));
+        let started =
+            Command::new("ssh").args(self.arguments()).stdin(input).stdout(output).spawn();
+        started.map_err(|error| io::Error::other(format!("cannot run ssh: {error}")))?;
+        ours.set_nonblocking(true)?;
+        let mut stream = UnixStream::from_std(ours)?;
+        if !skip_greeting(&mut stream).await {
+            return Err(io::Error::other(
+                "check that ssh can sign in there, as root or a user who may use the control socket, and that the machine has Skep 0.7 or newer",
+            ));
+        }
+        Ok(stream)
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let mut words = Vec::from(["-T", "-o", CONNECT_TIMEOUT_OPTION].map(str::to_owned));
+        if let Some(user) = &self.user {
+            words.extend(["-l".to_owned(), user.clone()]);
+        }
+        if let Some(port) = self.port {
+            words.extend(["-p".to_owned(), port.to_string()]);
+        }
+        words.extend(["--", &self.host, "skep", "dial-stdio"].map(str::to_owned));
+        if let Some(socket) = &self.socket {
+            // A shell of the other machine reads these words.
+            let quoted = shlex::Quoter::new().allow_nul(true).quote(socket).unwrap_or_default();
+            words.extend(["--socket".to_owned(), quoted.into_owned()]);
+        }
+        words
+    }
+}
+
+/// Whether neither `ssh` nor a `ProxyCommand` can take the text for an option or a command.
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_alphanumeric() || "-_.:@".contains(c);
+    !text.is_empty() && !text.starts_with('-') && text.chars().all(is_allowed)
+}
+
+/// Reads up to the end of the greeting, and returns whether it came.
+async fn skip_greeting(stream: &mut (impl AsyncRead + Unpin)) -> bool {
+    let mut read = Vec::new();
+    while !read.ends_with(GREETING) {
+        match stream.read_u8().await {
+            Ok(byte) if read.len() < TEXT_BEFORE_GREETING_BYTES_MAX => read.push(byte),
+            _ => return false,
+        }
+    }
+    true
+}
+
+/// `skep dial-stdio`: the end of the connection on the machine of the daemon.
+pub async fn dial_stdio(socket: &Path) -> Result<(), Failure> {
+    let unreachable = |source| Failure::unreachable(socket, source);
+    let (mut replies, mut requests) =
+        UnixStream::connect(socket).await.map_err(unreachable)?.into_split();
+    let (mut input, mut output) = (tokio::io::stdin(), tokio::io::stdout());
+    output.write_all(GREETING).await.map_err(unreachable)?;
+    output.flush().await.map_err(unreachable)?;
+    // The client reports a connection that has ended, whichever side has ended it.
+    tokio::select! {
+        _ = tokio::io::copy(&mut input, &mut requests) => {}
+        _ = tokio::io::copy(&mut replies, &mut output) => {}
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_becomes_the_arguments_of_ssh() {
+        for (address, expected) in [
+            ("ssh://host", "-- host skep dial-stdio"),
+            (" SSH://root@host:2222/\n", "-l root -p 2222 -- host skep dial-stdio"),
+            ("ssh://a@corp@[2001:db8::1]", "-l a@corp -- 2001:db8::1 skep dial-stdio"),
+            ("ssh://[::1]:22/a b;c", "-p 22 -- ::1 skep dial-stdio --socket '/a b;c'"),
+        ] {
+            let arguments = SshHost::parse(address).unwrap().unwrap().arguments();
+            assert_eq!(arguments[3..].join(" "), expected);
+        }
+        assert_eq!(SshHost::parse("manager-1:2377").unwrap(), None);
+    }
+
+    #[test]
+    fn an_address_cannot_add_options_or_commands() {
+        for rest in ["", "-oProxyCommand=x", "-x@host", "`id`", "a b", "root:secret@host", "h:x"] {
+            let error = SshHost::parse(&format!("ssh://{rest}")).unwrap_err().to_string();
+            assert!(error.contains("ssh://[USER@]HOST") && !error.contains("secret"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn text_of_a_shell_before_the_greeting_is_skipped() {
+        let mut stream = &b"Welcome\nskep dial-stdio 1\nrest"[..];
+        assert!(skip_greeting(&mut stream).await);
+        assert_eq!(stream, b"rest");
+        assert!(!skip_greeting(&mut &b"skep: not found\n"[..]).await);
+    }
+}

@@ -1,0 +1,301 @@
+//! `skep up --adopt`: takes over a project that runs under `docker compose` on this machine.
+//!
+//! 1. Stop its containers, and remove its networks, whose names the stack needs.
+//! 2. Deploy. The translation gets the host names and the anonymous volumes of the containers.
+//! 3. After a success, remove the containers, as `docker compose down` does. After a failure,
+//!    remove the stack and its copies of the data, and start the containers again.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    console::was_interrupted,
+    errors::{Failure, one_line},
+    input,
+    session::Session,
+    stored::all_done,
+};
+use skep_deployer::content::listed;
+use skep_objects::host_names::HostNames;
+use skep_stack::{AdoptedVolume, ComposeProject, service_name};
+
+use super::{
+    containers::{Container, Machine, text},
+    volumes,
+};
+use crate::stack::{list::services, remove::Removal};
+
+/// The restart policies with which an engine may start a stopped container after a reboot.
+const RETURNING_POLICIES: [&str; 2] = ["always", "on-failure"];
+
+/// What the user has said about an adoption.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Consent {
+    Given,
+    /// A person at a terminal can be asked.
+    Ask,
+    Missing,
+}
+
+pub struct Adoption {
+    machine: Machine,
+    stack: String,
+    /// As they were before the adoption.
+    containers: Vec<Container>,
+    networks: Vec<Value>,
+    has_begun: AtomicBool,
+}
+
+impl Adoption {
+    /// `None` if there is nothing to adopt, or if the user has stopped the containers and does not
+    /// want them adopted.
+    pub async fn find(
+        connection: &Connection,
+        project: &ComposeProject,
+        consent: Consent,
+    ) -> Result<Option<Adoption>, Failure> {
+        let stack = project.name().to_owned();
+        if !services(connection, &stack).await?.is_empty() {
+            return Ok(None);
+        }
+        let Some(machine) = Machine::find(connection).await else { return Ok(None) };
+        let containers = machine.containers(&stack).await?;
+        let is_running = containers.iter().any(Container::is_running);
+        if containers.is_empty() || !is_running && consent == Consent::Missing {
+            return Ok(None);
+        }
+        let copies = volumes::copies(connection, &stack).await?;
+        if !copies.is_empty() && !is_running && consent != Consent::Given {
+            return Ok(None);
+        }
+        if !copies.is_empty() {
+            let copies = copies.join(" ");
+            return Err(Failure::Invalid(one_line(&format!(
+                "the swarm has data of {stack} from an earlier deployment, and so has Compose. To run on that of Compose, first run 'skep volume rm {copies}'. To run on that of the swarm, run 'docker compose down' and 'skep up'"
+            ))));
+        }
+        let networks = machine.networks(&stack).await?;
+        let adoption = Adoption { machine, stack, containers, networks, has_begun: false.into() };
+        let is_wanted = consent == Consent::Given || consent == Consent::Ask && adoption.ask()?;
+        match (is_wanted, is_running) {
+            (true, _) => Ok(Some(adoption)),
+            (false, true) => Err(adoption.refusal(project)),
+            (false, false) => Ok(None),
+        }
+    }
+
+    fn ask(&self) -> Result<bool, Failure> {
+        eprintln!(
+            "Docker Compose has containers of {} on this machine: {}.",
+            one_line(&self.stack),
+            self.names()
+        );
+        eprintln!(
+            "Skep can stop them, take over their volumes, and remove them when its own run. If that fails, they start again."
+        );
+        input::confirmed("Adopt the project? [y/N] ")
+    }
+
+    fn refusal(&self, project: &ComposeProject) -> Failure {
+        let how = if project.has_own_paths() {
+            "'skep up --adopt --in-place', which leaves the project's folders where they are, or 'skep up --adopt', which copies them into volumes"
+        } else {
+            "'skep up --adopt'"
+        };
+        Failure::Invalid(one_line(&format!(
+            "{} runs under Docker Compose on this machine. To replace its containers and keep their data, run {how}. Do not copy the data with 'docker compose cp -a', which loses the owners of files",
+            self.stack
+        )))
+    }
+
+    fn names(&self) -> String {
+        let names = self.containers.iter().map(|container| container.name().to_owned());
+        one_line(&listed(names.collect(), ", "))
+    }
+
+    /// By the name of the service.
+    pub fn host_names(&self) -> BTreeMap<String, HostNames> {
+        let mut names = BTreeMap::<String, HostNames>::new();
+        for container in &self.containers {
+            let of_service = names.entry(service_name(&self.stack, container.key())).or_default();
+            of_service.0.insert(container.number(), container.hostname().to_owned());
+        }
+        names
+    }
+
+    pub fn volumes(&self) -> Vec<AdoptedVolume> {
+        let mut volumes = Vec::new();
+        for container in &self.containers {
+            volumes.extend(container.anonymous_volumes().map(|(target, folder)| AdoptedVolume {
+                service: service_name(&self.stack, container.key()),
+                slot: container.number(),
+                target: target.to_owned(),
+                folder,
+            }));
+        }
+        volumes
+    }
+
+    pub fn preview(&self) {
+        eprintln!("Note: with --adopt, this replaces the containers {} of Compose", self.names());
+    }
+
+    /// Step 1.
+    pub async fn stop(&self) -> Result<(), Failure> {
+        self.check()?;
+        self.has_begun.store(true, Ordering::Relaxed);
+        eprintln!("Stopping the containers of Compose: {}", self.names());
+        let engine = self.machine.engine;
+        for container in self.containers.iter().rev() {
+            // If this command is killed, a reboot must not start a second writer on the data.
+            if RETURNING_POLICIES.contains(&text(&restart_policy(container)["Name"])) {
+                self.set_restart_policy(container, &json!({ "Name": "unless-stopped" })).await?;
+            }
+            engine.post(&format!("containers/{}/stop", container.id()), &Value::Null).await?;
+        }
+        for network in &self.networks {
+            engine.delete(&format!("networks/{}", text(&network["Id"]))).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses what would fail after the containers have stopped.
+    fn check(&self) -> Result<(), Failure> {
+        for volume in self.volumes() {
+            if let Err(error) = volume.folder.read_dir() {
+                return Err(Failure::Invalid(one_line(&format!(
+                    "cannot read the volume of {} at {}: {error}; run the command as root",
+                    volume.service, volume.target
+                ))));
+            }
+        }
+        for network in &self.networks {
+            let mut members = network["Containers"].as_object().into_iter().flatten();
+            let is_adopted = |id: &str| self.containers.iter().any(|known| known.id() == id);
+            if let Some((_, other)) = members.find(|(id, _)| !is_adopted(id)) {
+                let (network, other) = (text(&network["Name"]), text(&other["Name"]));
+                return Err(Failure::Invalid(one_line(&format!(
+                    "the stack replaces the network {network}, but container {other} uses it too; stop that container, or run 'docker network disconnect {network} {other}'"
+                ))));
+            }
+        }
+        Ok(())
+    }
+
+    /// Step 3, after a deployment with this outcome.
+    pub async fn end(
+        &self,
+        session: &mut Session,
+        outcome: Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if !self.has_begun.load(Ordering::Relaxed) {
+            return outcome;
+        }
+        let Err(failure) = outcome else { return self.remove_containers(session).await };
+        let advice = "'skep down --to-compose' returns the project to Compose";
+        if was_interrupted() {
+            eprintln!("Warning: the containers of Compose stay stopped; {advice}");
+            return Err(failure);
+        }
+        eprintln!("The adoption has failed, so the project returns to Compose.");
+        match self.undo(session).await {
+            Ok(()) => eprintln!("The containers of Compose are as they were before."),
+            Err(why) => eprintln!("Warning: the return to Compose has failed: {why}; {advice}"),
+        }
+        Err(match failure {
+            // Its advice is about a stack that is gone.
+            Failure::Rollout(text) => {
+                let cause = text.split("; deployment ").next().unwrap_or(&text);
+                Failure::Rollout(cause.to_owned())
+            }
+            other => other,
+        })
+    }
+
+    /// Their anonymous volumes stay, so the data from before the adoption is still there.
+    async fn remove_containers(&self, session: &Session) -> Result<(), Failure> {
+        let deployed = services(&session.connection, &self.stack).await?;
+        for container in &self.containers {
+            let name = service_name(&self.stack, container.key());
+            if deployed.iter().any(|service| skep_objects::names::service(service) == name) {
+                self.machine.engine.delete(&format!("containers/{}", container.id())).await?;
+            } else if container.is_running() {
+                let text = format!(
+                    "container {} stays stopped, because its service is not in the file, or has an inactive profile",
+                    container.name()
+                );
+                eprintln!("Warning: {}", one_line(&text));
+            }
+        }
+        eprintln!("Adopted {}; 'skep down --to-compose' gives it back", one_line(&self.stack));
+        Ok(())
+    }
+
+    async fn undo(&self, session: &mut Session) -> Result<(), Failure> {
+        // No container may start while a task can still write to its data.
+        Removal::WHOLE.remove_if_present(session, &self.stack).await?;
+        self.machine.wait_for_free_names(&self.stack).await;
+        let present = self.machine.networks(&self.stack).await?;
+        for network in &self.networks {
+            if !present.iter().any(|other| other["Id"] == network["Id"]) {
+                self.create_again(network).await?;
+            }
+        }
+        let mut failures = Vec::new();
+        for container in &self.containers {
+            failures.extend(self.start_again(container).await.err());
+        }
+        all_done(failures)?;
+        // The next adoption must copy the data again.
+        volumes::remove_copies(session, &self.stack).await
+    }
+
+    async fn create_again(&self, network: &Value) -> Result<(), Failure> {
+        let engine = self.machine.engine;
+        let fields =
+            ["Name", "Driver", "Internal", "Attachable", "EnableIPv6", "IPAM", "Options", "Labels"];
+        let settings = Value::from_iter(fields.map(|field| (field, network[field].clone())));
+        engine.post("networks/create", &settings).await?;
+        // The containers still refer to the ID of the removed network.
+        let name = text(&network["Name"]);
+        for container in &self.containers {
+            let Some((_, endpoint)) = container.endpoints().find(|(joined, _)| *joined == name)
+            else {
+                continue;
+            };
+            let leave = json!({ "Container": container.id(), "Force": true });
+            engine.post(&format!("networks/{name}/disconnect"), &leave).await?;
+            let join = json!({ "Container": container.id(), "EndpointConfig": endpoint });
+            engine.post(&format!("networks/{name}/connect"), &join).await?;
+        }
+        Ok(())
+    }
+
+    async fn start_again(&self, container: &Container) -> Result<(), Failure> {
+        self.set_restart_policy(container, restart_policy(container)).await?;
+        if !container.is_running() {
+            return Ok(());
+        }
+        self.machine
+            .engine
+            .post(&format!("containers/{}/start", container.id()), &Value::Null)
+            .await
+    }
+
+    async fn set_restart_policy(
+        &self,
+        container: &Container,
+        policy: &Value,
+    ) -> Result<(), Failure> {
+        let path = format!("containers/{}/update", container.id());
+        self.machine.engine.post(&path, &json!({ "RestartPolicy": policy })).await
+    }
+}
+
+fn restart_policy(container: &Container) -> &Value {
+    &container.0["HostConfig"]["RestartPolicy"]
+}

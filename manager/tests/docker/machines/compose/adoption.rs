@@ -1,0 +1,95 @@
+//! An adoption that fails, and the ways between Compose, copies and folders in place.
+
+use std::fs;
+
+use crate::docker::machines::machine::{IMAGE, Machine};
+
+const COMPOSE: &str = "cd shop && env -u DOCKER_HOST docker-compose --progress quiet";
+const SKEP: &str = "cd shop && SKEP_RESOLVE_IMAGE=never skep";
+const STATE: &str = "cat /data/app.db /cache/file; hostname; stat -c %u /cache/file";
+
+fn save(machine: &Machine, more: &str) {
+    let file = format!(
+        "x-all: &all
+  image: {IMAGE}
+  command: [sleep, '9999']
+  stop_signal: KILL
+  restart: always
+  deploy: {{endpoint_mode: dnsrr, update_config: {{monitor: 100ms}}}}
+services:
+  db: {{<<: *all, volumes: [./data:/data, /cache]}}
+  web: {{<<: *all, depends_on: [db]{more}}}"
+    );
+    fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    let skep = |words: &str| machine.sh(&format!("{SKEP} {words}"));
+    let refuses = |words: &str, code, text| machine.refuses(&format!("{SKEP} {words}"), code, text);
+    let in_compose = |line: &str| machine.sh(&format!("{COMPOSE} exec -T db sh -c '{line}'"));
+    let in_skep = |line: &str| skep(&format!("exec db sh -c '{line}'"));
+    machine.start_skepd(&[]);
+    machine.init();
+    machine.sh_until("skep volume ls 2>&1 | grep -c Warning", "0");
+    machine.sh("mkdir shop");
+    save(machine, "");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    in_compose("echo 1 | tee /data/app.db /cache/file; chown 33 /cache/file");
+    let containers = "env -u DOCKER_HOST docker inspect --format \
+                      '{{.Id}} {{.State.Running}} {{.HostConfig.RestartPolicy.Name}}' shop-db-1 shop-web-1";
+    let (first, before) = (in_compose(STATE), machine.sh(containers));
+
+    refuses("up", 1, "run 'skep up --adopt --in-place', which");
+    refuses("up --dry-run", 10, "with a copy of its files");
+    refuses("up --adopt --detach", 2, "leave out --detach");
+    save(machine, ", pre_start: [{command: 'false'}]");
+    refuses("up --adopt --quiet", 3, "The containers of Compose are as they were before");
+    save(machine, "");
+    assert_eq!((in_compose(STATE), machine.sh(containers)), (first.clone(), before));
+    machine.sh(&format!("{COMPOSE} exec -T web ping -c 1 db"));
+
+    skep("up --adopt --quiet");
+    assert_eq!(in_skep(STATE), first);
+    in_skep("echo 2 | tee /data/app.db /cache/file");
+    let second = in_skep(STATE);
+    refuses("up --in-place", 1, "first copy it back with 'skep down --to-compose'");
+    assert!(skep("down").contains("the current data of ./data, db:/cache is in these volumes"));
+    skep("up --quiet");
+    assert_eq!(in_skep(STATE), second);
+
+    // By hand, Compose runs on the data from before the adoption.
+    skep("down");
+    machine.sh_until("docker network ls | grep -c shop_default", "0");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    refuses("up --adopt", 1, "the swarm has data of shop from an earlier deployment");
+    refuses("down --to-compose", 1, "first run 'docker compose stop'");
+    machine.sh(&format!("{COMPOSE} stop"));
+    skep("down --to-compose");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    assert_eq!(in_compose(STATE), second);
+    assert_eq!(machine.sh("cat shop/data.before-skep-*/data/app.db"), "1");
+
+    skep("up --adopt --in-place --quiet");
+    assert_eq!(in_skep(STATE), second);
+    machine.sh("echo 3 > shop/data/app.db");
+    assert_eq!(in_skep("cat /data/app.db"), "3");
+    assert_eq!(skep("up --quiet"), "");
+    machine.sh("mkdir clone && cp shop/compose.yaml clone");
+    machine.refuses(
+        "cd clone && skep up -p shop",
+        1,
+        "runs in place, with its files and data in /var/lib/shop",
+    );
+    refuses("up --in-place=false", 1, "first run 'skep down'");
+    let drain = format!("node drain --move-volumes {}", machine.host().name());
+    assert_ne!(machine.try_sh(&format!("skep {drain}")).0, 0);
+    assert_eq!(in_skep("cat /data/app.db"), "3");
+
+    skep("down");
+    assert!(!skep("up --quiet --in-place=false").contains("Warning"));
+    machine.sh("echo 4 > shop/data/app.db");
+    assert_eq!(in_skep("cat /data/app.db"), "3");
+}

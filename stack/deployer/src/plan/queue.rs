@@ -68,6 +68,11 @@ pub fn queue(
     }
     let digest = &new.deployment.content_digest;
     let same = history.records.first().filter(|last| last.deployment.content_digest == *digest);
+    // An undo passes over updates of images, so a user's request does not join one.
+    let may_join = |last: &Deployment| {
+        last.prune == new.deployment.prune
+            && (last.origin == IMAGE_ORIGIN) == (new.deployment.origin == IMAGE_ORIGIN)
+    };
     // A running deployment does not apply a service twice, so a corrected login needs a new one.
     let lacks_login = |last: &Deployment| {
         let has =
@@ -76,7 +81,7 @@ pub fn queue(
             && !new.deployment.credentials.iter().all(|credential| has(&credential.registry_auth))
     };
     match same.filter(|last| !lacks_login(&last.deployment)) {
-        Some(last) if last.is_active() && last.deployment.prune == new.deployment.prune => {
+        Some(last) if last.is_active() && may_join(&last.deployment) => {
             let last = &mut history.records[0].deployment;
             if !new.deployment.credentials.is_empty()
                 && last.credentials != new.deployment.credentials

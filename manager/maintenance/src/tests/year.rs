@@ -19,8 +19,8 @@ struct Year {
     published: BTreeMap<&'static str, Vec<String>>,
     /// For each service, the windows since it had the good image of its tag.
     behind: BTreeMap<&'static str, u32>,
-    /// The digests that a tag had while its registry answered.
-    seen: std::collections::BTreeSet<String>,
+    /// The digest that each tag had when its registry last answered.
+    seen: BTreeMap<&'static str, String>,
 }
 
 impl Year {
@@ -111,10 +111,10 @@ impl Year {
             // During an outage, Skep can know no more than the mirror, unless it has seen more.
             let knows_only_mirror = is_down
                 && self.swarm.outside().mirrored_digests.contains_key(tag)
-                && !self.seen.contains(digest);
+                && self.seen.get(tag) != Some(digest);
             *behind = if is_behind && !knows_only_mirror { *behind + 1 } else { 0 };
             if is_reachable {
-                self.seen.insert(digest.clone());
+                self.seen.insert(tag, digest.clone());
             }
             assert!(*behind <= WINDOWS_MAX || alarm.is_some(), "nobody was told; {what}");
         }

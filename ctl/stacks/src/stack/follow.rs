@@ -25,7 +25,7 @@ use skep_deployer::{
     history::{History, is_unfinished},
 };
 use skep_input::duration::duration;
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::{https::is_routed, update_phase::UpdatePhase};
 use skep_proto::{
     canary::STEP_MESSAGE,
     skep::{
@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use super::{
     causes::Causes,
     deployments::{self, Follower},
-    fallback, ports,
+    fallback, list, ports,
     show::{self, Values},
     silent_nodes, steps, verdict,
 };
@@ -80,6 +80,10 @@ impl RolloutOptions {
         }
         steps::check_leader(&session.connection, &request).await?;
         request.progress_deadline = self.progress_deadline.map(wire_duration);
+        // The plan of a submitted deployment has no specs.
+        let mut before =
+            list::services(&session.connection, &request.stack).await.unwrap_or_default();
+        before.retain(|service| service.spec.as_ref().is_some_and(is_routed));
         let mut plan =
             deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         plan.left.retain(|name| !self.left_out.contains(name));
@@ -106,9 +110,14 @@ impl RolloutOptions {
             ports::check(&session.connection, &request.stack, &plan).await;
         }
         certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
-        let specs =
-            plan.services.iter().filter_map(|change| change.old.as_ref().zip(change.new.as_ref()));
-        certificate::report::confirm_restriction(&session.connection, specs, &self.wait).await
+        if before.is_empty() {
+            return Ok(());
+        }
+        let after = list::services(&session.connection, &request.stack).await?;
+        let changes = after.iter().filter_map(|new| {
+            before.iter().find(|old| old.id == new.id)?.spec.as_ref().zip(new.spec.as_ref())
+        });
+        certificate::report::confirm_restriction(&session.connection, changes, &self.wait).await
     }
 
     /// Asks a person before data gets an older image. A script gets the warning from the plan.

@@ -113,7 +113,7 @@ enum Command {
     /// Manage configs
     #[command(
         subcommand,
-        after_help = "To print a merged Compose file: skep stack config -c compose.yaml"
+        after_help = "'skep up --dry-run' checks a Compose project, and 'skep stack config' prints its merged file."
     )]
     Config(config::Command),
     /// Manage networks

@@ -17,8 +17,8 @@ const SCALE_TIP: &str = "set deploy.replicas in the file and run 'skep up'; unti
                          deployment, 'skep service scale PROJECT_SERVICE=3' works too";
 const STOP_TIME_TIP: &str =
     "stop_grace_period in the file sets the time in which a service must stop";
-const NEW_VOLUMES_TIP: &str = "anonymous volumes keep their data; to start with an empty one, run \
-    'skep stop SERVICE', find it in 'skep volume ls', and remove it with 'skep volume rm'";
+const NEW_VOLUMES_TIP: &str = "with the label 'skep.local-data: disposable', each new container of \
+    a service gets new anonymous volumes, and the service may move to another node";
 const FULL_NAME_TIP: &str = "write the service as PROJECT_SERVICE, such as shop_web";
 
 /// Commands and options that `skep` does not have, and what to do instead.
@@ -32,7 +32,10 @@ const TIPS: [(&str, &str); 23] = [
     ("ls", "'skep stack ls' lists the projects"),
     ("images", "'skep ps' shows the images"),
     ("top", "'skep stats' shows what the services use"),
-    ("kill", "'skep stop' stops services, and 'skep exec SERVICE kill -s SIGNAL 1' sends a signal"),
+    (
+        "kill",
+        "'skep stop' stops services, and 'skep exec SERVICE.1 kill -s SIGNAL 1' sends a signal to the first replica",
+    ),
     ("rm", "'skep down' removes the project, and 'skep service rm' one service"),
     ("scale", SCALE_TIP),
     ("rollback", "'skep stack rollback PROJECT' returns to the last deployment that worked"),

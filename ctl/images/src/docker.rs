@@ -77,9 +77,12 @@ impl Compose {
             let Some(version) = printed.strip_prefix(b"Docker Compose") else { continue };
             let version = String::from_utf8_lossy(version);
             let numbers = version.split(|c: char| !c.is_ascii_digit()).flat_map(str::parse::<u32>);
+            // Some distributions build it without a version.
+            let numbers = Vec::from_iter(numbers);
+            let is_old = numbers.first() == Some(&2) && numbers[..] < DOCUMENTS_SINCE[..];
             let mut command = command(program);
             command.args(words);
-            return Some(Compose { command, reads_documents: numbers.ge(DOCUMENTS_SINCE) });
+            return Some(Compose { command, reads_documents: !is_old });
         }
         None
     }

@@ -73,7 +73,7 @@ impl Sequence {
                 let mut context = options.check(session, project).await?;
                 running.clone_from(&context.running);
                 options.build(&self, &session.connection, project, &mut context).await?;
-                options.stop_compose(&self, project, &context).await?;
+                options.stop_compose(&self, session, project, &context).await?;
                 let translation =
                     options.translate(&self, &session.connection, project, context).await?;
                 (project.name().to_owned(), translation)

@@ -190,6 +190,11 @@ impl ComposeProject {
         &self.folder
     }
 
+    /// Whether the file has this service, and its profile is active.
+    pub fn has_service(&self, key: &str) -> bool {
+        self.services().is_ok_and(|all| all.iter().any(|(other, _)| *other == key))
+    }
+
     /// Whether a service mounts a path of the project.
     pub fn has_own_paths(&self) -> bool {
         !self.own_paths.is_empty()

@@ -25,6 +25,7 @@ use skep_stack::{AdoptedVolume, ComposeProject, service_name};
 
 use super::{
     containers::{Container, Machine, text},
+    memory::Memory,
     volumes,
 };
 use crate::stack::{list::services, remove::Removal};
@@ -51,11 +52,12 @@ pub struct Adoption {
 }
 
 impl Adoption {
-    /// `None` if there is nothing to adopt, or if the user has stopped the containers and does not
-    /// want them adopted.
+    /// `None` if there is nothing to adopt. Without consent, containers of Compose are refused,
+    /// also stopped ones: the services would start without their anonymous volumes and host names.
     pub async fn find(
         connection: &Connection,
         project: &ComposeProject,
+        memory: &Memory,
         consent: Consent,
     ) -> Result<Option<Adoption>, Failure> {
         let stack = project.name().to_owned();
@@ -63,29 +65,37 @@ impl Adoption {
             return Ok(None);
         }
         let Some(machine) = Machine::find(connection).await else { return Ok(None) };
-        let containers = machine.containers(&stack).await?;
-        let is_running = containers.iter().any(Container::is_running);
-        if containers.is_empty() || !is_running && consent == Consent::Missing {
+        let mut containers = machine.containers(&stack).await?;
+        containers
+            .retain(|container| container.is_running() || project.has_service(container.key()));
+        if containers.is_empty() {
             return Ok(None);
         }
+        // Without a record, no deployment has used them: they are from an interrupted adoption.
         let copies = volumes::copies(connection, &stack).await?;
-        if !copies.is_empty() && !is_running && consent != Consent::Given {
-            return Ok(None);
-        }
-        if !copies.is_empty() {
-            let copies = copies.join(" ");
+        if !copies.is_empty() && memory.record().is_some() {
             return Err(Failure::Invalid(one_line(&format!(
-                "the swarm has data of {stack} from an earlier deployment, and so has Compose. To run on that of Compose, first run 'skep volume rm {copies}'. To run on that of the swarm, run 'docker compose down' and 'skep up'"
+                "the swarm has data of {stack} from an earlier deployment, and so has Compose. To go on with that of the swarm, run 'docker compose stop' and 'skep down --to-compose', which keeps the other beside it. To go on with that of Compose, run 'skep volume unpin VOLUME' and 'skep volume rm --node {} VOLUME' for {}. Then adopt the project",
+                machine.hostname,
+                copies.join(", ")
             ))));
         }
         let networks = machine.networks(&stack).await?;
         let adoption = Adoption { machine, stack, containers, networks, has_begun: false.into() };
-        let is_wanted = consent == Consent::Given || consent == Consent::Ask && adoption.ask()?;
-        match (is_wanted, is_running) {
-            (true, _) => Ok(Some(adoption)),
-            (false, true) => Err(adoption.refusal(project)),
-            (false, false) => Ok(None),
+        if consent == Consent::Missing {
+            return Err(adoption.refusal(project));
         }
+        if let Some(other) = adoption.containers.iter().find(|it| !project.has_service(it.key())) {
+            return Err(Failure::Invalid(one_line(&format!(
+                "container {0} would not be replaced, because {1} is no active service of the file; add its --profile, or first run 'docker stop {0}'",
+                other.name(),
+                other.key()
+            ))));
+        }
+        if consent == Consent::Ask && !adoption.ask()? {
+            return Err(adoption.refusal(project));
+        }
+        Ok(Some(adoption))
     }
 
     fn ask(&self) -> Result<bool, Failure> {
@@ -107,7 +117,7 @@ impl Adoption {
             "'skep up --adopt'"
         };
         Failure::Invalid(one_line(&format!(
-            "{} runs under Docker Compose on this machine. To replace its containers and keep their data, run {how}. Do not copy the data with 'docker compose cp -a', which loses the owners of files",
+            "Docker Compose has containers of {} on this machine. To replace them and keep their data, run {how}. After 'docker compose down', only named volumes would keep theirs. Do not copy the data with 'docker compose cp -a', which loses the owners of files",
             self.stack
         )))
     }
@@ -145,10 +155,12 @@ impl Adoption {
     }
 
     /// Step 1.
-    pub async fn stop(&self) -> Result<(), Failure> {
+    pub async fn stop(&self, session: &mut Session) -> Result<(), Failure> {
         self.check()?;
+        // Compose may have changed the data since an interrupted adoption has copied it.
+        volumes::remove_copies(session, &self.stack).await?;
         self.has_begun.store(true, Ordering::Relaxed);
-        eprintln!("Stopping the containers of Compose: {}", self.names());
+        eprintln!("Stopping {}; after an interruption, repeat the command", self.names());
         let engine = self.machine.engine;
         for container in self.containers.iter().rev() {
             // If this command is killed, a reboot must not start a second writer on the data.
@@ -195,7 +207,7 @@ impl Adoption {
         if !self.has_begun.load(Ordering::Relaxed) {
             return outcome;
         }
-        let Err(failure) = outcome else { return self.remove_containers(session).await };
+        let Err(failure) = outcome else { return self.remove_containers().await };
         let advice = "'skep down --to-compose' returns the project to Compose";
         if was_interrupted() {
             eprintln!("Warning: the containers of Compose stay stopped; {advice}");
@@ -209,27 +221,18 @@ impl Adoption {
         Err(match failure {
             // Its advice is about a stack that is gone.
             Failure::Rollout(text) => {
-                let cause = text.split("; deployment ").next().unwrap_or(&text);
-                Failure::Rollout(cause.to_owned())
+                let advice = ["; deployment ", " ('skep "].map(|start| text.find(start));
+                let end = advice.into_iter().flatten().min().unwrap_or(text.len());
+                Failure::Rollout(text[..end].to_owned())
             }
             other => other,
         })
     }
 
     /// Their anonymous volumes stay, so the data from before the adoption is still there.
-    async fn remove_containers(&self, session: &Session) -> Result<(), Failure> {
-        let deployed = services(&session.connection, &self.stack).await?;
+    async fn remove_containers(&self) -> Result<(), Failure> {
         for container in &self.containers {
-            let name = service_name(&self.stack, container.key());
-            if deployed.iter().any(|service| skep_objects::names::service(service) == name) {
-                self.machine.engine.delete(&format!("containers/{}", container.id())).await?;
-            } else if container.is_running() {
-                let text = format!(
-                    "container {} stays stopped, because its service is not in the file, or has an inactive profile",
-                    container.name()
-                );
-                eprintln!("Warning: {}", one_line(&text));
-            }
+            self.machine.engine.delete(&format!("containers/{}", container.id())).await?;
         }
         eprintln!("Adopted {}; 'skep down --to-compose' gives it back", one_line(&self.stack));
         Ok(())

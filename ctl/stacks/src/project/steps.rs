@@ -78,14 +78,21 @@ impl ComposeOptions {
         warn_of_files(project.files());
         warn_of_engine(connection).await;
         let running = running(connection, project.name()).await?;
-        let volumes = volumes::list(connection, project.name()).await?;
-        if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
+        let mut volumes = volumes::list(connection, project.name()).await?;
+        if self.adoption.is_some() {
+            // The adoption makes them anew.
+            volumes.names.retain(|name| !volumes::is_copy(project.name(), name));
+        } else if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
             other_stacks::warn_of_same_services(connection, project).await?;
         }
         let host_names = match &self.adoption {
             Some(adoption) => adoption.host_names(),
             None => host_names::of_tasks(connection, project.name(), &running).await?,
         };
+        let mut remembered = self.memory.context();
+        if let Some(lists) = remembered.volume_files.as_mut().filter(|_| self.adoption.is_some()) {
+            lists.clear();
+        }
         Ok(Context {
             host_names,
             in_place: self.in_place.clone(),
@@ -102,7 +109,7 @@ impl ComposeOptions {
             removed_volumes: volumes.kept_names.into_iter().collect(),
             running,
             has_proxy: has_proxy(connection).await?,
-            ..self.memory.context()
+            ..remembered
         })
     }
 
@@ -141,6 +148,7 @@ impl ComposeOptions {
     pub async fn stop_compose(
         &self,
         sequence: &Sequence,
+        session: &mut Session,
         project: &ComposeProject,
         context: &Context,
     ) -> Result<(), Failure> {
@@ -151,7 +159,7 @@ impl ComposeOptions {
             adoption.preview();
             return Ok(());
         }
-        adoption.stop().await
+        adoption.stop(session).await
     }
 
     /// Makes the objects, prints the warnings, and pins the images.

@@ -179,7 +179,8 @@ impl Choice {
             Consent::Missing
         };
         let connection = &session.connection;
-        options.adoption = Adoption::find(connection, project, consent).await?.map(Arc::new);
+        options.adoption =
+            Adoption::find(connection, project, &options.memory, consent).await?.map(Arc::new);
         let is_open = self.in_place.is_none() && options.in_place.is_none();
         if options.adoption.is_some()
             && consent == Consent::Ask

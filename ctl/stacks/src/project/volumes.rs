@@ -62,7 +62,7 @@ pub async fn copies(connection: &Connection, stack: &str) -> Result<Vec<String>,
     Ok(names)
 }
 
-fn is_copy(stack: &str, name: &str) -> bool {
+pub fn is_copy(stack: &str, name: &str) -> bool {
     is_path_volume(stack, name) || is_anonymous_volume(stack, name)
 }
 

@@ -127,13 +127,12 @@ pub fn translate(
         } else {
             let decide =
                 |is_seeded| decide::decide(project, source, is_seeded, &decisions, context);
-            match decide(choices.is_seeded(&source.absolute)) {
-                // An adoption has stopped the programs that write there, so all can be copied.
-                Decision::Refused(_) if context.adopted.is_some() && source.absolute.exists() => {
-                    choices.seed(&source.absolute);
-                    decide(true)
-                }
-                decision => decision,
+            let decision = decide(choices.is_seeded(&source.absolute));
+            if context.adopted.is_some() && adoption_copies(source, &decision) {
+                choices.seed(&source.absolute);
+                decide(true)
+            } else {
+                decision
             }
         };
         kept::note(stack, source, &decision);
@@ -202,6 +201,16 @@ pub fn translate(
     }
     payloads.add_to(stack, objects, report);
     paths
+}
+
+/// Whether an adoption gives the path a volume, although a new project would not get one. It has
+/// stopped the programs that write there, and they must be able to write again.
+fn adoption_copies(source: &Source, decision: &Decision) -> bool {
+    match decision {
+        Decision::Refused(_) => source.absolute.exists(),
+        Decision::Files(content) => !content.is_file && !source.is_read_only(),
+        _ => false,
+    }
 }
 
 /// Removes the mounts of the project's paths from the services.

@@ -89,6 +89,14 @@ fn an_adoption_copies_databases_and_the_anonymous_volume_of_each_replica() {
 }
 
 #[test]
+fn an_adopted_folder_of_code_stays_writable() {
+    let file = "services: {web: {image: web, volumes: ['.:/app', ./data:/data]}}";
+    let files = Files::new(&[("compose.yaml", file), ("main.js", "code"), ("data/a", "1")]);
+    let up = files.up_with(&Context { adopted: Some(Vec::new()), ..Context::default() });
+    assert!(up.mounts("web")[0].starts_with("/app volume"), "{:?}", up.mounts("web"));
+}
+
+#[test]
 fn paths_in_place_are_those_of_one_node_and_never_hide_newer_data() {
     let file = "services: {web: {image: web, volumes: [./db:/db, '../site.conf:/site.conf:ro']}, other: {image: web}}";
     let files = Files::new(&[("compose.yaml", file)]);

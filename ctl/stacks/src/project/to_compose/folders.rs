@@ -2,10 +2,12 @@
 //!
 //! Data replaces the folder as a whole, because a database must not get files of two states. Code
 //! only adds what containers have written, because the folder may have edits that were never
-//! deployed. What is replaced moves into a new folder beside the path.
+//! deployed. What is replaced moves into a new folder beside the project, where no build and no
+//! later copy finds it.
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -32,7 +34,7 @@ pub struct Part {
     pub keeps_old: bool,
 }
 
-pub async fn copy_back(session: &mut Session, part: &Part) -> Result<(), Failure> {
+pub async fn copy_back(session: &mut Session, part: &Part, project: &Path) -> Result<(), Failure> {
     let failed = |error: io::Error| {
         let (volume, path) = (&part.volume, part.path.display());
         Failure::Invalid(one_line(&format!("cannot copy volume {volume} to {path}: {error}")))
@@ -42,9 +44,15 @@ pub async fn copy_back(session: &mut Session, part: &Part) -> Result<(), Failure
     let parent = path.parent().unwrap_or(&path);
     let name = path.file_name().unwrap_or_default();
     fs::create_dir_all(parent).map_err(failed)?;
+    // A rename cannot leave its file system.
+    let device = |path: Option<&Path>| Some(path?.metadata().ok()?.dev());
+    let is_in_project =
+        path.starts_with(project) && device(project.parent()) == device(Some(parent));
+    let neighbour = if is_in_project { project } else { &path };
     let beside = |purpose: &str| {
-        let prefix = format!("{}.{purpose}-", name.display());
-        tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(failed)
+        let prefix = format!("{}.{purpose}-", neighbour.file_name().unwrap_or_default().display());
+        let folder = neighbour.parent().unwrap_or(parent);
+        tempfile::Builder::new().prefix(&prefix).tempdir_in(folder).map_err(failed)
     };
     let staging = beside("from-skep")?;
     let new = staging.path().join("volume");

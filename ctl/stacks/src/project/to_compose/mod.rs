@@ -49,7 +49,8 @@ pub struct Return {
     arguments: Vec<OsString>,
     /// The volumes that stand for paths and anonymous volumes, and have data.
     copies: Vec<String>,
-    had_containers: bool,
+    /// Those that Compose has already, as after an interrupted adoption.
+    old_containers: Vec<Container>,
 }
 
 impl Return {
@@ -80,7 +81,7 @@ impl Return {
             arguments: options.arguments_of_compose(stack),
             record: memory.record().cloned().unwrap_or_default(),
             copies: volumes::copies(connection, stack).await?,
-            had_containers: !containers.is_empty(),
+            old_containers: containers,
             machine,
             project,
             memory,
@@ -157,7 +158,7 @@ impl Return {
     /// Steps 3 and 4.
     async fn hand_over(&self, session: &mut Session) -> Result<(), Failure> {
         for part in self.parts() {
-            folders::copy_back(session, &part).await?;
+            folders::copy_back(session, &part, self.project.folder()).await?;
         }
         let stack = self.project.name();
         self.machine.wait_for_free_names(stack).await;
@@ -169,7 +170,7 @@ impl Return {
         }
         for container in self.machine.containers(stack).await? {
             for part in self.anonymous_parts(&container) {
-                folders::copy_back(session, &part).await?;
+                folders::copy_back(session, &part, self.project.folder()).await?;
             }
         }
         Ok(())
@@ -220,7 +221,7 @@ impl Return {
             let volume = mount.source.replace(SLOT, &container.number().to_string());
             if self.copies.contains(&volume) && is_anonymous_volume(self.project.name(), &volume) {
                 // The volume of a new container has only the files of its image.
-                let (data, keeps_old) = (vec!["".into()], self.had_containers);
+                let (data, keeps_old) = (vec!["".into()], !self.old_containers.is_empty());
                 parts.push(Part { volume, subpath: "".into(), path, data, keeps_old });
             }
         }
@@ -255,8 +256,12 @@ impl Return {
         all: &[Container],
     ) -> Result<(), Failure> {
         let service = service_name(self.project.name(), container.key());
-        let Some(names) = self.record.host_names.get(&service) else { return Ok(()) };
-        let name = HostNames::parse(names).of_slot(&service, container.number());
+        let mut old = self.old_containers.iter().filter(|old| old.name() == container.name());
+        let name = match (self.record.host_names.get(&service), old.next()) {
+            (Some(names), _) => HostNames::parse(names).of_slot(&service, container.number()),
+            (None, Some(old)) => old.hostname().to_owned(),
+            (None, None) => return Ok(()),
+        };
         // The file has a host name of its own now.
         if !container.id().starts_with(container.hostname()) {
             return Ok(());

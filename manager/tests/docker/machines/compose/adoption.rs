@@ -44,6 +44,9 @@ async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
 
     refuses("up", 1, "run 'skep up --adopt --in-place', which");
     refuses("up --dry-run", 10, "with a copy of its files");
+    machine.sh(&format!("{COMPOSE} stop"));
+    refuses("up", 1, "Docker Compose has containers of shop");
+    machine.sh(&format!("{COMPOSE} start"));
     refuses("up --adopt --detach", 2, "leave out --detach");
     save(machine, ", pre_start: [{command: 'false'}]");
     refuses("up --adopt --quiet", 3, "The containers of Compose are as they were before");
@@ -70,7 +73,7 @@ async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
     skep("down --to-compose");
     machine.sh(&format!("{COMPOSE} up --detach"));
     assert_eq!(in_compose(STATE), second);
-    assert_eq!(machine.sh("cat shop/data.before-skep-*/data/app.db"), "1");
+    assert_eq!(machine.sh("cat shop.before-skep-*/data/app.db"), "1");
 
     skep("up --adopt --in-place --quiet");
     assert_eq!(in_skep(STATE), second);
@@ -92,4 +95,40 @@ async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
     assert!(!skep("up --quiet --in-place=false").contains("Warning"));
     machine.sh("echo 4 > shop/data/app.db");
     assert_eq!(in_skep("cat /data/app.db"), "3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    let skep = |words: &str| machine.sh(&format!("{SKEP} {words}"));
+    machine.start_skepd(&[]);
+    machine.init();
+    machine.sh_until("skep volume ls 2>&1 | grep -c Warning", "0");
+    machine.sh("mkdir shop");
+    save(machine, "");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    // The second volume takes a while, so that the command is killed between the two.
+    let fill =
+        "echo 1 | tee /data/app.db /cache/file; head -c 100000000 /dev/urandom > /cache/large";
+    let first =
+        machine.sh(&format!("{COMPOSE} exec -T db sh -c '{{ {fill}; }} > /dev/null; {STATE}'"));
+    machine.sh(
+        "cd shop && mkfifo ../said && { SKEP_RESOLVE_IMAGE=never skep up --adopt > ../said 2>&1 & \
+         grep -m 1 'Created volume' ../said; kill -9 $!; true; }",
+    );
+    machine.refuses(&format!("{SKEP} up"), 1, "Docker Compose has containers of shop");
+    skep("up --adopt --quiet");
+    assert_eq!(skep(&format!("exec db sh -c '{STATE}'")), first);
+
+    skep("down");
+    machine.sh_until("docker network ls | grep -c shop_default", "0");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    let (_, said) = machine.try_sh(&format!("{SKEP} up --adopt"));
+    let names = said.split_once("VOLUME' for ").and_then(|(_, rest)| rest.split_once(". Then"));
+    for name in names.unwrap_or_else(|| panic!("{said}")).0.split(", ") {
+        skep(&format!("volume unpin {name}"));
+        skep(&format!("volume rm --node {} {name}", machine.host().name()));
+    }
+    skep("up --adopt --quiet");
 }

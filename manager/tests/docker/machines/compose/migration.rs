@@ -95,4 +95,6 @@ async fn go_back_after_a_failed_migration(backup_label: &str) {
         let query = "sh -c 'psql -h db -Atc \"select item, $RELEASE from orders\"'";
         machine.sh_until(&format!("skep exec {service} {query}"), "honey|1");
     }
+    let said = machine.try_sh("skep doctor").1;
+    assert!(!said.contains("has not ended"), "{said}");
 }

@@ -71,7 +71,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
     let (format, level) = match &options.command {
         Some(Command::Dev(dev)) => (dev.log_format, &dev.log_level),
         Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
-        Some(Command::StopTasks { .. }) | None => {
+        Some(Command::StopTasks { .. } | Command::ResumeTasks) | None => {
             (options.daemon.log_format, &options.daemon.log_level)
         }
     };
@@ -109,6 +109,10 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
 async fn run(options: &Options, activated: &ActivatedSockets) -> anyhow::Result<()> {
     if let Some(Command::StopTasks { control }) = &options.command {
         return skep_engine::shutdown::run(control).await;
+    }
+    if let Some(Command::ResumeTasks) = &options.command {
+        skep_engine::resume_abandoned().await;
+        return Ok(());
     }
     let shutdown = CancellationToken::new();
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -164,6 +168,7 @@ async fn daemon(
     if options.dev_manager {
         dev::exit_with_parent();
     } else {
+        tasks.spawn(skep_engine::resume_abandoned());
         tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
     }
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));

@@ -54,6 +54,9 @@ pub enum Command {
         #[arg(long, env = "SKEP_CONTROL", default_value = DEFAULT_CONTROL)]
         control: PathBuf,
     },
+    /// Resume the containers that a backup has left paused. skepd.service runs this at its end.
+    #[command(hide = true)]
+    ResumeTasks,
 }
 
 /// Options of a single daemon.

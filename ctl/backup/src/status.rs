@@ -59,7 +59,12 @@ impl Status {
         );
         let others = running.iter().filter(|run| !statuses.iter().any(|status| run.is_for(status)));
         rows.extend(others.map(run_row));
-        session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
+        let has_pause = statuses.iter().any(|status| status.pause_millis > 0);
+        let mut columns = without_empty_last(COLUMNS, &rows).to_vec();
+        if has_pause {
+            columns.insert(3, column("LastPause", "PAUSE"));
+        }
+        session.output.list(&columns, &rows, &self.options)
     }
 }
 
@@ -121,6 +126,10 @@ fn row(status: &BackupStatus, running: &[BackupRun]) -> Value {
         "Name": name,
         "LastGood": last_good,
         "Size": status.last.as_ref().filter(|_| status.kind() != Kind::Drill).map(|last| bytes(last.size_bytes)).unwrap_or_default(),
+        "LastPause": match status.pause_millis {
+            0 => String::new(),
+            millis => format!("{:.2}s", millis as f64 / 1000.0),
+        },
         "Next": time(status.next_at).unwrap_or_default(),
         "Status": state,
         "Error": status.error,

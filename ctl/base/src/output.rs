@@ -74,6 +74,7 @@ pub struct InspectOptions {
 }
 
 /// A column of a listing: the field in JSON and templates, and the heading in a table.
+#[derive(Clone, Copy)]
 pub struct Column {
     /// The field's name.
     pub field: &'static str,

@@ -59,6 +59,11 @@ impl Sender {
         Sender { root: root.to_owned(), sent: HashMap::new(), blocks, round: 0, recent_from: 0 }
     }
 
+    /// The folder that it sends.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// Writes all that has changed since the last round. `now` is the machine's time.
     pub fn send(&mut self, round: Round, now: SystemTime, out: &mut dyn Write) -> io::Result<()> {
         self.begin(round, now)?;

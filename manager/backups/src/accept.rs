@@ -35,7 +35,13 @@ fn accept_volume(tx: &mut Tx, name: &str) -> Result<Vec<String>> {
             && (status.service_name == name
                 || status.drilled_volumes.iter().any(|one| one == name));
         if status.volume == name && is_shrunk(&status) {
-            status.last.get_or_insert_default().shrunk_from_bytes = 0;
+            let last = status.last.get_or_insert_default();
+            let (from, to) = (std::mem::take(&mut last.shrunk_from_bytes), last.size_bytes);
+            status.accepted_from_bytes = status.accepted_from_bytes.max(from);
+            status.accepted_to_bytes = match status.accepted_to_bytes {
+                0 => to,
+                earlier => earlier.min(to),
+            };
             accepted.push(format!("The backups of {name} may stay as small as the last one."));
         } else if has_failed_drill {
             runs::clear_failure(&mut status);

@@ -130,7 +130,8 @@ impl Choice {
         left_out.sort();
         left_out.dedup();
         let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
-        let is_harmful = policy.is_none_or(|policy| policy.mode == Mode::Stop);
+        let is_harmful =
+            policy.is_none_or(|policy| matches!(policy.mode, Mode::Stop | Mode::Pause));
         (!left_out.is_empty()).then_some(Mix { left_out, is_harmful, is_lost })
     }
 }

@@ -3,7 +3,7 @@
 use jiff::{Timestamp, tz::TimeZone};
 use skep_ca::date_watch::is_from_future;
 use skep_objects::backups::Retention;
-use skep_proto::skep::Backup;
+use skep_proto::skep::{Backup, BackupStatus};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -21,6 +21,14 @@ pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
         || good >= HALVED_BYTES_MIN && size < good / 2
         || good >= DECIMATED_BYTES_MIN && size < good / 10;
     (previous.kind == new.kind && has_shrunk).then_some(good)
+}
+
+/// Whether the operator has accepted a drop of about this size before. Redis has one whenever it
+/// rewrites its log. Data that has grown much since then is judged anew.
+pub fn is_accepted_drop(status: &BackupStatus, from_bytes: u64, to_bytes: u64) -> bool {
+    status.accepted_to_bytes > 0
+        && from_bytes <= status.accepted_from_bytes.saturating_mul(2)
+        && to_bytes >= status.accepted_to_bytes.div_ceil(2)
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
@@ -123,6 +131,18 @@ mod tests {
             [81, 1, 0].map(|day| Backup { created_at: START + day * DAY, ..Default::default() });
         let keep = Retention::parse("daily=2").unwrap();
         assert!(expired(&Vec::from_iter(&series), keep, START + DAY).is_empty());
+    }
+
+    #[test]
+    fn only_a_drop_like_an_accepted_one_is_accepted() {
+        let status =
+            BackupStatus { accepted_from_bytes: 50, accepted_to_bytes: 10, ..Default::default() };
+        let drops = [(60, 8), (60, 4), (500, 10), (50, 0)];
+        assert_eq!(
+            drops.map(|(from, to)| is_accepted_drop(&status, from, to)),
+            [true, false, false, false]
+        );
+        assert!(!is_accepted_drop(&BackupStatus::default(), 0, 0));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Backs up the data of one task or data group. Each phase is stored, so a new leader continues it.
 //!
 //! 1. `Waiting`: check the identity of the data, and that the repository accepts writes.
-//! 2. `Copying`: copy the data with a short stop, or run the dump. The mode `files` skips this.
+//! 2. `Copying`: copy the data with a short stop or pause, or run the dump. The mode `files` skips
+//!    this.
 //! 3. `Uploading`: the node runs restic for each part, and the leader saves a receipt for it.
 //!
 //! A run counts only when all its parts have receipts. Otherwise it is never restored, and a later
@@ -10,7 +11,9 @@
 
 use bytes::Bytes;
 use skep_access::entry;
-use skep_objects::{data_names::is_volume, labels, volumes::mounts_path};
+use skep_objects::{
+    data_names::is_volume, labels, names, node::manager_before, volumes::mounts_path,
+};
 use skep_placement::{
     pinned_data::{is_unconfirmed, mark},
     pins,
@@ -18,7 +21,7 @@ use skep_placement::{
 use skep_proto::{
     prost_types,
     skep::{
-        Backup, BackupRun, BackupStatus, DataMark, ResticCommand, backup,
+        Backup, BackupRun, BackupStatus, DataMark, ResticCommand, VolumeCommand, backup,
         backup_run::{Kind, Mode, Phase},
         pinned_data::State,
         volume_command::Action,
@@ -35,7 +38,7 @@ use skep_volumes::{
 use tokio::time::Instant;
 
 use crate::{
-    retention::shrunk_from,
+    retention::{is_accepted_drop, shrunk_from},
     sources, swarm_name,
     worker::{Runner, enter},
     writers,
@@ -44,8 +47,9 @@ use crate::{
 impl Runner {
     pub(crate) async fn save_volumes(&mut self) -> Result<()> {
         let is_copying = self.run.phase() == Phase::Copying;
-        let is_dump_cut = is_copying && self.run.mode() == Mode::Command;
-        if self.run.phase() == Phase::Waiting || is_dump_cut {
+        // These copies are one command to the node, which has ended with the last attempt.
+        let is_cut = is_copying && matches!(self.run.mode(), Mode::Command | Mode::Pause);
+        if self.run.phase() == Phase::Waiting || is_cut {
             self.begin_backup().await?;
         } else if !is_copying {
             // If the node is only away, it still has the copy.
@@ -77,8 +81,12 @@ impl Runner {
                 self.begin(|tx, run| begin_upload(tx, run, writer, tx.now().seconds)).await
             }
             Mode::Stop => self.begin_snapshot().await,
-            Mode::Command => {
-                self.dump_target()?;
+            Mode::Command | Mode::Pause => {
+                if self.run.mode() == Mode::Command {
+                    self.dump_target()?;
+                } else {
+                    check_pause(&self.store().view(), &self.run)?;
+                }
                 self.begin(|_, run| {
                     run.transfer_id = transfer_id;
                     enter(run, Phase::Copying);
@@ -117,6 +125,9 @@ impl Runner {
             self.dump().await?;
             return self.write(|tx, run| begin_upload(tx, run, writer, began)).await;
         }
+        if self.run.mode() == Mode::Pause {
+            return self.copy_paused().await;
+        }
         let operation = self.until_operation_ends().await?;
         match operation.phase() {
             volume_operation::Phase::Done => {}
@@ -126,6 +137,32 @@ impl Runner {
         self.write(|tx, run| {
             run.transfer_id = operation.transfer_id;
             begin_upload(tx, run, writer, operation.stopped_at.unwrap_or_default().seconds)
+        })
+        .await
+    }
+
+    /// The node pauses the tasks and resumes them by itself, so no failure of the leader can leave
+    /// them paused.
+    async fn copy_paused(&mut self) -> Result<()> {
+        let (writer, began, names) = (self.writer, self.backups.now(), self.run.names());
+        let command = VolumeCommand {
+            volume_names: names.clone(),
+            pause_limit_millis: self
+                .run
+                .max_downtime_seconds
+                .max(1)
+                .unsigned_abs()
+                .saturating_mul(1000),
+            ..VolumeCommand::new(Action::CopyPaused, &names[0], self.run.transfer_id)
+        };
+        let copied = self.transfer(command).await?;
+        // A volume may have been removed and created again during the copy.
+        for name in &names {
+            self.confirmed_mark(name).await?;
+        }
+        self.write(|tx, run| {
+            run.downtime_millis = copied.pause_millis;
+            begin_upload(tx, run, writer, began)
         })
         .await
     }
@@ -147,7 +184,8 @@ impl Runner {
                 ..Default::default()
             };
             let mut command = self.command(Action::Save, &backup.volume, save).await?;
-            if self.run.mode() != Mode::Stop && backup.kind() == backup::Kind::Files {
+            let has_copy = matches!(self.run.mode(), Mode::Stop | Mode::Pause);
+            if !has_copy && backup.kind() == backup::Kind::Files {
                 command.transfer_id = 0;
                 command.expected_mark = self.confirmed_mark(&backup.volume).await?;
             }
@@ -160,7 +198,10 @@ impl Runner {
             backup.id = saved.snapshot_id;
             backup.size_bytes = saved.total_bytes;
             backup.files = saved.files;
-            backup.shrunk_from_bytes = shrunk_from(&previous, &backup).unwrap_or(0);
+            let status = readable_status(&self.store().view(), &backup).unwrap_or_default();
+            let from = shrunk_from(&previous, &backup);
+            let from = from.filter(|from| !is_accepted_drop(&status, *from, backup.size_bytes));
+            backup.shrunk_from_bytes = from.unwrap_or(0);
             self.save_receipt(&backup, attempt).await?;
             self.set(|run| {
                 run.upload_millis = run.upload_millis.saturating_add(millis);
@@ -169,8 +210,9 @@ impl Runner {
             .await?;
         }
         self.write(|tx, run| {
+            let pause_millis = if run.mode() == Mode::Pause { run.downtime_millis } else { 0 };
             let mut backups = run.volumes.iter().filter_map(|volume| volume.backup.clone());
-            backups.try_for_each(|backup| record(tx, backup))
+            backups.try_for_each(|backup| record(tx, backup, pause_millis))
         })
         .await
     }
@@ -206,7 +248,7 @@ impl Runner {
         }
         self.write(|tx, run| {
             run.swarm_backup = Some(backup.clone());
-            record(tx, backup)
+            record(tx, backup, 0)
         })
         .await
     }
@@ -276,6 +318,17 @@ impl Runner {
     }
 }
 
+fn check_pause(tables: &Tables, run: &BackupRun) -> Result<()> {
+    // As the leader, it would continue the run in the mode `files`.
+    if let Some(manager) = manager_before(tables, (0, 7)) {
+        let name = names::hostname(manager);
+        return refuse(format!(
+            "manager {name} does not know the mode pause; upgrade it, or use stop"
+        ));
+    }
+    check_stopped_stacks(tables, run)
+}
+
 /// A deployer who may mount a host path must not stop the other stacks that mount it.
 fn check_stopped_stacks(tables: &Tables, run: &BackupRun) -> Result<()> {
     let names = run.names();
@@ -334,9 +387,12 @@ fn readable_status(tables: &Tables, backup: &Backup) -> Option<BackupStatus> {
     get_readable(tables, &status_key(kind, &backup.volume, backup.slot))
 }
 
-fn record(tx: &mut Tx, backup: Backup) -> Result<()> {
+fn record(tx: &mut Tx, backup: Backup, pause_millis: u64) -> Result<()> {
     let Some(status) = readable_status(tx, &backup) else { return Ok(()) };
     // Only the repository needs the whole history.
     let history = Vec::from_iter(backup.history.last().copied());
-    Ok(save(tx, &BackupStatus { last: Some(Backup { history, ..backup }), ..status })?)
+    Ok(save(
+        tx,
+        &BackupStatus { last: Some(Backup { history, ..backup }), pause_millis, ..status },
+    )?)
 }

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
-use skep_objects::{containers::service, data_names, quote::bare, volumes};
+use skep_objects::{autoscale, containers, containers::service, data_names, quote::bare, volumes};
 use skep_placement::pins;
 use skep_proto::{
     skep::{
@@ -233,12 +233,22 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
             ..old.clone().unwrap_or_default()
         };
         let is_first_state = old.is_none() && run.kind() == Kind::Swarm;
-        let is_due = advance(&mut new, plan, &schedule, now) || is_first_state;
+        let mut is_due = advance(&mut new, plan, &schedule, now) || is_first_state;
+        if new.last.is_some() && is_dump_of_stopped_service(tables, run) {
+            // Its data does not change, and no task could make the dump.
+            new.overdue_at = overdue_after(&schedule, new.handled_at);
+            is_due = false;
+        }
         if is_due || old.as_ref() != Some(&new) {
             changes.push((new, is_due));
         }
     }
     changes
+}
+
+fn is_dump_of_stopped_service(tables: &Tables, run: &BackupRun) -> bool {
+    let spec = containers::service(tables, &run.service_name).and_then(|it| it.spec.as_ref());
+    run.mode() == Mode::Command && spec.and_then(autoscale::replicas) == Some(0)
 }
 
 /// The status that replaces a damaged one. Its run is retried, and until then the worst is assumed.

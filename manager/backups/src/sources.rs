@@ -79,7 +79,7 @@ pub fn all(tables: &Tables) -> Vec<Source> {
         let users = users::of_service(tables, service);
         sources.extend(users.into_iter().filter_map(|user| of_user(tables, user, &policy)));
     }
-    let order = [Mode::Stop, Mode::Files, Mode::Command];
+    let order = [Mode::Stop, Mode::Pause, Mode::Files, Mode::Command];
     sources.sort_by_cached_key(|Source { run, users, .. }| {
         let rank = order.iter().position(|mode| *mode == run.mode());
         (rank, run.service_name.clone(), users[0].task.slot)

@@ -23,4 +23,4 @@ mod registry;
 pub mod socket_mounts;
 mod volumes;
 
-pub use self::machine::shutdown;
+pub use self::{machine::shutdown, volumes::paused::resume_abandoned};

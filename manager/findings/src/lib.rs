@@ -29,6 +29,7 @@ mod notifications;
 mod objects;
 mod overlays;
 mod pairs;
+mod paused_tasks;
 mod planned_stops;
 mod plugins;
 mod proxies;
@@ -101,6 +102,7 @@ const CHECKS: &[Check] = &[
     image_updates::stopped,
     image_updates::outdated,
     images::lost,
+    paused_tasks::paused,
     node_disks::disks,
     node_disks::large_logs,
     node_disks::cleanup,

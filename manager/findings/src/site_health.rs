@@ -51,10 +51,16 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     let certificates = listing::list(tables, &Default::default(), now);
     let certificates = BTreeMap::from_iter(certificates.iter().map(|at| (at.name.as_str(), at)));
 
+    let paused = crate::paused_tasks::all(facts).into_iter();
+    let paused = BTreeSet::from_iter(paused.map(|(task, _)| &task.service_id));
     let applications = skep_resources::image_updates::Applications::new(tables);
     let all = tables.all::<Service>().map(|service| {
         let updates = crate::image_updates::summary(&applications, service, now);
-        let health = ServiceHealth { updates, ..service_health(tables, service, facts.now) };
+        let mut health = ServiceHealth { updates, ..service_health(tables, service, facts.now) };
+        if paused.contains(&service.id) && health.level() != Level::Problem {
+            health.set_level(Level::Problem);
+            "paused".clone_into(&mut health.summary);
+        }
         let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
             let key = (name.as_str(), service.id.as_str());
             let evidence = Evidence {

@@ -58,6 +58,7 @@ string_enum! {
         MixedManagers = "mixed-managers",
         NameConflict = "name-conflict",
         TaskName = "task-name",
+        TaskPaused = "task-paused",
         NetworkAddresses = "network-addresses",
         NetworkDriver = "network-driver",
         NftablesFirewall = "nftables-firewall",

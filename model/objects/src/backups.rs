@@ -1,6 +1,6 @@
 //! What the labels of a service say about the backups of its volumes and host paths.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use skep_input::InvalidValue;
 use skep_proto::{
@@ -11,7 +11,9 @@ use skep_proto::{
 
 use crate::{
     cron::has_cronjob_labels,
-    data_names, host_paths,
+    data_names,
+    databases::Database,
+    host_paths,
     labels::{self, InvalidLabel},
     quote::shown,
     settings::ServiceSettings,
@@ -24,6 +26,11 @@ pub const COMMAND_LABELS: [&str; 3] = [
     labels::VOLUME_BACKUP_DRILL_COMMAND,
     labels::VOLUME_BACKUP_DRILL_LOAD,
 ];
+/// The defaults of the mode `pause`, which costs no request and so runs more often.
+const PAUSE_SCHEDULE: &str = "@hourly";
+const PAUSE_KEPT_HOURS: u32 = 24;
+const PAUSE_LIMIT: Duration = Duration::from_secs(5);
+
 /// Bounds the snapshots that a mistyped retention keeps.
 const KEPT_MAX: u32 = 10_000;
 
@@ -40,7 +47,7 @@ pub struct BackupPolicy {
     pub keep: Retention,
     /// How long a run may take.
     pub timeout: Duration,
-    /// How long the mode `stop` may stop tasks.
+    /// How long tasks may be stopped or paused.
     pub max_downtime: Duration,
     /// A cron expression for drills; empty for none.
     pub drill_schedule: String,
@@ -89,7 +96,7 @@ impl BackupPolicy {
     /// The command of a dump in these annotations, whether or not the other labels are valid.
     pub fn command_in(annotations: Option<&Annotations>) -> Option<String> {
         let spec = ServiceSpec { annotations: annotations.cloned(), ..Default::default() };
-        ServiceSettings::of(&spec).volume_backup_command.get()
+        ServiceSettings::of(&spec).dump_command()
     }
 
     /// What becomes of the data of a task in this slot. An old task may mount data that the present
@@ -160,14 +167,24 @@ impl ServiceSettings<'_> {
         self.volume_backup_command.is_set().then_some(Mode::Command)
     }
 
+    fn database(&self) -> Option<Database> {
+        Database::parse(labels::text(self.spec, labels::VOLUME_BACKUP)?)
+    }
+
+    /// The user's command comes before that for the database.
+    fn dump_command(&self) -> Option<String> {
+        self.volume_backup_command.get().or_else(|| Some(self.database()?.dump_command()))
+    }
+
     /// `None` if the labels ask for no backups. The schedule is not parsed here.
     pub(crate) fn backup_policy(&self) -> Result<Option<BackupPolicy>, InvalidLabel> {
         self.volume_backup.checked()?;
-        let command = self.volume_backup_command.checked()?.unwrap_or_default();
-        let schedule = self.volume_backup_schedule.or_default()?;
-        let keep = self.volume_backup_keep.or_default()?;
+        self.volume_backup_command.checked()?;
+        let command = self.dump_command().unwrap_or_default();
+        let mut schedule = self.volume_backup_schedule.or_default()?;
+        let mut keep = self.volume_backup_keep.or_default()?;
         let timeout = self.volume_backup_timeout.or_default()?;
-        let max_downtime = self.volume_backup_max_downtime.or_default()?;
+        let mut max_downtime = self.volume_backup_max_downtime.or_default()?;
         let only = self.volume_backup_only.checked()?.unwrap_or_default();
         let dump_of = self.volume_backup_dump_of.checked()?.unwrap_or_default();
         let drill_schedule = self.volume_backup_drill.checked()?.unwrap_or_default();
@@ -178,6 +195,12 @@ impl ServiceSettings<'_> {
             timeout_seconds: drill_timeout.as_secs().try_into().unwrap_or(i64::MAX),
         };
         let Some(mode) = self.backup_mode() else { return Ok(None) };
+        if mode == Mode::Pause {
+            schedule = self.volume_backup_schedule.get().unwrap_or(PAUSE_SCHEDULE.into());
+            let hourly = Retention { hourly: PAUSE_KEPT_HOURS, ..keep };
+            keep = self.volume_backup_keep.get().unwrap_or(hourly);
+            max_downtime = self.volume_backup_max_downtime.get().unwrap_or(PAUSE_LIMIT);
+        }
         self.check_backup_command(mode, &command)?;
         self.check_backup_service()?;
         self.check_dump_labels(mode, &drill_schedule)?;
@@ -193,6 +216,11 @@ impl ServiceSettings<'_> {
             .map_err(|why| self.volume_backup_only.invalid(why.to_string()))?;
         let mut dumped = sources_at(&written, &dump_of)
             .map_err(|why| self.volume_backup_dump_of.invalid(why.to_string()))?;
+        if let Some(database) = self.database().filter(|_| dump_of.is_empty()) {
+            let own =
+                written.iter().filter(|it| Path::new(it.target()).starts_with(database.folder()));
+            dumped.extend(own.map(|data| data.source().to_owned()));
+        }
         if only.is_empty() {
             selected.extend(written.iter().map(|data| data.source().to_owned()));
         }
@@ -220,7 +248,9 @@ impl ServiceSettings<'_> {
         const NO_DUMP: &str = "it has no effect without skep.volume-backup.command; remove it";
         let has_load = self.volume_backup_drill_load.is_set();
         match mode {
-            Mode::Command if !has_load && !drill_schedule.is_empty() => {
+            Mode::Command
+                if !has_load && self.database().is_none() && !drill_schedule.is_empty() =>
+            {
                 Err(self.volume_backup_drill_load.invalid(
                     "it is missing; write the command that loads the dump from its standard input, \
                      such as psql -U postgres",
@@ -305,12 +335,14 @@ pub(crate) fn parse_mode(text: &str) -> Result<Option<Mode>, InvalidValue> {
     match text.to_lowercase().as_str() {
         "files" => Ok(Some(Mode::Files)),
         "stop" => Ok(Some(Mode::Stop)),
+        "pause" => Ok(Some(Mode::Pause)),
         "command" => Ok(Some(Mode::Command)),
+        _ if Database::parse(text).is_some() => Ok(Some(Mode::Command)),
         // Some YAML tools rewrite `off` as `false`.
         _ if labels::boolean(text) == Ok(false) => Ok(None),
         _ => Err(InvalidValue::new(
-            "write files to save them while the tasks run, stop for a consistent copy, command \
-             for a dump, or off",
+            "write files to save them while the tasks run, pause or stop for a consistent \
+             copy, postgres, mysql, mariadb or command for a dump, or off",
         )),
     }
 }

@@ -19,6 +19,7 @@ pub mod containers;
 pub mod cron;
 pub mod data_group;
 pub mod data_names;
+pub mod databases;
 pub mod dns_names;
 pub mod engine_fields;
 pub mod host_names;

@@ -2834,6 +2834,9 @@ pub struct DrillCommand {
     /// For a restore of a dump: the path of the volume that it is loaded into. The transfer then gets that volume's data.
     #[prost(string, tag = "7")]
     pub loaded_path: ::prost::alloc::string::String,
+    /// Whether the service shares a network with others, which the drill lacks.
+    #[prost(bool, tag = "8")]
+    pub has_neighbours: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2872,6 +2875,12 @@ pub struct DrillResult {
     /// Whether the transfer has the data of loaded_path. Nodes before 0.7 ignore that field.
     #[prost(bool, tag = "4")]
     pub is_loaded: bool,
+    /// Whether the service does not start alone, so that the drill has only shown that its files restore.
+    #[prost(bool, tag = "5")]
+    pub is_files_only: bool,
+    /// Whether the loaded database was compared with the dump. Nodes before 0.7 do not do that.
+    #[prost(bool, tag = "6")]
+    pub has_counted_rows: bool,
 }
 /// The answer of PROBE, DUMP, SAVE, FETCH and DRILL is a stream of these, each after its length as a varint.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2892,6 +2901,9 @@ pub struct ResticProgress {
     /// The last message of DRILL has it.
     #[prost(message, optional, tag = "6")]
     pub drill: ::core::option::Option<DrillResult>,
+    /// The last message of COPY_PAUSED has it.
+    #[prost(uint64, tag = "7")]
+    pub pause_millis: u64,
 }
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3805,6 +3817,9 @@ pub struct VolumeCommand {
     pub project: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "20")]
     pub image_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For COPY_PAUSED.
+    #[prost(uint64, tag = "21")]
+    pub pause_limit_millis: u64,
 }
 /// Nested message and enum types in `VolumeCommand`.
 pub mod volume_command {
@@ -3858,6 +3873,8 @@ pub mod volume_command {
         Drill = 23,
         /// The input is a Merge of skep-folder-copy, and the answer its Outcome.
         Merge = 24,
+        /// Begins a transfer for each of volume_names, with a copy from one moment. Their tasks are paused for the last changes.
+        CopyPaused = 25,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3891,6 +3908,7 @@ pub mod volume_command {
                 Self::FindLeftovers => "ACTION_FIND_LEFTOVERS",
                 Self::Drill => "ACTION_DRILL",
                 Self::Merge => "ACTION_MERGE",
+                Self::CopyPaused => "ACTION_COPY_PAUSED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3921,6 +3939,7 @@ pub mod volume_command {
                 "ACTION_FIND_LEFTOVERS" => Some(Self::FindLeftovers),
                 "ACTION_DRILL" => Some(Self::Drill),
                 "ACTION_MERGE" => Some(Self::Merge),
+                "ACTION_COPY_PAUSED" => Some(Self::CopyPaused),
                 _ => None,
             }
         }
@@ -4717,6 +4736,9 @@ pub struct NodeReport {
     /// Set while the node requests sites through its proxy. Older versions do not set it.
     #[prost(message, optional, tag = "44")]
     pub answering_sites: ::core::option::Option<AnsweringSites>,
+    /// The tasks whose containers have been paused for some time.
+    #[prost(string, repeated, tag = "45")]
+    pub paused_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnsweringSites {
@@ -9421,7 +9443,7 @@ pub struct BackupRun {
     /// The services whose running tasks it stops.
     #[prost(string, repeated, tag = "13")]
     pub stopped_service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How long they were stopped.
+    /// How long they were stopped, or how long the tasks were paused.
     #[prost(uint64, tag = "14")]
     pub downtime_millis: u64,
     /// Its snapshot or import.
@@ -9611,6 +9633,8 @@ pub mod backup_run {
         Stop = 1,
         /// The first volume of the run stands for the dump. The others are saved as files.
         Command = 2,
+        /// Like MODE_STOP, but the node pauses the containers. Needs managers and nodes of 0.7.
+        Pause = 3,
     }
     impl Mode {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -9622,6 +9646,7 @@ pub mod backup_run {
                 Self::Files => "MODE_FILES",
                 Self::Stop => "MODE_STOP",
                 Self::Command => "MODE_COMMAND",
+                Self::Pause => "MODE_PAUSE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9630,6 +9655,7 @@ pub mod backup_run {
                 "MODE_FILES" => Some(Self::Files),
                 "MODE_STOP" => Some(Self::Stop),
                 "MODE_COMMAND" => Some(Self::Command),
+                "MODE_PAUSE" => Some(Self::Pause),
                 _ => None,
             }
         }
@@ -9733,6 +9759,14 @@ pub struct BackupStatus {
     /// For a drill: the volumes of the backup that the last one has tried.
     #[prost(string, repeated, tag = "22")]
     pub drilled_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For the mode pause: how long the last good run has paused the tasks.
+    #[prost(uint64, tag = "23")]
+    pub pause_millis: u64,
+    /// The largest and the smallest size of the drops that the operator has accepted.
+    #[prost(uint64, tag = "24")]
+    pub accepted_from_bytes: u64,
+    #[prost(uint64, tag = "25")]
+    pub accepted_to_bytes: u64,
 }
 /// Nested message and enum types in `BackupStatus`.
 pub mod backup_status {

@@ -10,13 +10,14 @@ use skep_ctl_base::{
 use skep_ctl_operations::repository::rows::{age, name_with_slot};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    backup_verdict::failed_drills,
     backups::{BackupPolicy, Selection, is_declined, written_data},
     data_names, labels,
     settings::ServiceSettings,
     volumes::{of_slot, slots, spec_name},
 };
 use skep_proto::{
-    skep::{Backup, BackupLineage, BackupWriters, backup::Kind},
+    skep::{Backup, BackupLineage, BackupStatus, BackupWriters, backup::Kind, backup_run},
     swarmkit::{ServiceSpec, StoreSnapshot, service_spec::Mode},
 };
 use skep_resources::{Typed, backups::slot_of, decode};
@@ -30,6 +31,7 @@ const COLUMNS: &[Column] = &[
     column("Created", "CREATED"),
     column("Size", "SIZE"),
     column("Status", "STATUS"),
+    column("Drill", "DRILL"),
 ];
 
 /// The data by its name and slot.
@@ -37,10 +39,32 @@ pub type Data = BTreeMap<(String, u64), Found>;
 
 /// What a rebuild would have of one volume or host path.
 pub enum Found {
-    Backup(Box<Backup>),
+    Backup(Box<Backup>, Drilled),
     /// The labels say that it needs no backup in the repository.
     Declined,
     Nothing,
+}
+
+/// What drills had shown of a backup when the state was saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Drilled {
+    Never,
+    Passed,
+    /// The last drill of its volume has failed.
+    Failed,
+}
+
+impl Drilled {
+    fn of(backup: &Backup, statuses: &[BackupStatus]) -> Drilled {
+        let drills = statuses.iter().filter(|status| status.kind() == backup_run::Kind::Drill);
+        if drills.flat_map(|drill| &drill.last).any(|proven| proven.is_of_same_run(backup)) {
+            Drilled::Passed
+        } else if failed_drills(statuses).contains(&(backup.volume.clone(), backup.slot)) {
+            Drilled::Failed
+        } else {
+            Drilled::Never
+        }
+    }
 }
 
 /// The backups that the restored swarm would choose from.
@@ -61,7 +85,7 @@ pub fn data(
     let lineage = records::<BackupLineage>(objects)?.pop().map(|lineage| lineage.swarms);
     let swarms = lineage.unwrap_or_else(|| vec![state.swarm.clone()]);
     let saved = Saved { backups: catalog.of_lineage(&swarms).collect(), catalog: &catalog };
-    let pins = volumes::pins(objects);
+    let (pins, statuses) = (volumes::pins(objects), records::<BackupStatus>(objects)?);
     let specs = Vec::from_iter(objects.services.iter().filter_map(|service| service.spec.as_ref()));
     let jobs = specs.iter().filter(|spec| ServiceSettings::of(spec).backup.get() == Some(true));
     let of_jobs =
@@ -84,12 +108,14 @@ pub fn data(
                 };
                 let found = match saved.newest(spec, &selection, &name, slot) {
                     _ if is_declined(spec) || selection.declined.contains(&name) => Found::Declined,
-                    Some(backup) => Found::Backup(backup.clone().into()),
+                    Some(backup) => {
+                        Found::Backup(backup.clone().into(), Drilled::of(backup, &statuses))
+                    }
                     None if of_jobs.contains(&name) => Found::Declined,
                     None => Found::Nothing,
                 };
                 let known = data.entry((name, slot)).or_insert(Found::Nothing);
-                if matches!(found, Found::Backup(_)) || matches!(known, Found::Nothing) {
+                if matches!(found, Found::Backup(..)) || matches!(known, Found::Nothing) {
                     *known = found;
                 }
             }
@@ -125,6 +151,15 @@ impl Saved<'_> {
     }
 }
 
+/// Whether the operator of this state has accepted the backups of these other copies of its swarm.
+pub fn has_accepted(objects: &StoreSnapshot, others: &[&Backup]) -> bool {
+    let writers = records::<BackupWriters>(objects).unwrap_or_default();
+    others.iter().all(|other| {
+        let mut of_swarm = writers.iter().filter(|record| record.swarm == other.swarm);
+        of_swarm.any(|record| skep_restic::history::includes(&record.accepted, other))
+    })
+}
+
 fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
     let stored = objects.resources.iter().filter(|resource| resource.kind == T::KIND);
     let records: Result<_, _> = stored.map(decode).collect();
@@ -132,7 +167,8 @@ fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
         .map_err(|error| Failure::Invalid(format!("cannot list the data of the backup: {error}")))
 }
 
-/// Prints the list. Fails if some data has no backup, or only a much smaller one.
+/// Prints the list. Fails if some data has no backup, a much smaller one, or one on which a drill
+/// has failed.
 pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     if data.is_empty() {
         return Ok(());
@@ -140,7 +176,9 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     output.line("")?;
     output.table(COLUMNS, data.iter().map(|(key, found)| row(key, found)))?;
     let is_gap = |found: &Found| match found {
-        Found::Backup(backup) => backup.shrunk_from_bytes > 0,
+        Found::Backup(backup, drilled) => {
+            backup.shrunk_from_bytes > 0 || *drilled == Drilled::Failed
+        }
         Found::Declined => false,
         Found::Nothing => true,
     };
@@ -157,8 +195,8 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
 
 fn row((name, slot): &(String, u64), found: &Found) -> Value {
     let (backup, status) = match found {
-        Found::Backup(backup) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
-        Found::Backup(backup) => (Some(backup), backup.kind().word()),
+        Found::Backup(backup, _) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
+        Found::Backup(backup, _) => (Some(backup), backup.kind().word()),
         Found::Declined => (None, "declined"),
         Found::Nothing => (None, "no backup"),
     };
@@ -168,5 +206,11 @@ fn row((name, slot): &(String, u64), found: &Found) -> Value {
         "Created": backup.map(|backup| age(backup.created_at)).unwrap_or_default(),
         "Size": backup.map(|backup| bytes(backup.size_bytes)).unwrap_or_default(),
         "Status": status,
+        "Drill": match found {
+            Found::Backup(_, Drilled::Never) => "never",
+            Found::Backup(_, Drilled::Passed) => "passed",
+            Found::Backup(_, Drilled::Failed) => "failed",
+            Found::Declined | Found::Nothing => "",
+        },
     })
 }

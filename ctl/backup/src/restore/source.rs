@@ -12,6 +12,7 @@ use skep_proto::{
 };
 use skep_restic::{Restic, catalog::Catalog};
 
+use super::rehearsal::has_accepted;
 use crate::{BackupFile, access::AccessFiles, direct, passphrase, unusable};
 
 const HEADING: &str = "Source";
@@ -58,14 +59,39 @@ impl Source {
 
     async fn download(&self) -> Result<Loaded, Failure> {
         let access = self.access.read(self.repository.as_deref().unwrap_or_default())?;
+        let catalog = direct::catalog(&Restic::new(access.clone())).await?;
+        let (loaded, state) = match self.accepted_line(&access, &catalog).await {
+            Some(loaded) => loaded,
+            None => self.open(&access, &catalog, self.id.as_deref()).await?,
+        };
+        let machines = one_line(&direct::machines(&catalog, &state));
+        eprintln!("Using backup {} from {}{machines}.", loaded.name, age(state.created_at));
+        Ok(Loaded { access: Some(access), listed: Some((catalog, state)), ..loaded })
+    }
+
+    /// Among copies of a swarm, the newest state, if its operator has accepted the others.
+    async fn accepted_line(
+        &self,
+        access: &ResticAccess,
+        catalog: &Catalog,
+    ) -> Option<(Loaded, Backup)> {
+        let mut states = catalog.newest_states();
+        states.sort_by_key(|state| state.created_at);
+        let newest = states.pop().filter(|_| self.id.is_none() && !states.is_empty())?;
+        let (loaded, state) = self.open(access, catalog, Some(&newest.id)).await.ok()?;
+        has_accepted(&loaded.objects().ok()?, &states).then_some((loaded, state))
+    }
+
+    async fn open(
+        &self,
+        access: &ResticAccess,
+        catalog: &Catalog,
+        id: Option<&str>,
+    ) -> Result<(Loaded, Backup), Failure> {
         let passphrase = passphrase(self.passphrase_file.as_deref())?
             .or_else(|| Passphrase::new(access.password.as_str()));
-        let restic = Restic::new(access.clone());
-        let catalog = direct::catalog(&restic).await?;
-        let (state, file) = direct::swarm_state(&restic, &catalog, self.id.as_deref()).await?;
+        let (state, file) = direct::swarm_state(&Restic::new(access.clone()), catalog, id).await?;
         let name = one_line(state.short_id());
-        let machines = one_line(&direct::machines(&catalog, &state));
-        eprintln!("Using backup {name} from {}{machines}.", age(state.created_at));
         let read =
             Reader::open(file.as_slice(), passphrase.as_ref()).and_then(Reader::into_content);
         let (facts, content) = read.map_err(|error| match error {
@@ -75,7 +101,7 @@ impl Source {
             )),
             other => unusable(&name, other),
         })?;
-        Ok(Loaded { facts, content, access: Some(access), listed: Some((catalog, state)), name })
+        Ok((Loaded { facts, content, access: None, listed: None, name }, state))
     }
 }
 

@@ -12,7 +12,7 @@ use skep_ctl_base::{
 };
 use skep_proto::skep::{
     Backup, BackupRun, ListBackupRunsRequest, RunVolume,
-    backup_run::{Kind, Phase},
+    backup_run::{Kind, Mode, Phase},
 };
 use tokio::time::Instant;
 
@@ -183,9 +183,10 @@ fn print_drill(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
             "the leader is too old for drills; upgrade all managers".into(),
         ));
     };
+    let verb = if result.is_files_only { "was not started on" } else { "works on" };
     let size = drill.backups.iter().fold(0_u64, |sum, part| sum.saturating_add(part.size_bytes));
     output.line(one_line(&format!(
-        "{} works on backup {} ({}, {}), restored in {:.1}s; {}",
+        "{} {verb} backup {} ({}, {}), restored in {:.1}s; {}",
         name_with_slot(&run.service_name, drill.slot),
         backup.short_id(),
         bytes(size),
@@ -224,6 +225,9 @@ pub fn warn_of_backup(name: &str, backup: &Backup) {
 fn downtime(run: &BackupRun) -> String {
     let services = run.stopped_service_names.join(", ");
     match run.downtime_millis {
+        millis @ 1.. if run.kind() == Kind::Volumes && run.mode() == Mode::Pause => {
+            format!(", with a pause of {:.2}s", Duration::from_millis(millis).as_secs_f64())
+        }
         _ if services.is_empty() => String::new(),
         0 if run.has_ended() => String::new(),
         0 => format!(", with a restart of {services}"),

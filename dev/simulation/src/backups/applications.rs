@@ -20,7 +20,7 @@ pub struct Application {
     pub service: &'static str,
     /// As in `skep backup status`.
     pub names: Vec<&'static str>,
-    /// Whether it works only on data of one moment. Its backups then stop it.
+    /// Whether it works only on data of one moment. Its backups then stop or pause it.
     pub is_stopped: bool,
 }
 
@@ -56,7 +56,10 @@ pub fn random(rng: &mut StdRng) -> (Vec<ServiceSpec>, Vec<Application>) {
         specs.push(spec(rng, "blog_worker", &["blog_uploads"], mode("files")));
     }
     specs.push(spec(rng, "blog_db", &blog, dump));
-    specs.push(spec(rng, "shop_db", &shop, mode("stop")));
+    let paused =
+        [mode("pause"), vec![(labels::VOLUME_BACKUP_SCHEDULE, "0 3 * * *".into())]].concat();
+    let pauses_shop = stops_media && shop.len() == 2;
+    specs.push(spec(rng, "shop_db", &shop, if pauses_shop { paused } else { mode("stop") }));
     specs.push(spec(rng, "media_app", &media, mode(if stops_media { "stop" } else { "files" })));
     let applications = vec![
         Application { service: "shop_db", names: shop, is_stopped: true },

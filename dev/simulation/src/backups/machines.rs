@@ -122,6 +122,13 @@ impl Disk {
                 self.transfer(command)?;
                 self.begin(command, live.ok_or_else(|| Status::not_found("it has no such data"))?);
             }
+            Action::CopyPaused => {
+                for name in &command.volume_names {
+                    let live = self.data.get(&place(name)).copied();
+                    let live = live.ok_or_else(|| Status::not_found("it has no such data"))?;
+                    self.transfers.insert(name.clone(), (command.transfer_id, live));
+                }
+            }
             Action::Commit => {
                 self.data.insert(name.clone(), self.transfer(command)?);
                 self.marks.retain(|marked, mark| *marked != name || !mark.is_old);

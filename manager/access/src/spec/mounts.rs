@@ -82,6 +82,10 @@ impl Checker<'_> {
         never(
             backups.mode == Mode::Stop && container.mounts.iter().any(is_shared),
             "the label skep.volume-backup=stop with a shared volume",
+        )?;
+        never(
+            backups.mode == Mode::Pause && container.mounts.iter().any(is_shared),
+            "the label skep.volume-backup=pause with a shared volume",
         )
     }
 

@@ -13,7 +13,7 @@ use skep_objects::{
 use skep_proto::{
     skep::{Backup, DrillCommand, DrillFile, DrillOptions, backup::Kind},
     swarmkit::{
-        Config, ContainerSpec, FileTarget, Mount, Secret, config_reference,
+        Config, ContainerSpec, FileTarget, Mount, Secret, Service, config_reference,
         mount::{Type, VolumeOptions},
         secret_reference,
     },
@@ -72,12 +72,6 @@ pub fn command(
     if is_being_updated(&user.service) {
         return refuse(format!("an update of {name} has not ended, so its image may not work"));
     }
-    if backups.iter().any(|backup| backup.kind() == Kind::Dump) && options.load.is_empty() {
-        return refuse(
-            "its backup is a dump; give the command that loads it from its standard input, with \
-             --load or the label skep.volume-backup.drill-load",
-        );
-    }
     on_backups(tables, user, backups, options)
 }
 
@@ -102,6 +96,10 @@ pub fn on_backups(
         let annotations = user.service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         container.hostname = host_names::of_slot(annotations, user.task.slot).unwrap_or_default();
     }
+    // The service's names lead to itself, as they do on its networks.
+    let aliases = task.into_iter().flat_map(|task| &task.networks).flat_map(|it| &it.aliases);
+    let own_names = aliases.map(String::as_str).chain([name]);
+    container.hosts = own_names.map(|name| format!("127.0.0.1 {name}")).collect();
     container.pull_options = pull_options(tables, &container);
     container.mounts =
         container.mounts.iter().filter_map(|all| isolated(tables, user, all, &backups)).collect();
@@ -114,7 +112,18 @@ pub fn on_backups(
         memory_bytes: limits.memory_bytes,
         nano_cpus: limits.nano_cpus,
         loaded_path: String::new(),
+        has_neighbours: has_neighbours(tables, &user.service),
     })
+}
+
+/// Whether another service is on one of its networks.
+fn has_neighbours(tables: &Tables, service: &Service) -> bool {
+    fn networks(service: &Service) -> impl Iterator<Item = &String> {
+        service.task_spec().into_iter().flat_map(|task| &task.networks).map(|it| &it.target)
+    }
+    let own = Vec::from_iter(networks(service));
+    let mut others = tables.all::<Service>().filter(|other| other.id != service.id);
+    others.any(|other| networks(other).any(|network| own.contains(&network)))
 }
 
 /// A mount gets its backup. Otherwise it stays if it has only files that no task writes, and else

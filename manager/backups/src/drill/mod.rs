@@ -11,7 +11,7 @@ pub mod container;
 use skep_objects::{backups::BackupPolicy, containers::service, quote::bare};
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, Drill, DrillOptions, ResticCommand,
-    StartDrillsRequest,
+    StartDrillsRequest, backup,
     backup_run::{Kind, Phase},
     volume_command::Action,
 };
@@ -130,11 +130,20 @@ impl Runner {
         })
         .await?;
         let files = command.files.clone();
+        let has_dump = command.backups.iter().any(|backup| backup.kind() == backup::Kind::Dump);
+        let needs_own_load = has_dump && command.options.iter().all(|it| it.load.is_empty());
         let part = ResticCommand { drill: Some(command), ..Default::default() };
         let command = self.command(Action::Drill, &self.drill_name(), part).await?;
         let Some(mut result) = self.transfer(command).await?.drill else {
             return refuse(format!("node {} has sent no result", self.run.hostname));
         };
+        // An older node has loaded nothing, and has checked an empty database.
+        if needs_own_load && !result.has_counted_rows {
+            return refuse(format!(
+                "node {} cannot load a dump by itself; upgrade it, or give the command with --load",
+                self.run.hostname
+            ));
+        }
         for text in [&mut result.failure, &mut result.proof] {
             container::hide_secrets(text, &files);
         }
@@ -184,7 +193,9 @@ pub fn record(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     if run.phase() == Phase::Done {
         let result = run.drill.as_ref().and_then(|drill| drill.result.as_ref());
         status.restore_millis = result.map_or(0, |result| result.restore_millis);
-        status.last = tried(run).next().cloned();
+        if result.is_none_or(|result| !result.is_files_only) {
+            status.last = tried(run).next().cloned();
+        }
     }
     Ok(repair(tx, &status)?.apply(tx)?)
 }

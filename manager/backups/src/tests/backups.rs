@@ -283,3 +283,34 @@ async fn only_a_node_with_a_labelled_volume_gets_the_keys_and_a_new_password_end
     let removed = &swarm.nodes.repository.content().removed_keys;
     assert_eq!(*removed, ["nodes under secret", "nodes under second"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn paused_backups_are_hourly_and_restart_nothing_also_when_the_leader_changes() {
+    let mut swarm = Swarm::with_repository(labelled("pause")).await;
+    for writes in 2..5 {
+        swarm.nodes.disk("node1").writes = Some(writes);
+        pass(3600).await;
+    }
+    assert_eq!(swarm.saved().await, [4, 3, 2]);
+    assert_eq!(swarm.status(Kind::Volumes).pause_millis, 300);
+
+    *swarm.nodes.fault.lock() = Some((Action::CopyPaused, None));
+    let number = swarm.start_run(Kind::Volumes).await;
+    pass(10).await;
+    *swarm.nodes.fault.lock() = None;
+    swarm.change_leader();
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Done);
+    assert_eq!(swarm.starts("db"), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_was_stopped_on_purpose_needs_no_new_dump() {
+    let spec = || labelled("postgres").label("skep.volume-backup.schedule=@hourly");
+    let swarm = Swarm::with_repository(spec()).await;
+    assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+    swarm.create(spec().replicas(0)).await;
+    pass(4 * 3600).await;
+    let statuses = swarm.backups.summary().unwrap().statuses;
+    let status = statuses.iter().find(|status| status.kind() == Kind::Volumes).unwrap();
+    assert_eq!(status.verdict(), backup_status::Verdict::Ok);
+}

@@ -18,7 +18,7 @@ const FOLDERS_MAX: usize = 100;
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mount {
     /// Empty unless it is a volume.
-    name: String,
+    pub name: String,
     destination: String,
     pub source: PathBuf,
     #[serde(rename = "RW")]

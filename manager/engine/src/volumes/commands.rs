@@ -99,7 +99,7 @@ impl Volumes {
             Action::Pack => self.pack(name, id, output).await,
             Action::Commit => self.commit(command).await,
             Action::Discard => {
-                drop(self.transfers.lock().take(name, id));
+                self.transfers.lock().discard(name, id);
                 self.refresh().await.map(drop)
             }
             Action::Remove => {
@@ -114,6 +114,12 @@ impl Volumes {
                 Ok(())
             }
             Action::Drill => reporting(output, &progress, self.drill(command, &progress)).await,
+            Action::CopyPaused
+                if !command.volume_names.iter().all(|it| accepts(Action::Send, it)) =>
+            {
+                Err(Status::invalid_argument("invalid name of a volume"))
+            }
+            Action::CopyPaused => reporting(output, &progress, self.copy_paused(command)).await,
             Action::Dump => reporting(output, &progress, self.dump(command, &progress)).await,
             Action::Save => reporting(output, &progress, self.save(command, &progress)).await,
             Action::Fetch => reporting(output, &progress, self.fetch(command, &progress)).await,
@@ -322,7 +328,7 @@ impl Volumes {
 fn accepts(action: Action, name: &str) -> bool {
     use Action::*;
     match action {
-        Inspect | Begin | Send | SendLast | Receive | Commit | Fetch => {
+        Inspect | Begin | Send | SendLast | Receive | Commit | Fetch | CopyPaused => {
             is_valid_name(name) || data_names::path(name).is_some()
         }
         Dump | Save | Discard => data_names::is_valid(name),
@@ -331,7 +337,7 @@ fn accepts(action: Action, name: &str) -> bool {
 }
 
 /// The size of a folder or a file.
-fn size_of(path: &Path) -> io::Result<Size> {
+pub(super) fn size_of(path: &Path) -> io::Result<Size> {
     let found = path.metadata()?;
     if found.is_file() { Ok(Size { bytes: found.len(), files: 1 }) } else { measure(path) }
 }

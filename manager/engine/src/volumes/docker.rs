@@ -79,6 +79,10 @@ impl Container {
         matches!(self.state.as_str(), "running" | "paused" | "restarting")
     }
 
+    pub fn is_paused(&self) -> bool {
+        self.state == "paused"
+    }
+
     pub fn is_task(&self) -> bool {
         self.task_id().is_some()
     }

@@ -39,14 +39,16 @@ impl Volumes {
     }
 
     async fn keep_reporting(&self, pace: &Pace) {
-        let mut due = HashMap::new();
+        let (mut due, mut paused_since) = (HashMap::new(), Default::default());
         loop {
             match self.refresh().await {
                 Ok(Inventory { volumes, temporary, kept }) => {
                     // Only a later pass removes them.
-                    if !temporary.is_empty() {
+                    if temporary.iter().any(|volume| !self.transfers.lock().is_spare(&volume.name))
+                    {
                         pace.activate();
                     }
+                    self.report_paused(&mut paused_since, pace).await;
                     due = self.measure_due(volumes, &due).await;
                     self.kept.measure(&kept).await;
                 }

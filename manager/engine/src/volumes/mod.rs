@@ -4,6 +4,7 @@
 //! New data first goes into a temporary volume (`transfers`). A `commit` exchanges the folders in
 //! one step, so a volume never has a part of a copy. Its former data is `kept` for some days.
 //! `backups` moves data between a repository and volumes, or host paths (`saved_paths`).
+//! `paused` pauses containers for a backup, and finds those that stay paused.
 
 pub(crate) mod anonymous;
 mod backups;
@@ -16,6 +17,7 @@ mod kept;
 mod leftovers;
 mod marks;
 mod merge;
+pub mod paused;
 mod saved_paths;
 mod streams;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use skep_folder_copy::{Sender, Target};
+use skep_folder_copy::{Sender, Target, room};
 use tokio::{sync::Mutex, time::Instant};
 use tonic::Status;
 
@@ -22,6 +22,19 @@ pub const TEMPORARY_LABEL: &str = "skep.transfer-of";
 const TEMPORARY_PREFIX: &str = "skep-transfer-";
 /// Transfers are dropped when no command has come for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// A spare copy outlasts one hourly run that is skipped.
+const SPARE_TIMEOUT: Duration = Duration::from_secs(130 * 60);
+/// A copy is made anew after this time, so that damage to it cannot stay in the backups.
+const COPY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// A spare copy stays only while its disk has this much room, and room for another copy.
+const SPARE_ROOM_BYTES_MIN: u64 = 2 << 30;
+
+/// A complete copy that the next backup only has to bring up to date.
+pub struct Reusable {
+    pub folder: PathBuf,
+    pub size_bytes: u64,
+}
 
 /// The data that a commit would give to the volume.
 #[derive(Default)]
@@ -47,6 +60,8 @@ pub struct Transfer {
     pub temporary_name: String,
     pub sender: Mutex<Option<Sender>>,
     pub incoming: Mutex<Incoming>,
+    pub reusable: parking_lot::Mutex<Option<Reusable>>,
+    created_at: Instant,
 }
 
 impl Transfer {
@@ -63,23 +78,56 @@ pub struct Transfers {
     current: HashMap<String, Arc<Transfer>>,
     /// Also those that only a running command still has.
     all: Vec<Weak<Transfer>>,
-    used_at: Option<Instant>,
+    /// By the ID of the transfer, which all volumes of an operation share.
+    used_at: HashMap<u64, Instant>,
+    /// The reusable copies of ended transfers, by the name of the volume, with the time of the end.
+    spare: HashMap<String, (Arc<Transfer>, Instant)>,
 }
 
 impl Transfers {
     pub fn get_or_begin(&mut self, name: &str, id: u64) -> Arc<Transfer> {
         self.get(name, id).unwrap_or_else(|_| {
-            let temporary_name = generate_name(TEMPORARY_PREFIX);
-            let transfer = Arc::new(Transfer {
+            let transfer = Transfer {
                 id,
-                temporary_name,
+                temporary_name: generate_name(TEMPORARY_PREFIX),
                 sender: Mutex::default(),
                 incoming: Mutex::default(),
-            });
-            self.all.push(Arc::downgrade(&transfer));
-            self.current.insert(name.to_owned(), transfer.clone());
-            transfer
+                reusable: Default::default(),
+                created_at: Instant::now(),
+            };
+            self.insert(name, transfer)
         })
+    }
+
+    fn insert(&mut self, name: &str, transfer: Transfer) -> Arc<Transfer> {
+        let transfer = Arc::new(transfer);
+        self.used_at.insert(transfer.id, Instant::now());
+        self.all.push(Arc::downgrade(&transfer));
+        self.current.insert(name.to_owned(), transfer.clone());
+        transfer
+    }
+
+    /// Begins a transfer with the spare copy of the volume, unless there is none or it is in use.
+    pub fn reuse(&mut self, name: &str, id: u64) -> Option<Arc<Transfer>> {
+        let spare = Arc::into_inner(self.spare.remove(name)?.0)?;
+        if spare.created_at.elapsed() >= COPY_AGE_MAX {
+            return None;
+        }
+        // It is incomplete until the new transfer says otherwise.
+        Some(self.insert(name, Transfer { id, reusable: Default::default(), ..spare }))
+    }
+
+    /// Ends a transfer, and keeps its copy if that is reusable.
+    pub fn discard(&mut self, name: &str, id: u64) {
+        if let Ok(transfer) = self.take(name, id)
+            && transfer.reusable.lock().is_some()
+        {
+            self.spare.insert(name.to_owned(), (transfer, Instant::now()));
+        }
+    }
+
+    pub fn is_spare(&self, temporary_name: &str) -> bool {
+        self.spare.values().any(|(transfer, _)| transfer.temporary_name == temporary_name)
     }
 
     /// Also replaces a transfer with this ID, whose earlier attempt may still be writing.
@@ -89,7 +137,7 @@ impl Transfers {
     }
 
     pub fn get(&mut self, name: &str, id: u64) -> Result<Arc<Transfer>, Status> {
-        self.used_at = Some(Instant::now());
+        self.used_at.insert(id, Instant::now());
         self.current.get(name).filter(|transfer| transfer.id == id).cloned().ok_or_else(lost)
     }
 
@@ -101,11 +149,12 @@ impl Transfers {
     /// Drops the transfers that have failed or were abandoned.
     pub fn expire(&mut self) {
         self.current.retain(|_, transfer| Arc::strong_count(transfer) > 1 || !transfer.is_empty());
-        if self.current.values().any(|transfer| Arc::strong_count(transfer) > 1) {
-            self.used_at = Some(Instant::now());
-        } else if self.used_at.is_some_and(|at| at.elapsed() >= IDLE_TIMEOUT) {
-            self.current.clear();
+        for transfer in self.current.values().filter(|transfer| Arc::strong_count(transfer) > 1) {
+            self.used_at.insert(transfer.id, Instant::now());
         }
+        self.used_at.retain(|_, at| at.elapsed() < IDLE_TIMEOUT);
+        self.current.retain(|_, transfer| self.used_at.contains_key(&transfer.id));
+        self.spare.retain(|_, (transfer, at)| at.elapsed() < SPARE_TIMEOUT && has_room(transfer));
         self.all.retain(|transfer| transfer.strong_count() > 0);
     }
 
@@ -115,6 +164,12 @@ impl Transfers {
             .filter_map(Weak::upgrade)
             .any(|transfer| transfer.temporary_name == temporary_name)
     }
+}
+
+fn has_room(spare: &Transfer) -> bool {
+    spare.reusable.lock().as_ref().is_some_and(|copy| {
+        room(&copy.folder).is_ok_and(|free| free.bytes >= SPARE_ROOM_BYTES_MIN + copy.size_bytes)
+    })
 }
 
 /// Whether a transfer has created this volume. A power cut can lose its label. A spec can give any

@@ -25,8 +25,8 @@ pub fn result(tables: &Tables, status: &BackupStatus, now: i64) -> Option<Findin
             let title = title!("the service does not work on its backup");
             let what = format!("in a drill, {name} did not work on its restored backup; {last}");
             let advice = format!(
-                "The result: {cause}. None of its backups is deleted until a drill passes. Correct \
-                 the backup or the drill's commands, make a new backup, and run:"
+                "The result: {cause}. None of its backups is deleted until a drill passes, or \
+                 until you run 'skep backup accept {name}'. Correct the backup or the drill's commands, make a new backup, and run:"
             );
             Finding::problem(Id::BackupDrill, title, what).quote(&advice).actions([again])
         }

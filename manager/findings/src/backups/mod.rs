@@ -312,8 +312,9 @@ fn foreign(state: &BackupStatus) -> Finding {
     );
     let finding = Finding::problem(Id::BackupForeign, title, what).advice(
         Risk::None,
-        "A copy of a manager's disk was started, or this machine is such a copy. On the copy, run \
-         'skep backup repository rm'. Then run 'skep backup accept --foreign' on the original. A \
+        "A manager's disk was copied, or set back to a snapshot. If no other copy runs, run \
+         'skep backup accept --foreign' here. Otherwise, first run 'skep backup repository rm' on \
+         the copy that is not to stay, and then accept on the one that stays. A \
          restore takes a foreign backup only by its ID. List them:",
     );
     finding.actions([Action::skep(Risk::None, ActionKind::Run, ["backup", "ls"])])

@@ -52,9 +52,9 @@ pub fn hint(tables: &Tables, pin: &VolumePin, now: i64) -> Option<String> {
     let (name, last) = (&pin.name, status_of(tables, pin)?.last?);
     let age = age(now, last.created_at);
     Some(match last.kind() {
-        backup::Kind::Dump => format!(
-            "`skep volume restore {name}` prints a dump that is {age} old, for an empty volume"
-        ),
+        backup::Kind::Dump => {
+            format!("to load a dump that is {age} old, run `skep volume restore --stop {name}`")
+        }
         _ => format!("to restore a backup that is {age} old, run `skep volume restore {name}`"),
     })
 }

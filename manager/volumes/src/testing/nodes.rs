@@ -131,6 +131,11 @@ impl Disk {
                 return Err(Status::unavailable("the mark has changed"));
             }
             Action::Mark => self.mark = command.mark,
+            Action::CopyPaused => {
+                (self.incoming, self.is_transfer_lost) = (files, false);
+                let progress = ResticProgress { pause_millis: 300, ..Default::default() };
+                return Ok(progress.encode_length_delimited_to_vec());
+            }
             Action::Send | Action::SendLast => return Ok(files.to_le_bytes().into()),
             Action::Receive | Action::Unpack => {
                 self.incoming = u64::from_le_bytes(input.try_into().unwrap());

@@ -380,12 +380,12 @@ settings! {
 
     VOLUME_BACKUP = "skep.volume-backup", volume_backup: Option<Mode> = backups::parse_mode {
         help: "Back up the volumes and host paths to the swarm's repository: their files while the \
-            tasks run, after a short stop, or the output of a command; makes the service sticky",
-        form: Named("files|stop|command|off"),
+            tasks run, with a short pause or stop, or as a dump; makes the service sticky",
+        form: Named("files|pause|stop|postgres|mysql|mariadb|command|off"),
         option: option("volume-backup", "Backups"),
         since: Since::Repository,
         validate: Some(volume_backups),
-        used_if: Some(|_, service| matches!(backup_mode(service), Some(Mode::Files | Mode::Stop))),
+        used_if: Some(|_, service| backup_mode(service).is_some() && !has_dump_command(service)),
         without_skep: "get no backups of their volumes",
     }
 
@@ -395,7 +395,7 @@ settings! {
         option: option("volume-backup-command", "Backups"),
         since: Since::Repository,
         validate: Some(volume_backups),
-        used_if: Some(|_, service| backup_mode(service) == Some(Mode::Command)),
+        used_if: Some(|_, service| backup_mode(service).is_some() && has_dump_command(service)),
         without_skep: "get no backups of their command's output",
     }
 
@@ -408,7 +408,7 @@ settings! {
     }
 
     VOLUME_BACKUP_SCHEDULE = "skep.volume-backup.schedule", volume_backup_schedule: String = parse::text {
-        help: "Schedule of the backups, in UTC unless it begins with CRON_TZ=ZONE",
+        help: "Schedule of the backups, in UTC unless it begins with CRON_TZ=ZONE; hourly with pause",
         form: Named("SCHEDULE"),
         default: "0 3 * * *",
         option: option("volume-backup-schedule", "Backups"),
@@ -417,7 +417,7 @@ settings! {
     }
 
     VOLUME_BACKUP_KEEP = "skep.volume-backup.keep", volume_backup_keep: Retention = Retention::parse {
-        help: "Backups to keep: counts for last, hourly, daily, weekly, monthly and yearly",
+        help: "Backups to keep: counts for last, hourly, daily, weekly, monthly and yearly; pause adds hourly=24",
         form: Named("COUNTS"),
         default: "last=3,daily=7,weekly=4,monthly=6",
         option: option("volume-backup-keep", "Backups"),
@@ -443,7 +443,7 @@ settings! {
     }
 
     VOLUME_BACKUP_MAX_DOWNTIME = "skep.volume-backup.max-downtime", volume_backup_max_downtime: Duration = parse::time_limit {
-        help: "Fail a backup that has stopped the tasks for this time, and start them again",
+        help: "Fail a backup that has stopped the tasks for this time, and start them again; 5s with pause",
         form: Named("DURATION"),
         default: "15m",
         option: option("volume-backup-max-downtime", "Backups"),
@@ -520,6 +520,10 @@ fn autoscaling(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
 
 fn volume_backups(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
     settings.check_volume_backup()
+}
+
+fn has_dump_command(service: &Service) -> bool {
+    ServiceSettings::of_service(service).volume_backup_command.is_set()
 }
 
 fn backup_mode(service: &Service) -> Option<Mode> {

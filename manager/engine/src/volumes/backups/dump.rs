@@ -7,7 +7,7 @@ use skep_restic::{Progress, catalog::DUMP_FILE};
 use tokio::{fs::File, io::BufWriter};
 use tonic::Status;
 
-use super::{Done, details, exec};
+use super::{Done, details, exec, sql_dump::Format};
 use crate::volumes::{
     Volumes,
     docker::generate_name,
@@ -45,6 +45,10 @@ impl Volumes {
         }
         let file = path.clone();
         let bytes = blocking(move || remove_marker(&file, &marker)).await?;
+        let file = path.clone();
+        if let Some(why) = blocking(move || Format::of(&file)?.missing_end(&file)).await? {
+            return Err(Status::failed_precondition(why));
+        }
         *transfer.incoming.lock().await = Incoming::Dump(path);
         Ok(ResticProgress { done_bytes: bytes, total_bytes: bytes, ..Default::default() })
     }

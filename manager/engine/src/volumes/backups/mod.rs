@@ -5,7 +5,9 @@ mod drill;
 mod dump;
 mod exec;
 mod fetch;
+mod pause;
 mod save;
+mod sql_dump;
 #[cfg(test)]
 mod tests;
 

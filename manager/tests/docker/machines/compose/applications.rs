@@ -7,14 +7,14 @@ use skep_testkit::requirements::{missing_programs, skipped};
 use super::reboot;
 use crate::docker::machines::machine::{Machine, eventually};
 
-const PROGRAMS: [&str; 7] =
+pub const PROGRAMS: [&str; 7] =
     ["rabbitmq-server", "mariadbd", "php", "node", "docker-compose", "docker-registry", "restic"];
 const COMPOSE: &str = "cd shop && env -u DOCKER_HOST docker-compose --progress quiet";
 const SKEP: &str = "cd shop && skep";
 
 /// The programs of this machine in one layer. The images differ only in their `VOLUME`.
-const PACK: &str = r#"set -e; mkdir root; cd root
-    programs="$(which php node mariadbd mariadb-install-db my_print_defaults resolveip)"
+pub const PACK: &str = r#"set -e; mkdir root; cd root
+    programs="$(which php node mariadb mariadbd mariadb-dump mariadb-install-db my_print_defaults resolveip)"
     modules="$(echo /usr/lib/php/2*/{mysqlnd,mysqli}.so /usr/lib/erlang/{erts-*/bin/*,lib/*/priv/lib/*.so})"
     libraries=$({ ldd $programs $modules 2> /dev/null || true; } | grep -oP '(=> |^\t)\K/\S+' | sort -u)
     cp --parents --dereference $programs $modules $libraries .

@@ -3,6 +3,7 @@
 
 mod adoption;
 mod applications;
+mod databases;
 pub mod histories;
 mod image;
 mod later;

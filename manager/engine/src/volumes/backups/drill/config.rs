@@ -20,6 +20,10 @@ pub const DUMP_PATH: &str = "/.skep-dump";
 /// The official images of databases run the scripts in this folder when they create a database.
 const INIT_SCRIPTS: &str = "/docker-entrypoint-initdb.d";
 
+/// The code says that the command has not run, and so blames no backup.
+const LIST_WITH_CLOSED_PIPE: &str = "echo \"a pipe was closed early, so later commands may not have \
+    run; in place of 'grep -q TEXT', write 'grep TEXT > /dev/null'\" >&2; exit 126";
+
 /// The backups on this disk.
 #[derive(Clone)]
 pub struct Restored {
@@ -39,8 +43,20 @@ impl Check {
     /// A failure inside a pipe counts, apart from a write to a reader such as `grep -q` that has
     /// ended. All output is kept.
     pub fn of_command(command: &str) -> Option<Check> {
-        let words = shell(r#"run "$1" >&2; code=$?; [ $code = 141 ] || exit $code"#, command);
-        (!command.is_empty()).then_some(Check { name: "the command", words })
+        let is_list = command.trim().contains([';', '\n'])
+            || command.contains("&&")
+            || command.contains("||");
+        // In a list, that code may have kept the later commands from running.
+        let after_closed_pipe = if is_list { LIST_WITH_CLOSED_PIPE } else { "exit 0" };
+        let script =
+            format!("run \"$1\" >&2; code=$?; [ $code = 141 ] || exit $code\n{after_closed_pipe}");
+        (!command.is_empty())
+            .then_some(Check { name: "the command", words: shell(&script, command) })
+    }
+
+    /// It never succeeds, so that a drill waits until the container exits.
+    pub fn of_exit() -> Check {
+        Check { name: "the wait", words: shell(r#"run "$1""#, "exit 1") }
     }
 
     /// The health check of the service, or else of its image. The drill runs it itself, because the
@@ -76,6 +92,26 @@ pub fn hide_init_scripts(command: &mut DrillCommand) {
     });
 }
 
+/// The same container with new volumes in place of the restored data.
+pub fn without_data(command: &DrillCommand, restored: &Restored) -> DrillCommand {
+    let mut command = command.clone();
+    for mount in &mut command.container.get_or_insert_default().mounts {
+        if mount.r#type() == Type::Volume && restored.data.contains_key(&mount.source) {
+            (mount.source, mount.volume_options) = (String::new(), None);
+        }
+    }
+    command
+}
+
+/// The same container with a program that only waits.
+pub fn without_program(command: &DrillCommand) -> DrillCommand {
+    let mut command = command.clone();
+    let container = command.container.get_or_insert_default();
+    container.command = vec!["/bin/sh".into(), "-c".into()];
+    container.args = vec!["while sleep 60; do :; done".into()];
+    command
+}
+
 /// `binds` are further read-only files, in the form of `docker run --volume`.
 pub fn of_container(
     command: &DrillCommand,
@@ -97,6 +133,8 @@ pub fn of_container(
     } else {
         &spec.hostname
     };
+    let own_names = spec.hosts.iter().filter_map(|entry| entry.strip_prefix("127.0.0.1 "));
+    let hosts = own_names.chain([hostname]).map(|name| format!("{name}:127.0.0.1"));
     let unless_empty = |words: &[String]| (!words.is_empty()).then(|| words.to_vec());
     Ok(json!({
         "Image": spec.image,
@@ -112,7 +150,7 @@ pub fn of_container(
         "Healthcheck": { "Test": ["NONE"] },
         "HostConfig": {
             "NetworkMode": "none",
-            "ExtraHosts": [format!("{hostname}:127.0.0.1")],
+            "ExtraHosts": Vec::from_iter(hosts),
             "Mounts": mounts,
             "Binds": binds,
             "GroupAdd": spec.groups,
@@ -215,9 +253,12 @@ mod tests {
 
     #[test]
     fn a_command_fails_if_a_part_of_its_pipe_does() {
-        for (command, succeeds) in
-            [("true", true), ("false | head -1", false), ("yes | grep -q y", true)]
-        {
+        for (command, succeeds) in [
+            ("true", true),
+            ("false | head -1", false),
+            ("yes | grep -q y", true),
+            ("yes | grep -q y && false", false),
+        ] {
             let words = Check::of_command(command).unwrap().words;
             let output = std::process::Command::new(&words[0]).args(&words[1..]).output().unwrap();
             assert_eq!(output.status.success(), succeeds, "{command}");

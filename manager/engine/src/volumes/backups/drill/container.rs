@@ -120,7 +120,7 @@ impl Container {
     }
 
     /// `None` while it runs.
-    async fn end(&self) -> Done<Option<String>> {
+    pub async fn end(&self) -> Done<Option<String>> {
         let name = &self.name;
         let state =
             self.docker.read::<Value>(get(&format!("/containers/{name}/json"))).await?["State"]

@@ -2,8 +2,10 @@
 //!
 //! 1. Get the image, find the check, and refuse if the disk lacks room.
 //! 2. Restore the backups into one temporary volume.
-//! 3. Start a `container` on them. For a dump, load it into that container.
-//! 4. Repeat the check until it succeeds, the container exits, or the time is up.
+//! 3. Start a `container` on them. For a dump, load it into that container, and
+//!    compare its `rows`.
+//! 4. Repeat the check until it succeeds, the container exits, or the time is up. If the
+//!    service fails without any data too, it needs other services, and only its files are checked.
 //! 5. For the restore of a dump, stop the container, and give its volume's data to the transfer.
 //!
 //! An error means that the drill could not be run. If the service does not work on the backup, the
@@ -11,7 +13,7 @@
 
 mod config;
 mod container;
-mod sql_dump;
+mod rows;
 
 use std::{
     collections::BTreeMap,
@@ -26,6 +28,7 @@ use serde_json::Value;
 use skep_docker::server::engine::get;
 use skep_folder_copy::{Target, room};
 use skep_input::duration::duration_text;
+use skep_objects::databases::Database;
 use skep_proto::skep::{
     Backup, DrillCommand, DrillResult, ResticProgress, VolumeCommand, backup::Kind,
 };
@@ -36,9 +39,8 @@ use tonic::Status;
 use self::{
     config::{Check, DUMP_PATH, Restored},
     container::{Container, Ran},
-    sql_dump::Format,
 };
-use super::{Done, ROOM_INTERVAL, details, exec, unreadable};
+use super::{Done, ROOM_INTERVAL, details, exec, sql_dump::Format, unreadable};
 use crate::volumes::{
     Volumes,
     docker::encoded,
@@ -60,10 +62,14 @@ const DUMP_ROOM_FACTOR: u64 = 3;
 const ROOM_MARGIN_BYTES: u64 = 64 << 20;
 /// The file in the temporary volume that gets the error output of a load.
 const LOAD_LOG: &str = "load.log";
+/// The queries for this many tables fit into the argument of one command.
+const TABLES_PER_COMMAND: usize = 200;
 
 enum Outcome {
     /// With what has succeeded.
     Passed(String),
+    /// The service does not start alone. With what was checked instead.
+    FilesOnly(String),
     /// With why the service does not work on the backup.
     Failed(String),
 }
@@ -73,7 +79,7 @@ struct Drill<'d> {
     command: &'d DrillCommand,
     transfer: &'d Transfer,
     health_check: Option<Check>,
-    /// `None` only in a restore, where a load without errors is enough.
+    /// `None` only in a restore, and if the rows of a dump are counted.
     check: Option<Check>,
     timeout: Duration,
 }
@@ -120,8 +126,12 @@ impl Volumes {
             Outcome::Passed(proof) => {
                 DrillResult { proof, restore_millis, is_loaded, ..Default::default() }
             }
+            Outcome::FilesOnly(proof) => {
+                DrillResult { proof, restore_millis, is_files_only: true, ..Default::default() }
+            }
             Outcome::Failed(failure) => DrillResult { failure, ..Default::default() },
         };
+        let result = DrillResult { has_counted_rows: counts_rows(order), ..result };
         Ok(ResticProgress { drill: Some(result), ..Default::default() })
     }
 
@@ -136,7 +146,7 @@ impl Volumes {
         let health_check = Check::of_health(&spec, &image);
         let command = order.options.as_ref().map_or("", |options| &options.command);
         let check = Check::of_command(command).or_else(|| health_check.clone());
-        if check.is_none() && !is_restore(order) {
+        if check.is_none() && !is_restore(order) && !counts_rows(order) {
             return Err(Status::failed_precondition(
                 "the service has no health check; give a command that succeeds only on good data, \
                  with --command or the label skep.volume-backup.drill-command",
@@ -174,12 +184,12 @@ impl Drill<'_> {
     async fn run(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Outcome> {
         let restored = self.restore(restic, folder, progress).await?;
         let Some(dump) = restored.dump.clone() else {
-            let container = self.start(self.command, &restored).await?;
-            return self.check(&container).await;
+            return self.on_files(&restored).await;
         };
+        let file = dump.clone();
         let (format, missing_end) = blocking(move || {
-            let format = Format::of(&dump)?;
-            Ok((format, format.missing_end(&dump)?))
+            let format = Format::of(&file)?;
+            Ok((format, format.missing_end(&file)?))
         })
         .await?;
         if let Some(failure) = missing_end {
@@ -205,8 +215,16 @@ impl Drill<'_> {
             sleep(delay).await;
             let began = Instant::now();
             match self.load(&container, &load, format, folder.join(LOAD_LOG)).await? {
-                Outcome::Passed(_) => return self.after_load(container, folder).await,
                 Outcome::Failed(why) => failure = why,
+                _ => {
+                    let database = format.database().filter(|_| counts_rows(self.command));
+                    let loaded = match database {
+                        Some(database) => compare_rows(&container, database, dump).await?,
+                        None => Outcome::Passed(String::new()),
+                    };
+                    let Outcome::Passed(rows) = loaded else { return Ok(loaded) };
+                    return self.after_load(container, folder, rows).await;
+                }
             }
             container.remove().await?;
             if began.elapsed() > RELOAD_TIME_MAX {
@@ -214,6 +232,46 @@ impl Drill<'_> {
             }
         }
         Ok(Outcome::Failed(failure))
+    }
+
+    /// A failure counts against the backup, unless the service fails in the same way without it.
+    async fn on_files(&self, restored: &Restored) -> Done<Outcome> {
+        let container = self.start(self.command, restored).await?;
+        let outcome = self.check(&container).await?;
+        if !matches!(outcome, Outcome::Failed(_)) || !self.command.has_neighbours {
+            return Ok(outcome);
+        }
+        let has_exited = container.end().await?.is_some();
+        let has_command = self.check != self.health_check;
+        // The user's command is meant to fail on a service that runs without its data.
+        if has_command && !has_exited {
+            return Ok(outcome);
+        }
+        container.remove().await?;
+        let empty = self.start(&config::without_data(self.command, restored), restored).await?;
+        let health = match &self.health_check {
+            Some(check) => self.until_passed(&empty, check).await?,
+            None => self.until_passed(&empty, &Check::of_exit()).await?,
+        };
+        let fails_alike =
+            matches!(health, Outcome::Failed(_)) && empty.end().await?.is_some() == has_exited;
+        empty.remove().await?;
+        if !fails_alike {
+            return Ok(outcome);
+        }
+        let shown = "the service does not start without the other services, also on empty \
+                     volumes, so this shows only that its files restore";
+        let Some(check) = self.check.as_ref().filter(|_| has_command) else {
+            return Ok(Outcome::FilesOnly(shown.to_owned()));
+        };
+        let idle = self.start(&config::without_program(self.command), restored).await?;
+        match self.until_passed(&idle, check).await? {
+            Outcome::Failed(why) => Err(Status::failed_precondition(format!(
+                "the service does not start without the other services, and on its files alone \
+                 {why}; give a command that only reads the files, or check the backup"
+            ))),
+            _ => Ok(Outcome::FilesOnly(format!("{shown}, and that the command succeeds on them"))),
+        }
     }
 
     async fn restore(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Restored> {
@@ -245,7 +303,7 @@ impl Drill<'_> {
         if !given.is_empty() {
             return Ok(given.to_owned());
         }
-        format.default_load().ok_or_else(|| {
+        format.database().map(Database::client_command).ok_or_else(|| {
             Status::failed_precondition(
                 "only you know how to load this dump; add --load with the command that reads it \
                  from its standard input, such as --load 'psql -U postgres DATABASE'",
@@ -287,8 +345,13 @@ impl Drill<'_> {
     }
 
     /// Checks the loaded database. In a restore, its files then become the data of the transfer.
-    async fn after_load(&self, container: Container, folder: &Path) -> Done<Outcome> {
-        let outcome = self.check(&container).await?;
+    async fn after_load(&self, container: Container, folder: &Path, rows: String) -> Done<Outcome> {
+        let outcome = match self.check(&container).await? {
+            Outcome::Passed(proof) if !rows.is_empty() => {
+                Outcome::Passed(format!("{rows}; {proof}"))
+            }
+            outcome => outcome,
+        };
         if !is_restore(self.command) || matches!(outcome, Outcome::Failed(_)) {
             return Ok(outcome);
         }
@@ -339,6 +402,33 @@ impl Drill<'_> {
             duration_text(self.timeout)
         )))
     }
+}
+
+/// With a load of the user, the database may need other credentials than those of the image.
+fn counts_rows(command: &DrillCommand) -> bool {
+    command.backups.iter().any(|backup| backup.kind() == Kind::Dump)
+        && command.options.iter().all(|options| options.load.is_empty())
+}
+
+async fn compare_rows(container: &Container, database: Database, dump: PathBuf) -> Done<Outcome> {
+    let read = move || rows::tables(database, &mut BufReader::new(File::open(dump)?));
+    let tables = blocking(read).await?;
+    for some in tables.chunks(TABLES_PER_COMMAND) {
+        let mut words = exec::shell(r#"printf %s "$2" | run "$1""#, &database.client_command());
+        words.push(rows::count_script(some));
+        let mut output = Vec::new();
+        let errors = match container.run(&words, &mut output).await? {
+            Ran::Command(exit) => exit.output,
+            Ran::ContainerExited(end) => return Ok(Outcome::Failed(end)),
+        };
+        if let Some(why) = rows::first_difference(some, &String::from_utf8_lossy(&output)) {
+            return Ok(Outcome::Failed(
+                format!("after the load, {why} {errors}").trim().to_owned(),
+            ));
+        }
+    }
+    let count: u64 = tables.iter().map(|table| table.rows).sum();
+    Ok(Outcome::Passed(format!("it has all {count} rows of the dump's {} tables", tables.len())))
 }
 
 fn is_restore(command: &DrillCommand) -> bool {

@@ -154,15 +154,17 @@ async fn a_drill_proves_a_dump_and_fails_for_one_that_is_cut() {
     dump(scene.dump.clone());
     scene.fill();
     scene.back_up();
-    scene.drill("", Err("give the command that loads it"));
+    scene.drill("", Err("add --load with the command"));
     scene.drill(&load, Ok("has printed: 5000"));
 
     dump(format!("{} --no-such-option | gzip", scene.dump));
     scene.machine.refuses("skep backup run --quiet shop_data", 1, "exited with code 1");
     // psql loads these lines without an error.
     dump(format!("{} > /dev/shm/dump; head -n 4000 /dev/shm/dump", scene.dump));
+    scene.machine.refuses("skep backup run --quiet shop_data", 1, "the dump is cut");
+    dump(format!("{} | sed s/^COPY/KOPY/", scene.dump));
     scene.back_up();
-    scene.drill(&load, Err("the dump is cut"));
+    scene.drill(&load, Err("the command that loads the dump exited"));
     assert_eq!(scene.verdict(), "shop_data=drill failed");
     scene.wait_for_message();
 }

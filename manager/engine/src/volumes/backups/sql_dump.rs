@@ -3,29 +3,19 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead},
+    io::{self, BufRead, BufReader, Read as _},
     os::unix::fs::FileExt as _,
     path::Path,
 };
 
-use crate::volumes::backups::exec::one_line;
+use skep_objects::databases::Database;
+
+use super::exec::one_line;
 
 const HEAD_BYTES: u64 = 256;
-/// A command may print more after the dump.
+/// Longer lines are data, and only their beginning is kept.
+const LINE_BYTES_MAX: u64 = 4096;
 const TAIL_BYTES: u64 = 4096;
-
-/// Defines `value`, which reads a variable of the official images, or the file that it names.
-const VALUE: &str = r#"value() {
-  for name; do
-    if file=$(printenv "${name}_FILE"); then cat "$file"; return; fi
-    if printenv "$name"; then return; fi
-  done
-}"#;
-/// Both use TCP, on which the temporary server of a new database does not listen.
-const LOAD_POSTGRES: &str = r#"user=$(value POSTGRES_USER)
-PGPASSWORD=$(value POSTGRES_PASSWORD) exec psql -Xq -h 127.0.0.1 -U "${user:-postgres}" -d postgres"#;
-const LOAD_MYSQL: &str = r#"client=$(command -v mariadb || echo mysql)
-MYSQL_PWD=$(value MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD) exec "$client" -h 127.0.0.1 -u root"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -65,15 +55,22 @@ impl Format {
         if read(&file, start, TAIL_BYTES)?.contains(last) {
             return Ok(None);
         }
+        // A command may print more after the dump, such as another one.
+        let (mut lines, mut line) = (BufReader::new(file), Vec::new());
+        while read_line_start(&mut lines, &mut line)? {
+            if line.starts_with(last.as_bytes()) {
+                return Ok(None);
+            }
+            skip_rest(&mut lines, &line)?;
+        }
         Ok(Some(format!("the dump is cut: it does not end with '{last}'")))
     }
 
-    /// The command that loads the dump in an official image. It chooses no database, because the
-    /// variables may name another one than the dump has. So `mysql` refuses a dump that names none.
-    pub fn default_load(self) -> Option<String> {
+    /// The database whose client loads the dump without help from the user.
+    pub fn database(self) -> Option<Database> {
         match self {
-            Format::PostgresServer => Some(format!("{VALUE}\n{LOAD_POSTGRES}")),
-            Format::MySql => Some(format!("{VALUE}\n{LOAD_MYSQL}")),
+            Format::PostgresServer => Some(Database::Postgres),
+            Format::MySql => Some(Database::MySql),
             Format::PostgresDatabase | Format::Unknown => None,
         }
     }
@@ -108,6 +105,17 @@ impl Format {
     }
 }
 
+/// Reads a line, or the beginning of a long one. Returns false at the end of the input.
+pub fn read_line_start(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
+    line.clear();
+    Ok(input.take(LINE_BYTES_MAX).read_until(b'\n', line)? > 0)
+}
+
+/// Skips what [`read_line_start`] has left of its line.
+pub fn skip_rest(input: &mut impl BufRead, line: &[u8]) -> io::Result<()> {
+    if line.ends_with(b"\n") { Ok(()) } else { input.skip_until(b'\n').map(drop) }
+}
+
 fn read(file: &File, start: u64, length: u64) -> io::Result<String> {
     let mut bytes = vec![0; length.min(file.metadata()?.len()) as usize];
     file.read_exact_at(&mut bytes, start)?;
@@ -135,6 +143,11 @@ mod tests {
                 true,
             ),
             ("-- MySQL dump 10.13\n", "-- Dump completed on 2027-01-01\n", false),
+            (
+                "-- PostgreSQL database cluster dump\n-- PostgreSQL database cluster dump complete\n",
+                "-- PostgreSQL database dump complete\n",
+                false,
+            ),
             ("PGDMP", "", false),
         ] {
             std::fs::write(&file, [first, &rows, last].concat()).unwrap();

@@ -53,13 +53,14 @@ impl Subject<'_> {
             return Ok(Comparison { is_same: true, ..Default::default() });
         }
         let is_older = old.as_ref().and_then(|old| new.is_older_than(old));
-        // A mirror may be behind, so it is believed only if its image is known to be newer.
+        let was_replaced = self.record.replaced_digests.contains(&tag.digest);
+        // A mirror may be behind, so it is believed only if its image is known to be newer. Even
+        // then, it may still have one that the publisher has withdrawn.
         if let Some(outage) = &tag.outage
-            && is_older != Some(false)
+            && (is_older != Some(false) || was_replaced)
         {
             return Err(outage.clone());
         }
-        let was_replaced = self.record.replaced_digests.contains(&tag.digest);
         let is_older = is_older.unwrap_or(was_replaced);
         let repeats = self.repeated(lookups, &tag.digest, &new, is_older).await?;
         let major_change = if has_data { major_change(old, new) } else { String::new() };

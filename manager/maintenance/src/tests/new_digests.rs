@@ -118,6 +118,21 @@ async fn a_mirror_that_is_behind_does_not_hide_a_new_image_that_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mirror_does_not_bring_back_an_image_that_was_withdrawn() {
+    let swarm = Swarm::with_image(web().label(WINDOW)).await;
+    swarm.describe("a", 1);
+    swarm.describe("b", 2);
+    for start in ["b", "a"] {
+        swarm.push(WEB, start);
+        swarm.next_window().await;
+    }
+    swarm.outside().is_registry_down = true;
+    swarm.outside().mirrored_digests.insert(WEB.into(), digest("b"));
+    swarm.next_window().await;
+    swarm.assert_runs("shop_web", &image(WEB, "a"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tag_that_moves_back_is_followed_unless_the_service_has_data() {
     let swarm = Swarm::with_repository(db().label(WINDOW)).await;
     swarm.create(web().label(WINDOW)).await;

@@ -139,7 +139,7 @@ async fn each_service_has_the_newest_good_image_or_somebody_was_told() {
 }
 
 #[test]
-#[ignore = "takes long; run it with: cargo test -p skep-maintenance -- --ignored many_years"]
+#[ignore = "takes long; run it with: cargo test --profile sim -p skep-maintenance -- --ignored many_years"]
 fn many_years() {
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     for seed in number("SKEP_FIRST_SEED", 1)..=number("SKEP_LAST_SEED", 500) {

@@ -173,6 +173,15 @@ impl World {
         own.pull_options = Some(swarmkit::container_spec::PullOptions {
             registry_auth: format!("{REGISTRY_AUTH}{stack}"),
         });
+        // A call may have stopped the service, and later ones need its task.
+        let listed = control.list_services(swarmkit::ListServicesRequest::default()).await;
+        for service in listed.unwrap().into_inner().services {
+            let replicas = service.spec.as_ref().and_then(skep_objects::autoscale::replicas);
+            if skep_objects::names::service(&service) == name && replicas == Some(0) {
+                let request = swarmkit::RemoveServiceRequest { service_id: service.id };
+                control.remove_service(request).await.unwrap();
+            }
+        }
         let service = found_or_created!(control, name, list_services -> services, create_service(CreateServiceRequest) -> service, spec);
         let task = wait::until("a task", LIMIT, async || {
             let tasks = self

@@ -2,7 +2,7 @@
 //! digest and the variables, and the project's files in its volumes. The content of a deployment
 //! has one for each service of the stack. "Stopped" is no part of a release.
 //!
-//! A request is an intent, and may be old when its turn comes. So [`Releases::resolve`] turns it
+//! A request is an intent, and may be old when its turn comes. So `Releases::resolve` turns it
 //! into releases for the plan, and again when the deployment starts:
 //!
 //! - `images`: which digest a service keeps, and whether its data gets an older image.

@@ -71,16 +71,19 @@ impl Adoption {
         if containers.is_empty() {
             return Ok(None);
         }
-        // Without a record, no deployment has used them: they are from an interrupted adoption.
+        let networks = machine.networks(&stack).await?;
+        // Skep 0.5.0 kept no record either, so Compose must also be as step 1 has left it.
+        let was_interrupted = memory.record().is_none()
+            && networks.is_empty()
+            && !containers.iter().any(Container::is_running);
         let copies = volumes::copies(connection, &stack).await?;
-        if !copies.is_empty() && memory.record().is_some() {
+        if !copies.is_empty() && !was_interrupted {
             return Err(Failure::Invalid(one_line(&format!(
                 "the swarm has data of {stack} from an earlier deployment, and so has Compose. To go on with that of the swarm, run 'docker compose stop' and 'skep down --to-compose', which keeps the other beside it. To go on with that of Compose, run 'skep volume unpin VOLUME' and 'skep volume rm --node {} VOLUME' for {}. Then adopt the project",
                 machine.hostname,
                 copies.join(", ")
             ))));
         }
-        let networks = machine.networks(&stack).await?;
         let adoption = Adoption { machine, stack, containers, networks, has_begun: false.into() };
         if consent == Consent::Missing {
             return Err(adoption.refusal(project));
@@ -158,7 +161,7 @@ impl Adoption {
     pub async fn stop(&self, session: &mut Session) -> Result<(), Failure> {
         self.check()?;
         // Compose may have changed the data since an interrupted adoption has copied it.
-        volumes::remove_copies(session, &self.stack).await?;
+        volumes::remove_copies(session, &self.stack, &[]).await?;
         self.has_begun.store(true, Ordering::Relaxed);
         eprintln!("Stopping {}; after an interruption, repeat the command", self.names());
         let engine = self.machine.engine;
@@ -254,7 +257,7 @@ impl Adoption {
         }
         all_done(failures)?;
         // The next adoption must copy the data again.
-        volumes::remove_copies(session, &self.stack).await
+        volumes::remove_copies(session, &self.stack, &[]).await
     }
 
     async fn create_again(&self, network: &Value) -> Result<(), Failure> {

@@ -66,8 +66,12 @@ pub fn is_copy(stack: &str, name: &str) -> bool {
     is_path_volume(stack, name) || is_anonymous_volume(stack, name)
 }
 
-/// Removes the [`copies`] of a stack that has no services.
-pub async fn remove_copies(session: &mut Session, stack: &str) -> Result<(), Failure> {
+/// Removes the [`copies`] of a stack that has no services, apart from the `kept` ones.
+pub async fn remove_copies(
+    session: &mut Session,
+    stack: &str,
+    kept: &[String],
+) -> Result<(), Failure> {
     let names = list(&session.connection, stack).await?.names;
     if !names.iter().any(|name| is_copy(stack, name)) {
         return Ok(());
@@ -76,7 +80,7 @@ pub async fn remove_copies(session: &mut Session, stack: &str) -> Result<(), Fai
     let mounts = memory.record().into_iter().flat_map(|record| &record.mounts);
     let mounted = mounts.filter(|mount| !mount.is_bind).map(|mount| mount.source.clone());
     let spared = names.into_iter().chain(mounted).filter(|name| !is_copy(stack, name));
-    remove(session, stack, &[], spared.collect(), false).await
+    remove(session, stack, &[], spared.chain(kept.iter().cloned()).collect(), false).await
 }
 
 /// The digests that these images have on the nodes where Compose has run the project.

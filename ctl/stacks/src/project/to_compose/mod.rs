@@ -36,7 +36,7 @@ use super::{
     memory::Memory,
     volumes,
 };
-use crate::stack::{files::invalid, remove::Removal};
+use crate::stack::{files::invalid, list::services, remove::Removal};
 
 const SLOT: &str = "{{.Task.Slot}}";
 
@@ -73,6 +73,11 @@ impl Return {
             return Err(refuse(format!(
                 "container {} of Compose runs already; to replace its data with that of the swarm, first run 'docker compose stop'",
                 running.name()
+            )));
+        }
+        if memory.record().is_none() && !services(connection, stack).await?.is_empty() {
+            return Err(refuse(format!(
+                "the swarm has no record of the paths of {stack}; first run 'skep up' once"
             )));
         }
         // Only for an in-place project; it refuses another folder.
@@ -137,14 +142,14 @@ impl Return {
             self.compose(&["build"]).await?;
         }
         removal.remove_if_present(session, self.project.name()).await?;
-        if let Err(failure) = self.hand_over(session).await {
+        let copied = self.hand_over(session).await.inspect_err(|_| {
             eprintln!(
                 "Warning: the project is down, and the swarm still has all its data; repeat the command, or run 'skep up'"
             );
-            return Err(failure);
-        }
+        })?;
+        let left = Vec::from_iter(self.copies.iter().filter(|it| !copied.contains(it)).cloned());
         // Otherwise a later `skep up` would run on the data of today.
-        volumes::remove_copies(session, self.project.name()).await?;
+        volumes::remove_copies(session, self.project.name(), &left).await?;
         self.compose(&["up", "--detach", "--no-recreate"]).await?;
         if !self.record.stored_variables.is_empty() {
             let names = one_line(&self.record.stored_variables.join(", "));
@@ -152,13 +157,24 @@ impl Return {
                 "Warning: before the next 'docker compose up', add {names} to .env; 'skep env ls --show-values' has the values"
             );
         }
-        session.output.line("Docker Compose has started the project, on its current data")
+        if left.is_empty() {
+            return session
+                .output
+                .line("Docker Compose has started the project, on its current data");
+        }
+        eprintln!(
+            "Warning: Compose has not got the data of these volumes, which stay in the swarm: {}; 'skep volume export' writes one to a file",
+            one_line(&left.join(", "))
+        );
+        session.output.line("Docker Compose has started the project")
     }
 
-    /// Steps 3 and 4.
-    async fn hand_over(&self, session: &mut Session) -> Result<(), Failure> {
+    /// Steps 3 and 4. Returns the volumes that were copied.
+    async fn hand_over(&self, session: &mut Session) -> Result<Vec<String>, Failure> {
+        let mut copied = Vec::new();
         for part in self.parts() {
             folders::copy_back(session, &part, self.project.folder()).await?;
+            copied.push(part.volume);
         }
         let stack = self.project.name();
         self.machine.wait_for_free_names(stack).await;
@@ -171,9 +187,10 @@ impl Return {
         for container in self.machine.containers(stack).await? {
             for part in self.anonymous_parts(&container) {
                 folders::copy_back(session, &part, self.project.folder()).await?;
+                copied.push(part.volume);
             }
         }
-        Ok(())
+        Ok(copied)
     }
 
     /// The paths of the project that have volumes, each before those within it.

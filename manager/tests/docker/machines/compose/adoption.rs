@@ -131,4 +131,10 @@ async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
         skep(&format!("volume rm --node {} {name}", machine.host().name()));
     }
     skep("up --adopt --quiet");
+
+    // No container of Compose gets this volume, so it must stay.
+    let file = machine.sh("cat shop/compose.yaml").replace(", /cache]", "]");
+    fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    assert!(skep("down --to-compose").contains("Compose has not got the data of these volumes"));
+    assert!(machine.sh("skep volume ls").contains("shop_db-cache-"));
 }

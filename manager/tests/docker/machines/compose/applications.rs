@@ -70,8 +70,10 @@ services:
     volumes: ['./code:/code:ro', api:/data]
 volumes: { api: {} }
 "#;
-/// Each server stores the query of a request, and answers with all that it has.
+/// Each server stores the query of a request, and answers with all that it has. Until the database
+/// is ready, the blog must answer with an error, which PHP does only if it does not display it.
 const BLOG: &str = r#"<?php
+ini_set('display_errors', '0');
 $db = new mysqli('db');
 $db->query('create database if not exists blog');
 $db->query('create table if not exists blog.posts (title varchar(20) primary key)');

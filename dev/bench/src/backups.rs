@@ -1,14 +1,21 @@
-//! `skep-bench backups`: backups of a volume with a short stop, beside `restic backup` by hand.
-//! Each has a repository of its own on the same S3 server.
+//! `skep-bench backups`: backups of PostgreSQL under writes, with a pause, with a stop, and with
+//! restic by hand. After the backups of each method its machine is lost, and the next one restores.
 
-use std::{fs, path::PathBuf, thread, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use skep_proto::skep::{
     BackupRun, ListBackupRunsRequest, backup_run::Kind, repository_client::RepositoryClient,
 };
 use skep_testkit::{
-    docker_hosts::DockerHosts, minio::Minio, skepd_process::SETTLE_LIMIT, wait::until_blocking,
+    docker_hosts::{DockerHosts, HostProcess},
+    minio::Minio,
+    wait::until_blocking,
 };
 use tokio::runtime::Handle;
 
@@ -16,120 +23,257 @@ use crate::{
     clusters::skepd_programs,
     machine::{IMAGE, Machine},
     statistics::Summary,
-    volumes::{FOLDER, PAGE_BYTES, Shape, create_service, settle},
 };
 
-/// Measure backups of volumes.
+const FOLDER: &str = "docker/volumes/data/_data";
+const ACCESS: &str = "--password-file password --env-file s3.env";
+/// Enough for the recovery of 10 GiB on a slow disk.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// The size of pgbench's tables for each unit of its scale.
+const SCALE_MEBIBYTES: u64 = 15;
+/// The busybox image runs the PostgreSQL of this machine.
+const HOST_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
+/// The database. While the volume has the file `load`, a client changes 50 scattered rows a second.
+const SERVER: &str = r#"PATH=/bin:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
+run="/usr/bin/setpriv --reuid=65534 --regid=65534 --clear-groups"
+test -d /data/pg || { chown 65534 /data && $run initdb --no-sync -A trust /data/pg; }
+while sleep 1; do test -e /data/load && pgbench -n -N -R 50 -T 99999; done &
+exec $run postgres -D /data/pg -h "" -k /dev/shm"#;
+const LOGIN: &str = "-e PGHOST=/dev/shm -e PGUSER=nobody -e PGDATABASE=postgres";
+
+/// Measure backups of a database.
 #[derive(Debug, clap::Args)]
 pub struct Backups {
     /// The skepd to start, with skep beside it [default: the one beside this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Option<PathBuf>,
-    /// Size of the volume, which has two large files
-    #[arg(long, default_value_t = 2048, value_parser = clap::value_parser!(u64).range(16..))]
+    /// Size of the tables; the log of the database adds up to 1 GiB
+    #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(16..))]
     mebibytes: u64,
-    /// Size of each change, in pages of 4 KiB. With 1, restic has to upload nearly everything again
-    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(1..=1024))]
-    change_pages: u64,
+    /// Time of writes between two backups
+    #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
+    interval: Duration,
     /// How often each is measured, after a first, full backup
     #[arg(long, default_value_t = 5)]
     rounds: usize,
 }
 
-/// One backup by Skep, and one by hand of the same data.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Method {
+    Pause,
+    Stop,
+    ByHand,
+}
+
+/// What one backup has cost.
 struct Round {
-    changed_percent: f64,
-    /// From the start of the run to the stop.
-    copy: Duration,
+    /// How long the database did not answer.
     down_seconds: f64,
-    upload_seconds: f64,
-    by_hand_seconds: f64,
+    total_seconds: f64,
+    /// What the database has logged since the backup before, which has each changed page once.
+    changed_bytes: u64,
+    /// By `skepd` and restic, also from the cache and through pipes.
+    read_bytes: u64,
+    written_bytes: u64,
+    uploaded_bytes: u64,
+}
+
+/// The machine that has the database.
+struct Server<'m> {
+    machine: Machine<'m>,
+    storage: &'m Minio,
 }
 
 impl Backups {
     /// Prints medians and ranges.
     pub fn run(self) -> anyhow::Result<()> {
         let skepd = skepd_programs(self.skepd.as_slice())?.remove(0).canonicalize()?;
-        let hosts = DockerHosts::start(1)?;
-        let machine = Machine(&hosts.hosts()[0], skepd.parent().unwrap_or(&skepd));
-        let _daemons = machine.form_swarm(&skepd, &[])?;
-        let storage = Minio::start(machine.0.network())?;
-        let shape = Shape::large(self.mebibytes);
-        prepare(machine, &storage, shape)?;
+        let hosts = DockerHosts::start(4)?;
+        let storage = Minio::start(hosts.hosts()[3].network())?;
+        let programs = skepd.parent().unwrap_or(&skepd);
+        let servers =
+            hosts.hosts().iter().map(|host| Server::new(Machine(host, programs), &storage));
+        let servers = servers.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut daemons = servers[0].machine.form_swarm(&skepd, &[])?;
+        servers[0].create_database(self.mebibytes)?;
 
-        let first = self.measure(machine, shape, None)?;
-        let mut rounds: Vec<Round> = Vec::new();
-        for _ in 0..self.rounds {
-            let period = rounds.last().unwrap_or(&first).copy;
-            rounds.push(self.measure(machine, shape, Some(period))?);
+        let methods = [Method::Pause, Method::Stop, Method::ByHand];
+        for (method, pair) in methods.into_iter().zip(servers.windows(2)) {
+            self.measure(&pair[0], method)?;
+            daemons.clear();
+            pair[0].lose()?;
+            let began = Instant::now();
+            daemons.extend(pair[1].restore(method, &skepd)?);
+            println!("  from a lost machine to an answer: {:.1} s", began.elapsed().as_secs_f64());
         }
-        println!("{} MiB, {}", self.mebibytes, machine.sh("restic version")?);
-        println!(
-            "  first backup: service down {:.1} s, upload {:.1} s, by hand {:.1} s",
-            first.down_seconds, first.upload_seconds, first.by_hand_seconds
-        );
-        let shown = |value: fn(&Round) -> f64| Summary::shown(rounds.iter().map(value), 2);
-        println!("  changed: {} %", shown(|round| round.changed_percent));
-        println!("  service down: {} s", shown(|round| round.down_seconds));
-        println!("  upload: {} s", shown(|round| round.upload_seconds));
-        println!("  by hand: {} s", shown(|round| round.by_hand_seconds));
-        println!("  ratio: {}", shown(|round| round.upload_seconds / round.by_hand_seconds));
         Ok(())
     }
 
-    /// The data changes until the stop, by 1 % in each `period`. So the stop has the last changes
-    /// to find, as with a database.
-    fn measure(
-        &self,
-        machine: Machine<'_>,
-        shape: Shape,
-        period: Option<Duration>,
-    ) -> anyhow::Result<Round> {
-        settle(machine)?;
-        let (folder, pages) = (machine.0.lib_dir().join(FOLDER), self.change_pages);
-        let writer =
-            period.map(|period| thread::spawn(move || shape.change(&folder, period, pages)));
-        machine.sh("skep backup run --quiet data")?;
-        let changed = match writer {
-            Some(writer) => writer.join().ok().context("the writer has panicked")??,
-            None => 0,
+    fn measure(&self, server: &Server<'_>, method: Method) -> anyhow::Result<()> {
+        let machine = server.machine;
+        let label = format!("{method:?}").to_lowercase().replace("byhand", "off");
+        machine.sh(&format!(
+            "skep service update --quiet --label-add skep.volume-backup={label} db"
+        ))?;
+        let mut logged = server.logged_bytes()?;
+        let first = server.back_up(method, &mut logged)?;
+        let mut rounds = Vec::new();
+        for _ in 0..self.rounds {
+            thread::sleep(self.interval);
+            rounds.push(server.back_up(method, &mut logged)?);
+        }
+        machine.sh("skep backup run --quiet --swarm")?;
+
+        let size = machine.sh(&format!("du -sm {FOLDER} | cut -f 1"))?;
+        println!("{method:?}, a volume of {size} MiB, {}", machine.sh("restic version")?);
+        let row = |name: &str, digits: usize, value: &dyn Fn(&Round) -> f64| {
+            let later = Summary::shown(rounds.iter().map(value), digits);
+            println!("  {name}: first {:.digits$}, then {later}", value(&first));
         };
-        let run = newest_run(machine)?;
-        let backup = run.volumes.first().and_then(|volume| volume.backup.as_ref());
-        let stopped_at = backup.context("the run has no backup")?.created_at;
-        settle(machine)?;
-        let (by_hand_seconds, _) = machine
-            .timed(&format!(". ./restic.env; cd {FOLDER}/.. && restic backup --quiet _data"))?;
-        Ok(Round {
-            changed_percent: (changed * PAGE_BYTES * 100) as f64 / (self.mebibytes << 20) as f64,
-            copy: Duration::from_secs(stopped_at.abs_diff(run.started_at).max(1)),
-            down_seconds: run.downtime_millis as f64 / 1000.0,
-            upload_seconds: run.upload_millis as f64 / 1000.0,
-            by_hand_seconds,
-        })
+        let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+        row("paused or stopped, s", 2, &|round| round.down_seconds);
+        row("whole backup, s", 1, &|round| round.total_seconds);
+        row("changed, MiB", 0, &|round| mebibytes(round.changed_bytes));
+        row("read, MiB", 0, &|round| mebibytes(round.read_bytes));
+        row("written, MiB", 0, &|round| mebibytes(round.written_bytes));
+        row("uploaded, MiB", 0, &|round| mebibytes(round.uploaded_bytes));
+        Ok(())
     }
 }
 
-fn prepare(machine: Machine<'_>, storage: &Minio, shape: Shape) -> anyhow::Result<()> {
-    let (files, keys) = (machine.0.lib_dir(), storage.env_file());
-    let restic = format!(
-        "set -a\n{keys}RESTIC_REPOSITORY={}\nRESTIC_PASSWORD_FILE=/var/lib/password\nRESTIC_CACHE_DIR=/var/lib/cache\n",
-        storage.restic_url("by-hand")
-    );
-    fs::write(files.join("restic.env"), restic)?;
-    fs::write(files.join("s3.env"), keys)?;
-    fs::write(files.join("password"), "benchmark")?;
-    machine.0.import_busybox(IMAGE)?;
-    machine.sh("docker volume create data")?;
-    shape.fill(&files.join(FOLDER))?;
-    until_blocking("the reports", SETTLE_LIMIT, || machine.sh("skep volume pin --node self data"))?;
-    create_service(machine, "--label skep.volume-backup=stop")?;
-    machine.sh(&format!(
-        "skep backup repository add --password-file password --env-file s3.env {} && \
-         . ./restic.env && restic init",
-        storage.restic_url("skep")
-    ))?;
-    Ok(())
+impl<'m> Server<'m> {
+    fn new(machine: Machine<'m>, storage: &'m Minio) -> anyhow::Result<Server<'m>> {
+        let (files, keys) = (machine.0.lib_dir(), storage.env_file());
+        let restic = format!(
+            "set -a\n{keys}RESTIC_REPOSITORY={}\nRESTIC_PASSWORD_FILE=/var/lib/password\nRESTIC_CACHE_DIR=/var/lib/cache\n",
+            storage.restic_url("by-hand")
+        );
+        fs::write(files.join("restic.env"), restic)?;
+        fs::write(files.join("s3.env"), keys)?;
+        fs::write(files.join("password"), "benchmark")?;
+        machine.0.import_busybox(IMAGE)?;
+        Ok(Server { machine, storage })
+    }
+
+    /// The options and the command that `docker run` and `skep service create` have in common.
+    fn container() -> String {
+        let paths = HOST_PATHS.into_iter().filter(|path| Path::new(path).exists());
+        let mounts: String =
+            paths.map(|path| format!("--mount type=bind,src={path},dst={path},ro ")).collect();
+        format!(
+            "--stop-signal INT --mount src=data,dst=/data {mounts}{LOGIN} {IMAGE} sh -c '{SERVER}'"
+        )
+    }
+
+    fn create_database(&self, mebibytes: u64) -> anyhow::Result<()> {
+        self.machine.sh(&format!(
+            "skep service create --quiet --no-resolve-image --name db --sticky --update-monitor 1ms \
+             --stop-grace-period 10m {}",
+            Server::container()
+        ))?;
+        self.wait_for("select 1")?;
+        self.exec(&format!("pgbench -q -i -I dtGvp -s {} 2>&1", mebibytes / SCALE_MEBIBYTES))?;
+        self.wait_for("checkpoint")?;
+        self.machine.sh(&format!(
+            "touch {FOLDER}/load && skep backup repository add {ACCESS} {} && . ./restic.env && restic init",
+            self.storage.restic_url("skep")
+        ))?;
+        Ok(())
+    }
+
+    /// Runs a program of PostgreSQL in the container.
+    fn exec(&self, line: &str) -> anyhow::Result<String> {
+        let programs = "$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)";
+        self.machine.sh(&format!("docker exec $(docker ps --quiet) {programs}/{line}"))
+    }
+
+    /// The first answer to a query.
+    fn wait_for(&self, query: &str) -> anyhow::Result<String> {
+        let ask = || self.exec(&format!("psql -Atc \"{query}\""));
+        Ok(until_blocking("the database", START_TIMEOUT, ask)?)
+    }
+
+    fn logged_bytes(&self) -> anyhow::Result<u64> {
+        Ok(self.wait_for("select pg_current_wal_lsn() - '0/0'")?.parse()?)
+    }
+
+    fn back_up(&self, method: Method, logged: &mut u64) -> anyhow::Result<Round> {
+        let machine = self.machine;
+        let (stored_before, logged_now) = (self.stored_bytes(method)?, self.logged_bytes()?);
+        let began = Instant::now();
+        let (down_seconds, [read_bytes, written_bytes]) = if method == Method::ByHand {
+            let counters = machine.sh(&format!(
+                "skep service scale --quiet db=0 > /dev/null; . ./restic.env; cd {FOLDER}/.. && \
+                 restic backup --quiet _data && cat /proc/$$/io && skep service scale --detach db=1"
+            ))?;
+            self.wait_for("select 1")?;
+            (began.elapsed().as_secs_f64(), read_and_written(&counters)?)
+        } else {
+            // A process takes over the counters of each child that has ended, such as restic.
+            let counters = || read_and_written(&machine.sh("cat /proc/$(pgrep -x skepd)/io")?);
+            let before = counters()?;
+            machine.sh("skep backup run --quiet data")?;
+            let after = counters()?;
+            let down_seconds = newest_run(machine)?.downtime_millis as f64 / 1000.0;
+            (down_seconds, [after[0] - before[0], after[1] - before[1]])
+        };
+        Ok(Round {
+            down_seconds,
+            total_seconds: began.elapsed().as_secs_f64(),
+            changed_bytes: logged_now - std::mem::replace(logged, logged_now),
+            read_bytes,
+            written_bytes,
+            uploaded_bytes: self.stored_bytes(method)?.saturating_sub(stored_before),
+        })
+    }
+
+    fn stored_bytes(&self, method: Method) -> anyhow::Result<u64> {
+        let bucket = if method == Method::ByHand { "by-hand" } else { "skep" };
+        let folder = self.storage.bucket_folder(bucket);
+        Ok(self.machine.sh(&format!("du -sb '{}' | cut -f 1", folder.display()))?.parse()?)
+    }
+
+    /// Also frees its disk for the next machine.
+    fn lose(&self) -> anyhow::Result<()> {
+        self.machine.0.kill()?;
+        Ok(fs::remove_dir_all(self.machine.0.lib_dir().join("docker/volumes"))?)
+    }
+
+    /// Does what the manual says for a new machine, until the database has its rows.
+    fn restore(&self, method: Method, skepd: &Path) -> anyhow::Result<Option<HostProcess>> {
+        let machine = self.machine;
+        let mut daemon = None;
+        if method == Method::ByHand {
+            machine.sh(&format!(
+                "docker volume create data && . ./restic.env && \
+                 restic restore --quiet latest --target {FOLDER}/.. && docker run --detach {}",
+                Server::container()
+            ))?;
+        } else {
+            daemon = Some(machine.start_skepd(skepd)?);
+            until_blocking("skepd to answer", START_TIMEOUT, || machine.sh("skep status"))?;
+            machine.sh(&format!(
+                "skep backup restore --new-machines --advertise-addr {} --repository {} {ACCESS}",
+                machine.0.addr(),
+                self.storage.restic_url("skep")
+            ))?;
+            // It is refused until the engine has joined.
+            let restore = || machine.sh("skep volume restore --all --yes --quiet");
+            until_blocking("the restore", START_TIMEOUT, restore)?;
+        }
+        let rows: u64 = self.wait_for("select count(*) from pgbench_history")?.parse()?;
+        ensure!(rows > 0, "the restored database has none of the writes");
+        Ok(daemon)
+    }
+}
+
+/// From the text of `/proc/PID/io`.
+fn read_and_written(counters: &str) -> anyhow::Result<[u64; 2]> {
+    let field = |name: &str| -> anyhow::Result<u64> {
+        let value = counters.lines().find_map(|line| line.strip_prefix(name));
+        Ok(value.context("the kernel does not count I/O")?.trim().parse()?)
+    };
+    Ok([field("rchar:")?, field("write_bytes:")?])
 }
 
 fn newest_run(machine: Machine<'_>) -> anyhow::Result<BackupRun> {

@@ -75,7 +75,7 @@ enum Command {
     Exec(exec::Exec),
     /// Compare moves of volumes with rsync, on real engines; needs root
     Volumes(volumes::Volumes),
-    /// Compare backups of a volume with restic by hand, on a real engine and MinIO; needs root
+    /// Compare backups of PostgreSQL with restic by hand, on real engines and MinIO; needs root
     Backups(backups::Backups),
     /// Compare 'skep up' of a built image with a registry and 'docker stack deploy'; needs root
     Images(images::Images),

@@ -24,9 +24,9 @@ use crate::{
     statistics::Summary,
 };
 
-pub const FOLDER: &str = "docker/volumes/data/_data";
+const FOLDER: &str = "docker/volumes/data/_data";
 /// The size of a small file, and of a change.
-pub const PAGE_BYTES: u64 = 4096;
+const PAGE_BYTES: u64 = 4096;
 /// The task has this file while it runs.
 const RUNNING: &str = "running";
 /// The writer looks for that file this often, so that it does not miss a short stop.
@@ -53,7 +53,7 @@ pub struct Volumes {
 }
 
 #[derive(Clone, Copy)]
-pub struct Shape {
+struct Shape {
     files: u64,
     pages_per_file: u64,
 }
@@ -87,7 +87,7 @@ impl Volumes {
             let copy = move_volume(leader, worker)?.copy;
             let folder = worker.0.lib_dir().join(FOLDER);
             let writer =
-                thread::spawn(move || shape.change(&folder, Duration::from_secs_f64(copy), 1));
+                thread::spawn(move || shape.change(&folder, Duration::from_secs_f64(copy)));
             let down = move_volume(leader, leader)?.down;
             writer.join().ok().context("the writer has panicked")??;
             let sum = format!("tar -C {FOLDER}/files --sort=name -c . | cksum");
@@ -138,16 +138,16 @@ impl Volumes {
             worker.0.name()
         );
         until_blocking("the reports", SETTLE_LIMIT, || leader.sh(&check))?;
-        create_service(leader, "")?;
+        create_service(leader)?;
         Ok(processes)
     }
 }
 
-/// Creates the service `db` on the volume `data`, with further options.
-pub fn create_service(leader: Machine<'_>, options: &str) -> anyhow::Result<()> {
+/// Creates the service `db` on the volume `data`.
+fn create_service(leader: Machine<'_>) -> anyhow::Result<()> {
     leader.sh(&format!(
         "skep service create --quiet --no-resolve-image --name db --update-monitor 1ms --mount src=data,dst=/data \
-         {options} --workdir /data {IMAGE} sh -c 'trap \"rm {RUNNING}; exit\" TERM; touch {RUNNING}; sleep 9999 & wait'"
+         --workdir /data {IMAGE} sh -c 'trap \"rm {RUNNING}; exit\" TERM; touch {RUNNING}; sleep 9999 & wait'"
     ))?;
     Ok(())
 }
@@ -190,13 +190,13 @@ fn move_volume(leader: Machine<'_>, to: Machine<'_>) -> anyhow::Result<Times> {
 }
 
 /// No measurement pays for the writes of the one before, and each finds its files in the cache.
-pub fn settle(machine: Machine<'_>) -> anyhow::Result<()> {
+fn settle(machine: Machine<'_>) -> anyhow::Result<()> {
     machine.sh(&format!("sync -f . && tar -C {FOLDER} -c . | wc -c")).map(drop)
 }
 
 impl Shape {
     /// Two files of this size in all.
-    pub fn large(mebibytes: u64) -> Shape {
+    fn large(mebibytes: u64) -> Shape {
         Shape { files: 2, pages_per_file: (mebibytes << 19) / PAGE_BYTES }
     }
 
@@ -204,7 +204,7 @@ impl Shape {
         self.files * self.pages_per_file
     }
 
-    pub fn fill(self, folder: &Path) -> io::Result<()> {
+    fn fill(self, folder: &Path) -> io::Result<()> {
         let random = File::open("/dev/urandom")?;
         for number in 0..self.files {
             let path = file_path(folder, number);
@@ -217,29 +217,26 @@ impl Shape {
         Ok(())
     }
 
-    /// Changes scattered runs of this many pages until the task stops: 1 % of all pages in each
-    /// `period`. Returns the number of changed pages.
-    pub fn change(self, folder: &Path, period: Duration, run_pages: u64) -> io::Result<u64> {
+    /// Changes scattered pages until the task stops: 1 % of all pages in each `period`.
+    fn change(self, folder: &Path, period: Duration) -> io::Result<()> {
         const PRIME: u64 = 2_654_435_761;
         let mut random = File::open("/dev/urandom")?;
-        let mut data = vec![0; (run_pages * PAGE_BYTES) as usize];
-        let runs = self.pages() / run_pages;
-        let (mut due, interval) = (Instant::now(), period.div_f64(runs as f64 / 100.0));
-        let (mut run, mut changed) = (0, 0);
+        let mut data = vec![0; PAGE_BYTES as usize];
+        let (mut due, interval) = (Instant::now(), period.div_f64(self.pages() as f64 / 100.0));
+        let mut page = 0;
         while folder.join(RUNNING).exists() {
             if Instant::now() < due {
                 thread::sleep(due.saturating_duration_since(Instant::now()).min(STOP_INTERVAL));
                 continue;
             }
-            run = (run + PRIME) % runs;
-            let page = run * run_pages;
+            page = (page + PRIME) % self.pages();
             random.read_exact(&mut data)?;
             let file =
                 File::options().write(true).open(file_path(folder, page / self.pages_per_file))?;
             file.write_all_at(&data, page % self.pages_per_file * PAGE_BYTES)?;
-            (due, changed) = (due + interval, changed + run_pages);
+            due += interval;
         }
-        Ok(changed)
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
     fs::File,
     io::{self, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
+    path::PathBuf,
     process::{Child, Stdio},
     time::Duration,
 };
@@ -43,6 +44,11 @@ impl Minio {
     pub fn env_file(&self) -> String {
         let server = self.host.addr;
         format!("AWS_ACCESS_KEY_ID={USER}\nAWS_SECRET_ACCESS_KEY={PASSWORD}\nNO_PROXY={server}\n")
+    }
+
+    /// The folder that has the objects of a bucket.
+    pub fn bucket_folder(&self, bucket: &str) -> PathBuf {
+        self.folder.path().join("data").join(bucket)
     }
 
     /// Kills the server with SIGKILL.

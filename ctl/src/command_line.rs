@@ -11,11 +11,20 @@ use skep_ctl_base::{
     target::Choice,
 };
 
-use crate::{commands::Arguments, compose_habits, help, unused_options};
+use crate::{
+    commands::Arguments,
+    compose_habits,
+    help::{self, Listed},
+    unused_options,
+};
 
 /// Parses `words`, which begin with the program's name, and warns of options that have no effect.
 pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::Error> {
     let words = compose_habits::respelled(words.collect());
+    if words.get(1..).is_some_and(|arguments| arguments == help::ALL_ARGUMENTS) {
+        // clap returns the help as an error.
+        with_help(Listed::All).try_get_matches_from(["skep", "--help"])?;
+    }
     let first = words.get(1).map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
     let matches = command().try_get_matches_from(words).map_err(|error| with_tip(error, &first))?;
     unused_options::warnings(&matches).iter().for_each(|text| eprintln!("Warning: {text}"));
@@ -26,7 +35,11 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::E
 
 /// The definition of the command line, with its help.
 pub fn command() -> clap::Command {
-    help::with_groups(skep_input::without_empty_variables(Arguments::command()))
+    with_help(Listed::Usual)
+}
+
+fn with_help(listed: Listed) -> clap::Command {
+    help::with_groups(skep_input::without_empty_variables(Arguments::command()), listed)
 }
 
 /// Replaces clap's guess for a command or an option of Compose.

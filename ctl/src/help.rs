@@ -5,28 +5,54 @@ use clap::Command;
 const WIDTH: usize = 100;
 const NAME_WIDTH: usize = 14;
 
-/// Those that are used most come first.
-const GROUPS: [(&str, &str); 5] = [
+/// A heading, the commands of the tutorial and of daily work, and the others.
+const GROUPS: [(&str, &str, &str); 5] = [
     (
         "In the folder of a Compose project",
-        "up down ps logs restart stop start exec run cp port-forward env",
+        "up down ps logs restart stop start exec env",
+        "run cp port-forward",
     ),
     (
         "Set up and look after the swarm",
-        "swarm node proxy backup notify image doctor status stats dashboard",
+        "swarm node proxy backup notify doctor dashboard",
+        "image status stats",
     ),
-    ("Access", "user login logout whoami context audit"),
-    ("Objects of the swarm", "stack service task volume network secret config certificate"),
-    ("For experts", "takeover raft events docker-context support-bundle info version completion"),
+    ("Objects of the swarm", "stack service volume", "task network secret config certificate"),
+    ("Access", "user", "login logout whoami context audit"),
+    (
+        "For experts",
+        "",
+        "takeover raft events docker-context support-bundle info version completion",
+    ),
 ];
 
+/// The arguments that ask for [`Listed::All`].
+pub const ALL_ARGUMENTS: [&str; 2] = ["help", "--all"];
+
+/// The commands that the help lists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Listed {
+    Usual,
+    All,
+}
+
 /// Lists the subcommands of `root` in their groups.
-pub fn with_groups(root: Command) -> Command {
+pub fn with_groups(root: Command, listed: Listed) -> Command {
     let mut list = String::new();
-    for (heading, names) in GROUPS {
+    for (heading, usual, others) in GROUPS {
+        let mut names = Vec::from_iter(usual.split_whitespace());
+        if listed == Listed::All {
+            names.extend(others.split(' '));
+        }
+        if names.is_empty() {
+            continue;
+        }
         list.push_str(&format!("{heading}:\n"));
-        list.extend(names.split(' ').filter_map(|name| root.find_subcommand(name)).map(entry));
+        list.extend(names.iter().filter_map(|name| root.find_subcommand(name)).map(entry));
         list.push('\n');
+    }
+    if listed == Listed::Usual {
+        list.push_str("'skep help --all' lists all commands.\n\n");
     }
     let head = "{about-with-newline}\n{usage-heading} {usage}";
     root.help_template(format!("{head}\n\n{list}Global options:\n{{options}}"))
@@ -47,17 +73,29 @@ fn entry(command: &Command) -> String {
 mod tests {
     use clap::CommandFactory as _;
 
-    use super::*;
-    use crate::commands::Arguments;
+    use crate::{command_line::parse, commands::Arguments};
+
+    /// The commands that the help lists for these arguments, sorted.
+    fn listed(arguments: &str) -> Vec<String> {
+        let help = parse(arguments.split(' ').map(Into::into)).unwrap_err().to_string();
+        let (commands, _) = help.split_once("Global options").unwrap();
+        let names = commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let mut names = Vec::from_iter(names.filter(|name| !name.is_empty()).map(str::to_owned));
+        names.sort_unstable();
+        names
+    }
 
     #[test]
-    fn each_command_is_in_one_group() {
+    fn the_whole_list_has_each_command_once() {
         let root = Arguments::command();
         let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
-        let mut all = Vec::from_iter(visible.map(Command::get_name));
-        let mut listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
+        let mut all = Vec::from_iter(visible.map(clap::Command::get_name));
         all.sort_unstable();
-        listed.sort_unstable();
-        assert_eq!(listed, all);
+        assert_eq!(listed("skep help --all"), all);
+    }
+
+    #[test]
+    fn the_first_screen_has_twenty_commands() {
+        assert_eq!(listed("skep --help").len(), 20);
     }
 }

@@ -15,6 +15,8 @@
 #[macro_use]
 extern crate skep_ctl_base;
 
+#[cfg(test)]
+mod advice_tests;
 mod command_line;
 mod commands;
 mod completion;

@@ -37,9 +37,11 @@ pub enum Command {
 #[command(after_help = "Examples:
   skep backup repository add --password-file password --env-file s3.env s3:s3.example.org/backups
   skep backup repository add --password-file password --ssh-key key --known-hosts hosts sftp:u@nas:b
-  skep backup repository add --password-file password /mnt/backups")]
+  skep backup repository add --password-file password /mnt/backups
+  skep backup repository add --replace --cleanup-schedule off")]
 pub struct Add {
-    /// Replace the repository that the swarm has, or change its keys or settings
+    /// Replace the repository that the swarm has, or change its keys; without a URL, change only
+    /// its settings
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -60,8 +62,8 @@ pub struct Add {
     #[arg(long, help_heading = "Settings", value_name = "CRON|off")]
     cleanup_schedule: Option<String>,
     /// Repository as for restic: s3:HOST/BUCKET, sftp:USER@HOST:PATH, rest:URL, or an absolute path
-    #[arg(value_name = "URL", requires = "password_file")]
-    repository: String,
+    #[arg(value_name = "URL", requires = "password_file", required_unless_present = "replace")]
+    repository: Option<String>,
 }
 
 /// Runs a command of this group.
@@ -75,7 +77,7 @@ pub async fn run(command: Command, mut session: Session) -> Result<(), Failure> 
 
 impl Add {
     async fn run(&self, session: &mut Session) -> Result<(), Failure> {
-        let access = self.access.read(&self.repository)?;
+        let access = self.repository.as_ref().map(|url| self.access.read(url)).transpose()?;
         let settings = RepositorySettings {
             schedule: self.schedule.clone().unwrap_or_default(),
             keep: self.keep.clone().unwrap_or_default(),
@@ -91,6 +93,11 @@ impl Add {
                     .into(),
             ));
         }
+        let Some(access) = access else {
+            return session
+                .output
+                .line(one_line(&format!("Stored the settings of {}.", added.url)));
+        };
         let verb = if added.is_new { "Initialized" } else { "Opened" };
         session.output.line(one_line(&format!("{verb} the repository {}.", added.url)))?;
         // The repository is stored, so the advice is printed also if this call fails.
@@ -146,11 +153,11 @@ impl Add {
 /// Lets the leader open and store a repository, and prints its warnings.
 pub async fn store(
     connection: &Connection,
-    access: ResticAccess,
+    access: Option<ResticAccess>,
     settings: RepositorySettings,
     replace: bool,
 ) -> Result<RepositorySummary, Failure> {
-    let request = AddRepositoryRequest { access: Some(access), settings: Some(settings), replace };
+    let request = AddRepositoryRequest { access, settings: Some(settings), replace };
     let reply = connection.repository().add_repository(slow_request(connection, request)).await;
     let added = reply.map_err(failed("add the repository"))?.into_inner();
     added.warnings.iter().for_each(|text| crate::warn(text));

@@ -53,7 +53,7 @@ pub fn of_service(
     let mut warnings = Vec::from_iter(lost_pins.map(|VolumePin { name, hostname, .. }| {
         format!(
             "volume {name} was pinned on {hostname}, and a pin is not restored, so {service} may \
-             start without its data; see 'skep volume pin'"
+             start without its data; see 'skep volume pin --help'"
         )
     }));
     for name in live.map(names).unwrap_or_default().difference(&mounted) {

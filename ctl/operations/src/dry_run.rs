@@ -48,7 +48,7 @@ pub async fn show(
         .filter(|user| !user.may(Permission::Deploy, stack));
     if change != SpecChange::Update && user.is_some() {
         session.output.line(
-            "Variables and commands are hidden, and may change too; see 'skep service diff'.",
+            "Variables and commands are hidden, and may change too; see 'skep service diff --help'.",
         )?;
     } else if found.is_empty() {
         session.output.line("No changes.")?;

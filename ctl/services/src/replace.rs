@@ -59,8 +59,7 @@ impl Replace {
         let data = Bytes::copy_from_slice(&input::payload(&self.file)?);
         let old: StoredPayload = resolve::<S>(&connection, &self.name).await?.into();
         if old.payload.driver.is_some() {
-            let why =
-                "a driver has its value; change it there, and run 'skep service update --force'";
+            let why = "a driver has its value; change it there, and run 'skep service update --force SERVICE'";
             return Err(Failure::Invalid(why.into()));
         }
         if !data.is_empty() && data == old.payload.data {

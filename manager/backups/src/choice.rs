@@ -25,18 +25,40 @@ pub struct Mix {
     pub left_out: Vec<String>,
     /// Whether they were saved at one moment, so that the service may rely on that.
     pub is_harmful: bool,
-    /// Whether a repair of the repository has removed one of their backups.
-    pub is_lost: bool,
+    pub cause: Cause,
+}
+
+/// Why a restore does not give all volumes of a run the data of that run.
+#[derive(Clone, Copy)]
+pub enum Cause {
+    /// The request does not name them.
+    NotNamed,
+    /// The request names them, but the newest backup of one is of another run.
+    OtherRun,
+    /// A repair of the repository has removed one of their backups.
+    Lost,
+    /// The node had no room for their copy.
+    Oversized,
 }
 
 impl Mix {
-    /// What the operator can add to `skep volume restore`.
-    pub fn advice(&self) -> &'static str {
-        if self.is_lost {
-            "their backup of that time is gone, so choose another with --id, or add --mix"
-        } else {
-            "add --together to restore them too, or --mix"
-        }
+    /// Why the backup of this volume is not restored, and what to add to `skep volume restore`.
+    pub fn refusal(&self, name: &str) -> String {
+        let saved = match self.cause {
+            Cause::Oversized => "without",
+            _ => "at the same moment as",
+        };
+        let advice = match self.cause {
+            Cause::NotNamed => "add --together to restore them too, or --mix",
+            Cause::OtherRun | Cause::Oversized => "choose a run of all with --id, or add --mix",
+            Cause::Lost => {
+                "their backup of that time is gone, so choose another with --id, or add --mix"
+            }
+        };
+        format!(
+            "{name} was saved {saved} {}, and may not work with their data of another time; {advice}",
+            self.left_out.join(", ")
+        )
     }
 }
 
@@ -121,8 +143,19 @@ impl Choice {
         let parts = self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files);
         let left_out = parts.filter(|part| is_used(part) && !is_chosen(part));
         let mut left_out = Vec::from_iter(left_out.map(|part| part.volume.clone()));
-        let is_lost = has_lost_part(&self.catalog, backup);
-        if let Some(source) = self.source(&backup.volume, backup.slot).filter(|_| is_lost) {
+        let cause = if has_lost_part(&self.catalog, backup) {
+            Cause::Lost
+        } else if backup.is_partial {
+            Cause::Oversized
+        } else if chosen.iter().any(|volume| left_out.contains(&volume.name)) {
+            Cause::OtherRun
+        } else {
+            Cause::NotNamed
+        };
+        // The repository cannot name the parts that it lacks, but the service's labels can.
+        if matches!(cause, Cause::Lost | Cause::Oversized)
+            && let Some(source) = self.source(&backup.volume, backup.slot)
+        {
             let is_kept = |name: &str| self.catalog.of_run(backup).any(|part| part.volume == name);
             let names = source.files().iter().map(|volume| volume.name.clone());
             left_out.extend(names.filter(|name| !is_kept(name)));
@@ -132,7 +165,7 @@ impl Choice {
         let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
         let is_harmful =
             policy.is_none_or(|policy| matches!(policy.mode, Mode::Stop | Mode::Pause));
-        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful, is_lost })
+        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful, cause })
     }
 }
 

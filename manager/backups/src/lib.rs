@@ -25,6 +25,7 @@ mod load;
 pub mod local_data;
 mod maintenance;
 mod obsolete;
+mod oversized;
 mod queue;
 mod repository;
 mod restore;

@@ -52,11 +52,16 @@ const LISTED_MAX: usize = 10_000;
 const PART_BYTES: usize = 256 << 10;
 
 impl Backups {
-    /// Opens or initializes a repository, and stores it.
+    /// Opens or initializes a repository, and stores it. A replacement without an access keeps the
+    /// stored one, and changes only the settings.
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
         let store = &self.volumes.store;
         let lock_owner = swarm_name(&store.view())?;
-        let access = ResticAccess { lock_owner, ..request.access.unwrap_or_default() };
+        let access = match request.access {
+            None if request.replace => ResticAccess { key_id: String::new(), ..self.access()? },
+            given => given.unwrap_or_default(),
+        };
+        let access = ResticAccess { lock_owner, ..access };
         validate(&access).or_else(|error| refuse(error.to_string()))?;
         let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;

@@ -21,12 +21,7 @@ use skep_resources::backups::slot_of;
 use skep_store::Tables;
 use skep_volumes::{Result, VolumeError, refuse, users, with_companions};
 
-use crate::{
-    Backups,
-    choice::{Choice, Mix},
-    load,
-    sources::Source,
-};
+use crate::{Backups, choice::Choice, load, sources::Source};
 
 /// Volumes that are restored together.
 pub struct Group {
@@ -131,11 +126,7 @@ fn check_mix(tables: &Tables, choice: &Choice, chosen: &[&RunVolume]) -> Result<
         let Some(mix) = choice.mix(tables, backup, chosen) else { continue };
         let (name, others) = (&backup.volume, mix.left_out.join(", "));
         if mix.is_harmful {
-            return refuse(format!(
-                "{name} was saved at the same moment as {others}, and may not work with their data \
-                 of another time; {}",
-                mix.advice()
-            ));
+            return refuse(mix.refusal(name));
         }
         warning = Some(format!("{name} was saved together with {others}, which keep their data"));
     }
@@ -253,9 +244,9 @@ impl Backups {
                 let has_files = choice
                     .newest(name, *slot)
                     .is_some_and(|newest| newest.files > 0 || newest.shrunk_from_bytes > 0);
-                match self.state_of_path(name, node_id).await {
-                    Ok(State::Filled) => {}
-                    Ok(State::Empty) if !has_files => {}
+                match self.find_path(name, node_id).await {
+                    Ok((State::Filled, _)) => {}
+                    Ok((State::Empty, _)) if !has_files => {}
                     Ok(_) => {
                         let host = Host::of_node(&self.volumes.store.view(), node_id);
                         lacking.push(Lacking { name: name.clone(), slot: *slot, host });
@@ -267,17 +258,25 @@ impl Backups {
         lacking
     }
 
-    /// Anything but a host path counts as filled, and a path on a node that is away as missing.
-    pub(crate) async fn state_of_path(&self, name: &str, node_id: &str) -> Result<State> {
-        let Some(path) = data_names::path(name) else { return Ok(State::Filled) };
+    /// The state of a host path, and the mount points below it. Anything but a host path counts as
+    /// filled, and a path on a node that is away as missing.
+    pub(crate) async fn find_path(
+        &self,
+        name: &str,
+        node_id: &str,
+    ) -> Result<(State, Vec<String>)> {
+        let Some(path) = data_names::path(name) else { return Ok((State::Filled, Vec::new())) };
         if !is_ready(&self.volumes.store.view(), node_id) {
-            return Ok(State::Missing);
+            return Ok((State::Missing, Vec::new()));
         }
         let paths = vec![path.display().to_string()];
         let command = VolumeCommand { paths, ..VolumeCommand::new(Action::FindPaths, "", 0) };
         let answer = self.volumes.ask(node_id, command).await?;
-        let state = FoundPaths::decode(&*answer).ok().and_then(|found| found.states().next());
-        state.map_or_else(|| refuse("the answer of its node is invalid"), Ok)
+        let found = FoundPaths::decode(&*answer).unwrap_or_default();
+        let Some(state) = found.states().next() else {
+            return refuse("the answer of its node is invalid");
+        };
+        Ok((state, found.mounts))
     }
 }
 
@@ -340,12 +339,10 @@ fn drop_mixed(tables: &Tables, choice: &Choice, group: &mut Group, plan: &mut Ba
     let chosen = Vec::from_iter(&all);
     group.volumes.retain(|volume| {
         let mix = volume.backup.as_ref().and_then(|backup| choice.mix(tables, backup, &chosen));
-        let Some(Mix { left_out, .. }) = mix.filter(|mix| mix.is_harmful) else { return true };
-        let (name, others) = (&volume.name, left_out.join(", "));
-        plan.warnings.push(format!(
-            "{name} was saved at the same moment as {others}, which would have data of another \
-             time; run 'skep volume restore {name}' with --together, or with --mix"
-        ));
+        let Some(mix) = mix.filter(|mix| mix.is_harmful) else { return true };
+        let name = &volume.name;
+        let refusal = mix.refusal(name);
+        plan.warnings.push(format!("{refusal}, in 'skep volume restore --stop {name}'"));
         plan.skipped_volumes.push(name.clone());
         false
     });

@@ -75,10 +75,7 @@ impl Backups {
                     plan.warnings.extend(doubts);
                     plan.warnings.extend(warnings(&store.view(), &run));
                     plan.warnings.extend(lack_of_room);
-                    let replaced = self.replaced_files(&run).await?;
-                    // Another path may have files that have nothing to do with the backup.
-                    plan.has_doubt |= !new_name.is_empty() && !replaced.is_empty();
-                    plan.warnings.extend(replaced);
+                    self.warn_of_present_files(&run, request, &mut plan).await?;
                     plan.runs.push(run);
                 }
                 Err(error) if volumes.is_empty() => {
@@ -226,22 +223,35 @@ impl Backups {
         }))
     }
 
-    /// A warning for each host path that has files on the run's node.
-    async fn replaced_files(&self, run: &BackupRun) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
+    /// Warns of each host path that has files on the run's node, and of each mount below one.
+    async fn warn_of_present_files(
+        &self,
+        run: &BackupRun,
+        request: &RestoreBackupsRequest,
+        plan: &mut BackupRuns,
+    ) -> Result<()> {
         for RunVolume { name, .. } in &run.volumes {
-            if let Some(path) = data_names::path(name)
-                && self.state_of_path(name, &run.node_id).await? == State::Filled
-            {
-                warnings.push(format!(
-                    "the present data of {0} on {1} is renamed to {0}.replaced-…; delete that when \
-                     you no longer need it",
-                    path.display(),
-                    run.hostname
+            let Some(path) = data_names::path(name) else { continue };
+            let (state, mounts) = self.find_path(name, &run.node_id).await?;
+            let (path, hostname) = (path.display(), &run.hostname);
+            if state == State::Filled {
+                plan.warnings.push(format!(
+                    "the present data of {path} on {hostname} is renamed to {path}.replaced-…; \
+                     delete that when you no longer need it"
                 ));
+                // Another path may have files that have nothing to do with the backup.
+                plan.has_doubt |= !request.new_name.is_empty();
+            }
+            for mount in mounts {
+                plan.warnings.push(format!(
+                    "{} on {hostname} is a mount point, and keeps its present files; those of the \
+                     backup go to {path}.unrestored-…",
+                    bare(&mount)
+                ));
+                plan.has_doubt = true;
             }
         }
-        Ok(warnings)
+        Ok(())
     }
 
     /// Checks an import. The pins of a lost node have not moved yet, so then only nodes are asked.

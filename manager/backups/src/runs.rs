@@ -18,6 +18,7 @@ use skep_volumes::{Result, VolumeError, refuse};
 use crate::{
     drill,
     maintenance::{check_status, record_damage},
+    oversized,
     queue::startable,
     restore::former_node,
     schedule::{overdue_after, status_keys},
@@ -101,7 +102,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     } else if matches!(run.kind(), Kind::Volumes | Kind::Swarm) {
         run.message = match check_status(tx) {
             Ok(status) if status.is_damaged => MAY_BE_DAMAGED.into(),
-            Ok(_) => String::new(),
+            Ok(_) => oversized::explanation(run).unwrap_or_default(),
             Err(error) => format!("the result of the last check is unknown: {error}"),
         };
     }
@@ -127,6 +128,8 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 }
 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
+    let is_oversized =
+        run.oversized.iter().any(|part| (&part.name, part.slot) == (&status.volume, status.slot));
     // A drill that could not be run says nothing new about the backup.
     let is_unusable = |failure| failure == BackupFailure::Unusable;
     let hides_worse = is_unusable(status.failure()) && !is_unusable(run.failure());
@@ -136,6 +139,10 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     match run.phase() {
         // Another run has met damage in a part that this check has not read.
         Phase::Done if status.is_damaged => {}
+        Phase::Done if is_oversized => {
+            fail(status, &oversized::explanation(run).unwrap_or_default(), now);
+            status.set_failure(BackupFailure::Oversized);
+        }
         Phase::Done => {
             status.succeeded_at = now;
             status.is_on_same_disk = run.is_on_same_disk;

@@ -74,6 +74,9 @@ impl Runner {
                 .map_err(|error| VolumeError::Interrupted(error.to_string()))?;
         }
         self.probe().await?;
+        if matches!(self.run.mode(), Mode::Stop | Mode::Pause) {
+            self.leave_out_oversized().await?;
+        }
         let transfer_id = self.new_id();
         let writer = self.writer;
         match self.run.mode() {
@@ -373,6 +376,7 @@ fn draft(tx: &mut Tx, run: &BackupRun, writer: u32, created_at: i64) -> Result<B
         kind: kind.into(),
         history: writers::count_run(tx, &swarm, writer)?,
         parts: run.volumes.len().max(1).try_into().unwrap_or(u32::MAX),
+        is_partial: !run.oversized.is_empty(),
         swarm,
         number: run.number,
         service_name: run.service_name.clone(),

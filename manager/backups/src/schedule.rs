@@ -201,7 +201,7 @@ pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
     match run.kind() {
         Kind::Restore => Vec::new(),
         Kind::Volumes => {
-            let volumes = run.volumes.iter();
+            let volumes = run.volumes.iter().chain(&run.oversized);
             volumes.map(|volume| status_key(Kind::Volumes, &volume.name, volume.slot)).collect()
         }
         Kind::Drill => vec![status_key(Kind::Drill, &run.service_name, run.drill_slot())],
@@ -273,13 +273,20 @@ fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64
     }
     status.next_at = schedule.next(status.handled_at).unwrap_or(0);
 
-    // Another drill of the same backup would fail too.
-    let is_retry = status.failures > 0
-        && status.failure() != BackupFailure::Unusable
-        && now - status.failed_at >= retry_delay(status.failures);
+    let is_retry = is_retry_due(status, now);
     let is_after_due_time = schedule.next(status.handled_at - 1) == Some(status.handled_at)
         && now - status.handled_at <= STOP_WINDOW_SECONDS;
     (first_due.is_some() || is_retry) && (plan.run.mode() != Mode::Stop || is_after_due_time)
+}
+
+fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
+    match status.failure() {
+        // Another drill of the same backup would fail too.
+        BackupFailure::Unusable => false,
+        // The other parts are saved. A retry would stop their tasks again, and find no more room.
+        BackupFailure::Oversized => false,
+        _ => status.failures > 0 && now - status.failed_at >= retry_delay(status.failures),
+    }
 }
 
 /// A new schedule makes no old backup a fresh one, and no fresh one overdue before it had its turn.

@@ -161,7 +161,7 @@ fn check_source(tables: &Tables, source: &Service) -> Result<(), ControlError> {
         return Ok(());
     }
     Err(ControlError::argument(format!(
-        "{name} gets no new tasks, because an administrator has withdrawn {}; see 'skep stack allow'",
+        "{name} gets no new tasks, because an administrator has withdrawn {}; see 'skep stack allow --help'",
         withdrawn.join(", ")
     )))
 }

@@ -25,7 +25,9 @@ pub enum VolumeError {
     #[error("{0}")]
     Interrupted(String),
     /// The swarm has no repository for backups.
-    #[error("the swarm has no repository for backups; add one with 'skep backup repository add'")]
+    #[error(
+        "the swarm has no repository for backups; add one with 'skep backup repository add --password-file FILE URL'"
+    )]
     NoRepository,
     /// The operator has cancelled the operation.
     #[error("it was cancelled")]

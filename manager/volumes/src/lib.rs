@@ -55,6 +55,7 @@ pub use self::{
     plan::{
         checks::{fit, with_companions},
         create as create_operation, new as new_operation,
+        room::lack_of_room,
     },
     rights::Rights,
     stacks::MergeOptions,

@@ -136,7 +136,7 @@ fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {
     let running = running(tables, &pin, |user| !is_global(&user.service));
     if !running.is_empty() {
         return refuse(format!(
-            "volume {name} is pinned on {}, and in use by {}; scale that to 0 first, or see 'skep volume move'",
+            "volume {name} is pinned on {}, and in use by {}; scale that to 0 first, or see 'skep volume move --help'",
             pin.hostname,
             shortened(&running)
         ));
@@ -179,7 +179,7 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
 fn other_pins(tables: &Tables, name: &str, host: &str) -> Option<String> {
     let pins = pins::of_volume(tables, name).unreadable_as_absent();
     let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|other| *other != host));
-    (!hosts.is_empty()).then(|| format!("volume {name} stays pinned on {}, so tasks may use the data there; see 'skep volume unpin --node'", shortened(&hosts)))
+    (!hosts.is_empty()).then(|| format!("volume {name} stays pinned on {}, so tasks may use the data there; to end that, run 'skep volume unpin --node NODE {name}'", shortened(&hosts)))
 }
 
 fn running(tables: &Tables, pin: &VolumePin, counts: impl Fn(&User) -> bool) -> Vec<String> {

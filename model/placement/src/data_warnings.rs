@@ -24,7 +24,7 @@ use crate::{DataWait, pins};
 
 /// The warning for a service that asks for backups in a swarm without a repository.
 pub const NO_REPOSITORY: &str = "its volumes get no backups, because the swarm has no repository; \
-    an administrator adds one with 'skep backup repository add'";
+    an administrator adds one with 'skep backup repository add --password-file FILE URL'";
 
 /// The warning for a local volume that has the name of a cluster volume.
 pub fn not_the_cluster_volume(name: &str) -> String {
@@ -95,7 +95,7 @@ impl<'a> DataWarnings<'a> {
             )),
             (_, Some(pin)) if with_data == 0 => Some(format!(
                 "its constraints exclude {}, where volume {name} is pinned, so no new task can start; \
-                 change them, or see 'skep volume move'", pin.hostname
+                 change them, or see 'skep volume move --help'", pin.hostname
             )),
             (Mode::ReplicatedJob(job), _) if job.total_completions < with_data as u64 => Some(format!(
                 "volume {name} has different data on {with_data} nodes, and a run reaches only {}; \

@@ -24,7 +24,7 @@ pub enum DataWait {
     Unreadable(#[from] ReadError),
     /// Its data is on several nodes.
     #[error(
-        "{FOR_VOLUME} {}, which is pinned on {}, apart from its other data; see 'skep volume move', or \
+        "{FOR_VOLUME} {}, which is pinned on {}, apart from its other data; see 'skep volume move --help', or \
          'skep volume pin --add' for a second volume of that name", .0.name, .0.hostname
     )]
     Apart(Box<VolumePin>),

@@ -53,7 +53,7 @@ pub fn reason(tables: &Tables, task: &Task) -> Option<String> {
     Some(match find(tables, task).transpose()? {
         Ok(spec) => format!(
             "{NOT_ALLOWED}: an administrator has withdrawn {}; deploy it without that, or see \
-             'skep stack allow'",
+             'skep stack allow --help'",
             spec.exceptions.join(", ")
         ),
         Err(error) => format!("{NOT_ALLOWED}: {error}"),

@@ -24,6 +24,7 @@ pub const DUMP_FILE: &str = "dump";
 pub const SWARM_FILE: &str = "swarm.backup";
 const HOST_PREFIX: &str = "skep-";
 const RECEIPT_TAG: &str = "receipt";
+const PARTIAL_TAG: &str = "partial";
 /// What a tag encodes in the name of a host path. The names of volumes have none of these.
 const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'_').remove(b'.').remove(b'-').remove(b':').remove(b'/');
@@ -69,6 +70,9 @@ pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
         tag("service", &backup.service_name),
         tag("node", &backup.hostname),
     ];
+    if backup.is_partial {
+        tags.push(PARTIAL_TAG.to_owned());
+    }
     if !backup.history.is_empty() {
         tags.extend([tag("parts", backup.parts), tag("history", history::text(&backup.history))]);
     }
@@ -301,6 +305,7 @@ fn confirmed(backup: Backup, receipt: &Snapshot) -> Backup {
         files: number(receipt, "files"),
         shrunk_from_bytes: number(receipt, "shrunk-from"),
         parts: number(receipt, "parts"),
+        is_partial: receipt.tags.iter().any(|tag| tag == PARTIAL_TAG),
         history: value(receipt, "history").map(history::parse).unwrap_or_default(),
         ..backup
     }

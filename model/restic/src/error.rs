@@ -18,7 +18,7 @@ pub enum ResticError {
     /// No key of the repository opens with the password.
     #[error(
         "the password does not open the repository; use its current one. If you have changed it, \
-        give it to the swarm with 'skep backup repository add --replace'"
+        give it to the swarm with 'skep backup repository add --replace --password-file FILE URL'"
     )]
     WrongPassword,
     /// The storage refuses the credentials, or a write.

@@ -2728,6 +2728,9 @@ pub struct Backup {
     /// Only in lists: the last drill of its service that has passed was on its run.
     #[prost(bool, tag = "16")]
     pub is_proven: bool,
+    /// Whether its run has left out other data of the service, for whose copy the node had no room.
+    #[prost(bool, tag = "17")]
+    pub is_partial: bool,
 }
 /// Nested message and enum types in `Backup`.
 pub mod backup {
@@ -3950,6 +3953,9 @@ pub mod volume_command {
 pub struct FoundPaths {
     #[prost(enumeration = "found_paths::State", repeated, tag = "1")]
     pub states: ::prost::alloc::vec::Vec<i32>,
+    /// The mount points below these paths.
+    #[prost(string, repeated, tag = "2")]
+    pub mounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `FoundPaths`.
 pub mod found_paths {
@@ -4060,6 +4066,9 @@ pub struct VolumeFacts {
     /// Like other_containers, but not running.
     #[prost(string, repeated, tag = "21")]
     pub stopped_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The size of the copy that the last paused backup has left for the next one.
+    #[prost(uint64, tag = "22")]
+    pub spare_bytes: u64,
 }
 /// An anonymous volume of a task's container that has files.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9502,6 +9511,12 @@ pub struct BackupRun {
     pub is_on_same_disk: bool,
     #[prost(message, optional, tag = "35")]
     pub drill: ::core::option::Option<Drill>,
+    /// The data that a backup does not save, because the node has no room for its copy.
+    #[prost(message, repeated, tag = "36")]
+    pub oversized: ::prost::alloc::vec::Vec<RunVolume>,
+    /// How much room there is, and how much all data needs.
+    #[prost(string, tag = "37")]
+    pub lack_of_room: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `BackupRun`.
 pub mod backup_run {
@@ -10093,6 +10108,8 @@ pub enum BackupFailure {
     AppendOnly = 2,
     /// In a drill, the service did not work on the backup.
     Unusable = 3,
+    /// The run has saved its other data, but the node had no room for a copy of this.
+    Oversized = 4,
 }
 impl BackupFailure {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10105,6 +10122,7 @@ impl BackupFailure {
             Self::Damage => "BACKUP_FAILURE_DAMAGE",
             Self::AppendOnly => "BACKUP_FAILURE_APPEND_ONLY",
             Self::Unusable => "BACKUP_FAILURE_UNUSABLE",
+            Self::Oversized => "BACKUP_FAILURE_OVERSIZED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10114,6 +10132,7 @@ impl BackupFailure {
             "BACKUP_FAILURE_DAMAGE" => Some(Self::Damage),
             "BACKUP_FAILURE_APPEND_ONLY" => Some(Self::AppendOnly),
             "BACKUP_FAILURE_UNUSABLE" => Some(Self::Unusable),
+            "BACKUP_FAILURE_OVERSIZED" => Some(Self::Oversized),
             _ => None,
         }
     }

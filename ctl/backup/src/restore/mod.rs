@@ -36,7 +36,7 @@ const LOCKED: &str = "The swarm is locked: after each start of a manager, run 's
 ///
 /// The swarm comes back with this daemon as its only manager. Workers that know the address connect
 /// by themselves, and keep their containers. With --only, objects are created or updated in the
-/// running swarm. For the data of volumes, see 'skep volume restore'.
+/// running swarm. For the data of volumes, see 'skep volume restore --help'.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup restore swarm.backup
@@ -175,12 +175,12 @@ async fn update_repository(connection: &Connection, access: Option<ResticAccess>
     let stored = async {
         // The new manager may not lead yet.
         Wait::new(None, false).retry(async || cluster(connection).await).await?;
-        repository::store(connection, access, RepositorySettings::default(), true).await
+        repository::store(connection, Some(access), RepositorySettings::default(), true).await
     };
     if let Err(failure) = stored.await {
         warn(&format!(
             "the swarm keeps the repository's URL and keys from the backup: {failure}. To change \
-             them, run 'skep backup repository add --replace'."
+             them, run 'skep backup repository add --replace --password-file FILE URL'."
         ));
     }
 }

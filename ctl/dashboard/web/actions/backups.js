@@ -55,11 +55,11 @@ async function chooseBackup(volume) {
   const all = jsonLines(out);
   const options = all.filter((backup) => backup.Kind === 'files');
   if (!options.length) {
-    const download = line(['volume', 'restore', '--output', 'dump', volume]);
-    const save = may('administer') ? 'Save' : 'Ask an administrator to save';
+    const restore = line(['volume', 'restore', '--stop', volume]);
+    const load = may('administer') ? 'Load' : 'Ask an administrator to load';
     throw new Error(
       all.length
-        ? `Its backups are dumps. ${save} one with '${download}', and load it into the database.`
+        ? `Its backups are dumps. ${load} one with '${restore}'.`
         : 'The repository has no backup of this volume.',
     );
   }

@@ -138,7 +138,7 @@ impl Exec {
             0 => Ok(()),
             KILLED if !self.all => {
                 eprintln!(
-                    "The command was killed. Its task may have stopped, or run out of memory; see 'skep service ps'."
+                    "The command was killed. Its task may have stopped, or run out of memory; see 'skep service ps SERVICE'."
                 );
                 Err(Failure::Exited(KILLED))
             }

@@ -91,7 +91,7 @@ impl Rebalance {
         let mut progress = MoveProgress::new(&session.connection, request, self.wait.is_quiet());
         let messages = Messages {
             timed_out: "not all tasks moved".into(),
-            hint: "still in progress, see 'skep service explain'".into(),
+            hint: "still in progress, see 'skep service explain SERVICE'".into(),
             interrupted: "interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into(),
         };
         let poll = async || {

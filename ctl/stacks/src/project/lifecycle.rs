@@ -233,7 +233,7 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
     let name = service.name();
     if is_job(service) {
         Some(format!(
-            "{name} is a job; see 'skep service run' and 'skep run', and for its schedule 'skep service update --cron-suspend'"
+            "{name} is a job; 'skep service run {name}' runs it, and 'skep service update --cron-suspend {name}' pauses its schedule"
         ))
     } else if verb == Verb::Restart && UpdatePhase::of(service).is_canary_step() {
         Some(format!(

@@ -129,7 +129,7 @@ pub fn warn_about_data(tasks: &[LeavingTask]) {
         let text = match (is_sticky, pinned_volume, data.join(" and ").as_str()) {
             (_, Some(volume), _) => format!(
                 "{name} {}stops, and waits until {node} is active again or you move volume \
-                 {volume}; see 'skep node drain --move-volumes'",
+                 {volume}; see --move-volumes in 'skep node drain --help'",
                 if *is_sticky { "is sticky: it " } else { "" }
             ),
             (true, ..) => format!(

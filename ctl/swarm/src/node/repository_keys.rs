@@ -28,7 +28,7 @@ pub async fn warning(connection: &Connection, nodes: &[Node]) -> Option<String> 
         format!(
             "the keys of the backup repository {} on {}; unless you trust or have erased that \
              machine, change the storage's keys and the password, and pass both to 'skep backup \
-             repository add --replace'",
+             repository add --replace --password-file FILE --env-file FILE URL'",
             if holders.is_some() { "have been" } else { "may have been" },
             shortened(&names)
         )

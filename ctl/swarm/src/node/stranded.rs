@@ -117,7 +117,7 @@ fn sentences<'v>(
         match (users.is_empty(), is_pinned, change) {
             (false, true, Change::Drain { .. }) => found.push(format!(
                 "volume {name} is pinned on {host}; the next tasks of {names} wait until the node \
-                 is active again or you move the volume; see 'skep node drain --move-volumes'"
+                 is active again or you move the volume; see --move-volumes in 'skep node drain --help'"
             )),
             (false, true, Change::Removal) => found.push(format!(
                 "volume {name} is pinned on {host}; the tasks of {names} wait until you pin it \

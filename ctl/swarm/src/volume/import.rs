@@ -48,7 +48,7 @@ type Input = Box<dyn Read + Send>;
 pub struct Import {
     #[command(flatten)]
     node: NodeOption,
-    /// Replace the data that the volume has; see 'skep volume restore --kept'
+    /// Replace the data that the volume has; 'skep volume restore --kept VOLUME' brings it back
     #[arg(long)]
     replace: bool,
     /// Fill the volume with the content of this folder of the archive, and leave out the rest

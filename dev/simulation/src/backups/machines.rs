@@ -40,6 +40,8 @@ pub struct Disk {
     /// A restart of `skepd` clears them.
     pub transfers: BTreeMap<String, (u64, Content)>,
     pub is_away: bool,
+    /// Whether it has room for the copy of only one volume.
+    pub has_little_room: bool,
 }
 
 pub struct Machines {
@@ -81,13 +83,13 @@ impl Disk {
         match command.action() {
             Action::Inspect => {
                 let size_bytes = live.map_or(0, Content::size_bytes);
-                let (free_bytes, free_files) = (1 << 30, 1000);
+                let free_bytes = if self.has_little_room { 12 << 20 } else { 1 << 30 };
                 let exists = live.is_some();
                 let facts = VolumeFacts {
                     exists,
                     size_bytes,
                     free_bytes,
-                    free_files,
+                    free_files: 1000,
                     ..Default::default()
                 };
                 return Ok(facts.encode_to_vec());
@@ -104,7 +106,7 @@ impl Disk {
                     Some(_) => State::Filled,
                 };
                 let states = command.paths.iter().map(state).map(i32::from).collect();
-                return Ok(FoundPaths { states }.encode_to_vec());
+                return Ok(FoundPaths { states, mounts: Vec::new() }.encode_to_vec());
             }
             Action::CreatePaths => {
                 command
@@ -153,6 +155,10 @@ impl Machines {
         let mut disks = self.disks.lock().clone();
         disks.values_mut().for_each(|disk| disk.transfers.clear());
         Machines { disks: Mutex::new(disks), ..Machines::new(self.storage.for_clone()) }
+    }
+
+    pub fn has_little_room(&self) -> bool {
+        self.disks.lock().values().any(|disk| disk.has_little_room)
     }
 
     pub fn disk(&self, node: &str) -> MappedMutexGuard<'_, Disk> {

@@ -7,6 +7,7 @@ mod drills;
 mod expiry;
 mod host_paths;
 mod maintenance;
+mod oversized;
 mod restores;
 mod rights;
 mod runs_as_units;

@@ -89,3 +89,14 @@ fn holders_count_until_both_the_password_and_the_keys_of_the_storage_have_change
         assert_eq!(holders.node_ids.len(), count, "{password} {key}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_without_an_access_changes_only_the_settings() {
+    let swarm = Swarm::with_backup().await;
+    let settings = RepositorySettings { cleanup_schedule: "off".into(), ..Default::default() };
+    let request = AddRepositoryRequest { access: None, settings: Some(settings), replace: true };
+    let added = swarm.backups.add(request).await.unwrap();
+    assert_eq!([added.url, added.settings.unwrap().cleanup_schedule], ["/backups", "off"]);
+    assert_eq!(swarm.backups.access().unwrap().password, "secret");
+    assert!(swarm.status(Kind::Volumes).last.is_some());
+}

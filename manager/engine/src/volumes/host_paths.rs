@@ -14,8 +14,14 @@ use skep_proto::skep::{FoundPaths, found_paths::State};
 use tokio::{net::UnixStream, sync::Semaphore};
 use tonic::Status;
 
-use super::{Volumes, saved_paths::has_staged_data, streams::blocking};
+use super::{
+    Volumes,
+    saved_paths::{has_staged_data, mounts},
+    streams::blocking,
+};
 
+/// The mounts are only named in warnings, and a path such as `/` has hundreds.
+const MOUNTS_MAX: usize = 10;
 /// A network file system that hangs keeps a thread for ever, and managers ask again.
 static THREADS: Semaphore = Semaphore::const_new(16);
 
@@ -23,7 +29,13 @@ impl Volumes {
     pub(super) async fn find_paths(&self, paths: Vec<String>) -> Result<FoundPaths, Status> {
         self.on_host(move || {
             let states = paths.iter().map(|path| state(Path::new(path)).map(i32::from));
-            Ok(FoundPaths { states: states.collect::<io::Result<_>>()? })
+            let states = states.collect::<io::Result<_>>()?;
+            let mut below = Vec::new();
+            for path in paths.iter().filter_map(|path| fs::canonicalize(path).ok()) {
+                below.extend(mounts::below(&path)?);
+            }
+            let mounts = below.iter().take(MOUNTS_MAX).map(|mount| mount.display().to_string());
+            Ok(FoundPaths { states, mounts: mounts.collect() })
         })
         .await
     }

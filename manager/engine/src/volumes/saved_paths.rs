@@ -4,6 +4,8 @@
 //! which Skep never deletes, and then gives its name to the new data. A mount point cannot be
 //! renamed, so it must be empty; the hidden folder is inside it then.
 
+pub(super) mod mounts;
+
 use std::{
     ffi::OsStr,
     fs::{self, File, FileTimes},
@@ -77,7 +79,10 @@ impl Volumes {
         let commit = move || {
             let mut incoming = transfer.incoming.blocking_lock();
             match std::mem::take(&mut *incoming) {
-                Incoming::Staged(staged) => staged.commit(id)?,
+                Incoming::Staged(staged) => {
+                    let mounts = mounts::below(&staged.path)?;
+                    staged.commit(id, &mounts)?;
+                }
                 Incoming::Committed => {}
                 _ => return Ok(false),
             }
@@ -117,14 +122,23 @@ impl Staged {
         Ok(Staged { folder, data: None, path })
     }
 
-    fn commit(mut self, transfer_id: u64) -> io::Result<()> {
+    fn commit(mut self, transfer_id: u64, mounts: &[PathBuf]) -> io::Result<()> {
         let data = self.data.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let parent = checked_parent(&self.path)?;
         if self.folder.parent() == Some(&self.path) {
             return self.fill_mount_point(&data);
         }
-        let mut replaced = self.path.clone().into_os_string();
-        replaced.push(format!(".replaced-{:08x}", transfer_id >> 32));
+        let replaced = self.beside("replaced", transfer_id);
+        if !mounts.is_empty() {
+            if !data.symlink_metadata()?.is_dir() {
+                return Err(io::Error::other("the backup is a file; restore it with --as"));
+            }
+            // Dropping the hidden folder would delete what the backup has for the mounts.
+            let unrestored = self.beside("unrestored", transfer_id);
+            fs::rename(data, &unrestored)?;
+            mounts::exchange(&self.path, &unrestored, &replaced, mounts)?;
+            return File::open(parent)?.sync_all();
+        }
         // This removes only an empty folder.
         let has_data = match fs::remove_dir(&self.path) {
             Err(error) => error.kind() != io::ErrorKind::NotFound,
@@ -140,6 +154,13 @@ impl Staged {
             return Err(error);
         }
         File::open(parent)?.sync_all()
+    }
+
+    /// A name beside the path, for data that this restore leaves to the operator.
+    fn beside(&self, word: &str, transfer_id: u64) -> PathBuf {
+        let mut name = self.path.clone().into_os_string();
+        name.push(format!(".{word}-{:08x}", transfer_id >> 32));
+        name.into()
     }
 
     /// After a failure the hidden folder stays, so that the path does not look complete.
@@ -176,8 +197,11 @@ impl Drop for Staged {
 
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Whether a restore into this mount point has not ended.
+/// Whether a restore that fills this path entry by entry has not ended.
 pub fn has_staged_data(path: &Path) -> bool {
+    if path.join(mounts::INCOMPLETE_FILE).exists() {
+        return true;
+    }
     let is_mounted = path.parent().is_some_and(|parent| is_mount_point(path, parent));
     is_mounted
         && path

@@ -126,6 +126,12 @@ impl Transfers {
         }
     }
 
+    /// The size of the spare copy of a volume; 0 without one.
+    pub fn spare_bytes(&self, name: &str) -> u64 {
+        let Some((transfer, _)) = self.spare.get(name) else { return 0 };
+        transfer.reusable.lock().as_ref().map_or(0, |copy| copy.size_bytes)
+    }
+
     pub fn is_spare(&self, temporary_name: &str) -> bool {
         self.spare.values().any(|(transfer, _)| transfer.temporary_name == temporary_name)
     }

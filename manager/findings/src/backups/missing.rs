@@ -68,11 +68,12 @@ fn never_saved(tables: &Tables, all: &[&LocalData]) -> Option<Finding> {
     let what = format!("these {} have data, but get no backups: {}", noun(all), names(all)?);
     let title = title!("volumes get no backups");
     let finding = match repository(tables) {
-        Ok(None) => Finding::new(Id::BackupMissing, Severity::Note, title, what).advice(
-            Risk::None,
-            "Add a repository with 'skep backup repository add', and give their services the label \
-             skep.volume-backup.",
-        ),
+        Ok(None) => Finding::new(Id::BackupMissing, Severity::Note, title, what)
+            .advice(
+                Risk::None,
+                "Give their services the label skep.volume-backup, and add a repository:",
+            )
+            .actions([super::add_repository(&[])]),
         _ => Finding::warning(Id::BackupMissing, title, what)
             .advice(
                 Risk::None,

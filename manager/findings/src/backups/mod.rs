@@ -84,7 +84,8 @@ fn without_repository(tables: &Tables) -> Option<Finding> {
         shortened(&names)
     );
     let finding = Finding::problem(Id::BackupRepository, title, what)
-        .advice(Risk::None, "Add one with 'skep backup repository add'.");
+        .advice(Risk::None, "Add one:")
+        .actions([add_repository(&[])]);
     Some(finding.objects(labelled.into_iter().map(objects::service)))
 }
 
@@ -253,10 +254,15 @@ impl Results<'_> {
         let what = format!(
             "the repository is on the same disk as {names}, so both would be lost together"
         );
-        let finding = Finding::warning(Id::BackupSameDisk, title, what).advice(
-            Risk::None,
-            "Change to a repository on another machine with 'skep backup repository add --replace'.",
-        );
+        let finding = Finding::warning(Id::BackupSameDisk, title, what)
+            .advice(
+                Risk::None,
+                "Change to a repository on another machine, and save the data there:",
+            )
+            .actions([
+                add_repository(&["--replace"]),
+                Action::skep(Risk::StopsTasks, ActionKind::Run, ["backup", "run"]),
+            ]);
         (!exposed.is_empty()).then(|| self.with_objects(finding, &exposed))
     }
 
@@ -327,6 +333,12 @@ fn retry_advice(status: &BackupStatus) -> String {
 
 fn show_backups() -> Action {
     Action::skep(Risk::None, ActionKind::ShowBackups, ["backup", "status"])
+}
+
+/// The operator fills in the words in capitals.
+fn add_repository(options: &[&str]) -> Action {
+    let words = ["backup", "repository", "add", "--password-file", "FILE", "URL"];
+    Action::skep(Risk::None, ActionKind::Run, words.into_iter().chain(options.iter().copied()))
 }
 
 /// The command for a single volume.

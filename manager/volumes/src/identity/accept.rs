@@ -85,7 +85,9 @@ fn idle_pin(tables: &Tables, name: &str, node_id: &str) -> Result<VolumePin> {
     check_idle(tables, name)?;
     let Some(pin) = pins::get(tables, name, node_id)? else {
         let host = hostname(tables, node_id);
-        return refuse(format!("volume {name} is not pinned on {host}; see 'skep volume pin'"));
+        return refuse(format!(
+            "volume {name} is not pinned on {host}; see 'skep volume pin --help'"
+        ));
     };
     if tables.get_text::<Node>(node_id).is_none() {
         return refuse(format!(

@@ -68,7 +68,7 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
             && (pins::is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
         {
             return refuse(format!(
-                "volume {name} is already pinned or in use on {to_hostname}; if that data is not needed, see 'skep volume unpin'"
+                "volume {name} is already pinned or in use on {to_hostname}; if that data is not needed, see 'skep volume unpin --help'"
             ));
         }
     }

@@ -4,7 +4,7 @@
 pub mod checks;
 mod host_paths;
 mod moves;
-mod room;
+pub mod room;
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::data_names::is_volume;

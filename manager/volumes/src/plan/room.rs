@@ -74,21 +74,26 @@ fn check_volume(
     Ok(())
 }
 
+/// The end of the sentence "it has room for …", if copies of `sources` do not fit on the target.
+pub fn lack_of_room(sources: &[VolumeFacts], target: &VolumeFacts) -> Option<String> {
+    let bytes = total_bytes(sources);
+    if bytes > target.free_bytes {
+        let free = target.free_bytes / MIB;
+        return Some(format!("{free} MiB, and the copy needs {}", bytes.div_ceil(MIB)));
+    }
+    let files = sources.iter().fold(0_u64, |sum, volume| sum.saturating_add(volume.files));
+    if files > target.free_files {
+        return Some(format!("{} files, and the copy has {files}", target.free_files));
+    }
+    None
+}
+
 fn check_room(
     operation: &VolumeOperation,
     sources: &[VolumeFacts],
     target: &VolumeFacts,
 ) -> Result<()> {
-    let files = sources.iter().fold(0_u64, |sum, volume| sum.saturating_add(volume.files));
-    let lack = match total_bytes(sources) {
-        bytes if bytes > target.free_bytes => {
-            format!("{} MiB, and the copy needs {}", target.free_bytes / MIB, bytes.div_ceil(MIB))
-        }
-        _ if files > target.free_files => {
-            format!("{} files, and the copy has {files}", target.free_files)
-        }
-        _ => return Ok(()),
-    };
+    let Some(lack) = lack_of_room(sources, target) else { return Ok(()) };
     let advice = match operation.kind() {
         Kind::Snapshot if !operation.is_for_backup => {
             "scale its services to 0, and export it without --stop"

@@ -37,6 +37,8 @@ pub struct Disk {
     pub paths: BTreeMap<String, bool>,
     /// The volumes with other names, which have no data, and their labels.
     pub others: BTreeMap<String, BTreeMap<String, String>>,
+    /// The sizes of those volumes.
+    pub other_sizes: BTreeMap<String, u64>,
     other_marks: BTreeMap<String, Option<DataMark>>,
     pub machine: Option<MachineReport>,
 }
@@ -44,6 +46,10 @@ pub struct Disk {
 impl Disk {
     pub fn prune(&mut self) {
         (self.writes, self.mark) = (None, None);
+    }
+
+    fn room() -> VolumeFacts {
+        VolumeFacts { free_files: 99, free_bytes: 99 << 20, ..Default::default() }
     }
 
     pub fn report(&self) -> NodeReport {
@@ -79,13 +85,15 @@ impl Disk {
                     Some(false) => found_paths::State::Empty as i32,
                     Some(true) => found_paths::State::Filled as i32,
                 };
-                return FoundPaths { states: command.paths.iter().map(state).collect() }
-                    .encode_to_vec();
+                let states = command.paths.iter().map(state).collect();
+                return FoundPaths { states, mounts: Vec::new() }.encode_to_vec();
             }
             Action::CreatePaths => self.paths.extend(command.paths.into_iter().map(|p| (p, false))),
             Action::Inspect if labels.is_some() => {
                 let labels = labels.unwrap_or_default();
-                return VolumeFacts { exists: true, labels, ..Default::default() }.encode_to_vec();
+                let size_bytes = self.other_sizes.get(&command.name).copied().unwrap_or(0);
+                return VolumeFacts { exists: true, labels, size_bytes, ..Disk::room() }
+                    .encode_to_vec();
             }
             Action::Identify if labels.is_some() => {
                 let mark = self.other_marks.get(&command.name).cloned().flatten();
@@ -117,9 +125,7 @@ impl Disk {
                 return Err(Status::unavailable("the transfer is lost"));
             }
             Action::Inspect => {
-                let (free_files, free_bytes) = (99, 99 << 20);
-                let mut facts =
-                    VolumeFacts { exists, files, free_files, free_bytes, ..Default::default() };
+                let mut facts = VolumeFacts { exists, files, ..Disk::room() };
                 self.inspection.inspect(|change| change(&mut facts));
                 return Ok(facts.encode_to_vec());
             }

@@ -40,7 +40,7 @@ use super::{Subject, runs, subject};
 pub struct Logs {
     #[command(flatten)]
     options: LogOptions,
-    /// Show only this run of a scheduled job; see 'skep service runs'
+    /// Show only this run of a scheduled job; see 'skep service runs SERVICE'
     #[arg(long, value_name = "NUMBER")]
     run: Option<u64>,
     /// Service (ID, ID prefix or name) or task (ID or ID prefix)

@@ -172,7 +172,7 @@ fn check_not_withdrawn(tables: &Tables, old: &Service, new: &Service) -> Result<
     }
     Err(ControlError::argument(format!(
         "the new tasks could not start, because an administrator has withdrawn {}; deploy the \
-         service without that, or see 'skep stack allow'",
+         service without that, or see 'skep stack allow --help'",
         withdrawn.join(", ")
     )))
 }

@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use skep_folder_copy::{Round, Sender, Target, receive, room};
+use skep_folder_copy::{Round, Sender, receive};
 use skep_host::spawn_blocking;
 use skep_input::duration::duration_text;
 use skep_proto::skep::{ResticProgress, VolumeCommand};
@@ -58,12 +58,8 @@ impl Volumes {
         command: &VolumeCommand,
     ) -> Done<ResticProgress> {
         let mut parts = Vec::new();
-        let mut needed_bytes = 0;
         for name in &command.volume_names {
-            let (part, is_new) = self.part(name, command.transfer_id).await?;
-            needed_bytes += if is_new { part.size_bytes } else { 0 };
-            check_room(&part, needed_bytes).await?;
-            parts.push(part);
+            parts.push(self.part(name, command.transfer_id).await?);
         }
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.clone().drop_guard();
@@ -97,8 +93,9 @@ impl Volumes {
         Ok(ResticProgress { total_bytes, pause_millis, ..Default::default() })
     }
 
-    /// Begins the transfer of a part, and says whether its copy is a new one.
-    async fn part(&self, name: &str, id: u64) -> Done<(Part, bool)> {
+    /// Begins the transfer of a part, with its spare copy if there is one. The leader has checked
+    /// that the disk has room.
+    async fn part(&self, name: &str, id: u64) -> Done<Part> {
         let (source, is_file) = (self.folder(name).await?, self.single_file(name).await?.is_some());
         let measured = source.clone();
         let size_bytes = blocking(move || size_of(&measured)).await?.bytes;
@@ -116,18 +113,17 @@ impl Volumes {
                 transfer.sender.lock().await.as_ref().is_some_and(|sender| sender.root() == source);
             // `docker volume prune --all` removes it.
             if has_same_source && let Ok(copy) = self.folder(&transfer.temporary_name).await {
-                return Ok((part(transfer, copy), false));
+                return Ok(part(transfer, copy));
             }
         }
         let transfer = self.transfers.lock().begin_again(name, id);
         let copy = self.create_temporary(name, &transfer).await?;
         if !is_file {
-            let folder = copy.clone();
-            let target = blocking(move || Target::open(&folder)).await?;
+            let target = self.open_target(copy.clone()).await?;
             *transfer.incoming.lock().await = Incoming::Open(target.into());
             *transfer.sender.lock().await = Some(Sender::new(&source, &self.temporary_folder));
         }
-        Ok((part(transfer, copy), true))
+        Ok(part(transfer, copy))
     }
 
     /// The IDs of the containers that can write to the data now.
@@ -173,19 +169,6 @@ impl Volumes {
         }
         Ok(rest)
     }
-}
-
-async fn check_room(part: &Part, needed_bytes: u64) -> Done {
-    let folder = part.copy.clone();
-    let free_bytes = blocking(move || room(&folder)).await?.bytes;
-    if needed_bytes <= free_bytes {
-        return Ok(());
-    }
-    Err(Status::resource_exhausted(format!(
-        "its disk has room for {} MiB, and the copy needs {} MiB; free some space there",
-        free_bytes >> 20,
-        needed_bytes.div_ceil(1 << 20)
-    )))
 }
 
 /// Repeats the copy while each round takes less than half as long as the one before.

@@ -12,7 +12,7 @@ fn download_and_commit(mut staged: Staged) -> io::Result<()> {
     let data = staged.data.insert(staged.folder.join("_data"));
     fs::create_dir(&data)?;
     fs::write(data.join("file"), "restored")?;
-    staged.commit(0xab << 32)
+    staged.commit(0xab << 32, &[])
 }
 
 fn empty_folder() -> (TempDir, PathBuf) {
@@ -94,7 +94,7 @@ fn a_mount_point_keeps_its_own_lost_and_found() {
     let mut staged = Staged::inside(&path, path.clone()).unwrap();
     let data = staged.data.insert(staged.folder.join("_data"));
     fs::create_dir_all(data.join("lost+found/saved")).unwrap();
-    staged.commit(0).unwrap();
+    staged.commit(0, &[]).unwrap();
     assert_eq!(names(&path.join(LOST_AND_FOUND)), ["present"]);
 }
 
@@ -105,7 +105,63 @@ fn a_download_that_is_incomplete_or_gone_leaves_the_former_files() {
         fs::write(path.join("former"), "").unwrap();
         let mut staged = Staged::new(path.clone()).unwrap();
         staged.data = data.map(|name| staged.folder.join(name));
-        staged.commit(0).unwrap_err();
+        staged.commit(0, &[]).unwrap_err();
         assert_eq!(names(&path), ["former"], "{data:?}");
+    }
+}
+
+/// Writes files with this content.
+fn write_all(folder: &Path, files: &[&str], content: &str) {
+    for file in files {
+        fs::create_dir_all(folder.join(file).parent().unwrap()).unwrap();
+        fs::write(folder.join(file), content).unwrap();
+    }
+}
+
+#[test]
+fn a_mount_below_the_path_stays_with_its_files() {
+    let (root, path) = empty_folder();
+    write_all(&path, &["both", "new", "sub/both", "sub/disk/photo"], "present");
+    let mut staged = Staged::new(path.clone()).unwrap();
+    let data = staged.data.insert(staged.folder.join("_data"));
+    write_all(data, &["both", "old", "sub/both", "sub/disk/photo"], "saved");
+    staged.commit(0, &[path.join("sub/disk")]).unwrap();
+
+    assert_eq!(names(&path), ["both", "old", "sub"]);
+    for (file, content) in [
+        ("media/both", "saved"),
+        ("media/sub/both", "saved"),
+        ("media/sub/disk/photo", "present"),
+        ("media.replaced-00000000/new", "present"),
+        ("media.replaced-00000000/sub/both", "present"),
+        ("media.unrestored-00000000/sub/disk/photo", "saved"),
+    ] {
+        assert_eq!(fs::read_to_string(root.path().join(file)).unwrap(), content, "{file}");
+    }
+}
+
+#[test]
+fn a_saved_link_on_the_way_to_a_mount_is_not_followed() {
+    let (root, path) = empty_folder();
+    write_all(&path, &["a/b/disk/photo"], "present");
+    write_all(root.path(), &["private/key", "private/b/key"], "secret");
+    let mut staged = Staged::new(path.clone()).unwrap();
+    let data = staged.data.insert(staged.folder.join("_data"));
+    fs::create_dir(&data).unwrap();
+    std::os::unix::fs::symlink(root.path().join("private"), data.join("a")).unwrap();
+    staged.commit(0, &[path.join("a/b/disk")]).unwrap();
+    assert_eq!([names(&path.join("a")), names(&path.join("a/b"))], [["b"], ["disk"]]);
+}
+
+#[test]
+fn a_path_whose_exchange_has_failed_counts_as_incomplete_until_the_next_restore() {
+    let (root, path) = empty_folder();
+    write_all(&path, &["disk/photo"], "present");
+    write_all(root.path(), &["media.replaced-00000000"], "in the way");
+    for (id, is_complete) in [(0, false), (1 << 32, true)] {
+        let mut staged = Staged::new(path.clone()).unwrap();
+        write_all(staged.data.insert(staged.folder.join("_data")), &["file"], "saved");
+        assert_eq!(staged.commit(id, &[path.join("disk")]).is_ok(), is_complete);
+        assert_eq!(has_staged_data(&path), !is_complete);
     }
 }

@@ -1,0 +1,86 @@
+//! Data for whose copy the node has no room does not cost the other data its backup.
+
+use super::*;
+
+/// The disk has 99 MiB of room.
+async fn with_media(mode: &str, mebibytes: u64) -> Swarm {
+    let swarm = Swarm::with_repository(labelled(mode)).await;
+    swarm.nodes.disk("node1").others.insert("media".into(), Default::default());
+    resize_media(&swarm, mebibytes);
+    swarm.create(labelled(mode).volume("media")).await;
+    pass(20).await;
+    swarm
+}
+
+fn resize_media(swarm: &Swarm, mebibytes: u64) {
+    swarm.nodes.disk("node1").other_sizes.insert("media".into(), mebibytes << 20);
+}
+
+/// The verdicts of `data` and `media`.
+fn verdicts(swarm: &Swarm) -> [backup_status::Verdict; 2] {
+    let statuses = swarm.backups.summary().unwrap().statuses;
+    let of = |name| statuses.iter().find(|status| status.volume == name).unwrap().verdict();
+    ["data", "media"].map(of)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_others_are_saved_and_the_large_one_is_a_failure_until_it_fits() {
+    use backup_status::Verdict::{Failed, Ok};
+    for mode in ["stop", "pause"] {
+        let swarm = with_media(mode, 100).await;
+        let run = swarm.finish(Kind::Volumes).await;
+        assert_eq!(run.names(), ["data"]);
+        assert!(
+            run.message.contains("left out media, because node1 has room for 99 MiB"),
+            "{run:?}"
+        );
+        assert_eq!(verdicts(&swarm), [Ok, Failed]);
+
+        resize_media(&swarm, 99);
+        assert_eq!(swarm.finish(Kind::Volumes).await.message, "");
+        assert_eq!(verdicts(&swarm), [Ok, Ok]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_run_is_not_repeated_for_the_large_one() {
+    let swarm = with_media("pause", 100).await;
+    swarm.finish(Kind::Volumes).await;
+    pass(600).await;
+    assert_eq!(swarm.saved().await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_run_is_restored_only_on_request() {
+    let swarm = with_media("stop", 1).await;
+    let whole = swarm.finish(Kind::Volumes).await.volumes.remove(0).backup.unwrap();
+    resize_media(&swarm, 100);
+    let partial = swarm.finish(Kind::Volumes).await.number;
+    let planned_runs = async |names: &[&str], may_mix, backup_id: &str| {
+        let request = RestoreBackupsRequest {
+            volumes: names.iter().map(ToString::to_string).collect(),
+            backup_id: backup_id.into(),
+            may_mix,
+            stop: true,
+            dry_run: true,
+            ..Default::default()
+        };
+        let volumes = swarm.backups.restore(&request, None).await?.runs.remove(0).volumes;
+        Result::Ok(Vec::from_iter(volumes.into_iter().map(|part| part.backup.unwrap().number)))
+    };
+    let both = ["data", "media"];
+    assert_refused(planned_runs(&["data"], false, "").await, "data was saved without media");
+    assert_refused(planned_runs(&both, false, "").await, "with --id, or add --mix");
+    assert_eq!(planned_runs(&both, true, "").await.unwrap(), [partial, whole.number]);
+    assert_eq!(planned_runs(&both, false, &whole.id).await.unwrap(), [whole.number; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_backup_needs_room_only_beyond_its_spare_copy() {
+    let swarm = Swarm::with_repository(labelled("pause")).await;
+    swarm.nodes.disk("node1").inspection = Some(|facts| facts.size_bytes = 500 << 20);
+    assert_failed(swarm.finish(Kind::Volumes).await, "has room for 99 MiB");
+    swarm.nodes.disk("node1").inspection =
+        Some(|facts| (facts.size_bytes, facts.spare_bytes) = (500 << 20, 450 << 20));
+    assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+}

@@ -22,6 +22,8 @@ pub struct Application {
     pub names: Vec<&'static str>,
     /// Whether it works only on data of one moment. Its backups then stop or pause it.
     pub is_stopped: bool,
+    /// Whether it is paused each hour, with the default retention.
+    pub is_hourly: bool,
 }
 
 impl Application {
@@ -36,7 +38,7 @@ pub fn place(name: &str) -> String {
 }
 
 /// Three stacks, with random labels.
-pub fn random(rng: &mut StdRng) -> (Vec<ServiceSpec>, Vec<Application>) {
+pub fn random(rng: &mut StdRng, is_hourly: bool) -> (Vec<ServiceSpec>, Vec<Application>) {
     let mut shop = vec!["shop_data", "shop_wal"];
     shop.extend(rng.random_bool(0.5).then_some("shop_db:/srv/shop"));
     let media = vec!["media_app:/srv/media"];
@@ -59,13 +61,37 @@ pub fn random(rng: &mut StdRng) -> (Vec<ServiceSpec>, Vec<Application>) {
     let paused =
         [mode("pause"), vec![(labels::VOLUME_BACKUP_SCHEDULE, "0 3 * * *".into())]].concat();
     let pauses_shop = stops_media && shop.len() == 2;
-    specs.push(spec(rng, "shop_db", &shop, if pauses_shop { paused } else { mode("stop") }));
+    let shop_labels = match (is_hourly, pauses_shop) {
+        (true, _) => mode("pause"),
+        (false, true) => paused,
+        (false, false) => mode("stop"),
+    };
+    let mut shop_spec = spec(rng, "shop_db", &shop, shop_labels);
+    if is_hourly {
+        shop_spec.annotations.get_or_insert_default().labels.remove(labels::VOLUME_BACKUP_KEEP);
+    }
+    specs.push(shop_spec);
     specs.push(spec(rng, "media_app", &media, mode(if stops_media { "stop" } else { "files" })));
     let applications = vec![
-        Application { service: "shop_db", names: shop, is_stopped: true },
-        Application { service: "media_app", names: media, is_stopped: stops_media },
-        Application { service: "blog_db", names: vec![DUMPED_VOLUME], is_stopped: false },
-        Application { service: "blog_db", names: vec!["blog_uploads"], is_stopped: false },
+        Application { service: "shop_db", names: shop, is_stopped: true, is_hourly },
+        Application {
+            service: "media_app",
+            names: media,
+            is_stopped: stops_media,
+            is_hourly: false,
+        },
+        Application {
+            service: "blog_db",
+            names: vec![DUMPED_VOLUME],
+            is_stopped: false,
+            is_hourly: false,
+        },
+        Application {
+            service: "blog_db",
+            names: vec!["blog_uploads"],
+            is_stopped: false,
+            is_hourly: false,
+        },
     ];
     (specs, applications)
 }

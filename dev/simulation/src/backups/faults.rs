@@ -27,12 +27,14 @@ pub enum Fault {
     Interruption,
     /// The operator restores the database, runs drills or a cleanup.
     Command,
+    /// A node has room for the copy of only one volume, or for all again.
+    Room,
 }
 
 impl Fault {
     pub fn random_subset(rng: &mut StdRng) -> Vec<Fault> {
         use Fault::*;
-        let mut all = vec![Dump, Full, Down, Damage, Clone, Interruption, Command];
+        let mut all = vec![Dump, Full, Down, Damage, Clone, Interruption, Command, Room];
         all.retain(|_| rng.random_bool(0.5));
         all
     }
@@ -79,6 +81,10 @@ impl History {
             }
             Fault::Clone => self.clone = Some(self.production.cloned(&mut self.rng)),
             Fault::Interruption => {}
+            Fault::Room => {
+                let node = pick(&mut self.rng, &NODES);
+                self.production.machines.disk(node).has_little_room ^= true;
+            }
             Fault::Command => self.command().await?,
         }
         Ok(())
@@ -131,6 +137,9 @@ impl History {
         self.faults.clear();
         self.clone = None;
         *self.production.machines.dump.lock() = Dump::Works;
+        for node in NODES {
+            self.production.machines.disk(node).has_little_room = false;
+        }
         self.storage().state().room = None;
         self.storage().state().is_down = false;
         self.accept_foreign().await;

@@ -2,6 +2,7 @@
 //! part, because their timers would make a month too slow, and the clock skips idle time.
 //!
 //! Each night, faults begin or end, the backups and the cleanup run, and the `rules` are checked.
+//! Some histories have weeks of hourly backups with a pause instead, in which no day is skipped.
 //! Finally the faults end, a machine is lost, and its services must come back from their backups.
 
 mod applications;
@@ -46,6 +47,9 @@ const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 /// Nights with backups. Up to a month lies between them, in which the swarm is switched off.
 const NIGHTS: usize = 10;
+/// Each seed that is a multiple of this has hourly backups. Such a history takes ten times as long.
+const HOURLY_SEEDS: u64 = 16;
+const HOURLY_DAYS: usize = 15;
 /// The leader looks for due runs this often.
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(400);
@@ -60,21 +64,29 @@ struct History {
     newest_good: Vec<i64>,
     /// The faults that this seed has.
     faults: Vec<Fault>,
+    is_hourly: bool,
+    /// Whether it has had no fault so far.
+    is_faultless: bool,
 }
 
 /// Runs the history of a seed.
 pub fn run(seed: u64) -> Result<(), Violation> {
     one_leader::run(async |clock| {
-        History::start(clock, StdRng::seed_from_u64(seed)).await?.run().await
+        let is_hourly = seed.is_multiple_of(HOURLY_SEEDS);
+        History::start(clock, StdRng::seed_from_u64(seed), is_hourly).await?.run().await
     })
 }
 
 impl History {
-    async fn start(clock: Clock, mut rng: StdRng) -> Result<History, Violation> {
+    async fn start(clock: Clock, mut rng: StdRng, is_hourly: bool) -> Result<History, Violation> {
         let production =
             Swarm::new(clock.clone(), Machines::new(Storage::default()), &mut rng).await;
-        let (specs, applications) = applications::random(&mut rng);
-        let faults = Fault::random_subset(&mut rng);
+        let (specs, applications) = applications::random(&mut rng, is_hourly);
+        let mut faults = Fault::random_subset(&mut rng);
+        if is_hourly && rng.random_bool(0.3) {
+            faults.clear();
+        }
+        let is_faultless = faults.is_empty();
         timeline::record("plan", format_args!("{applications:?} {faults:?}"));
         for spec in specs {
             let id = spec_name(&spec).replace('_', "");
@@ -90,15 +102,24 @@ impl History {
         let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
         production.backups.add(request).await.map_err(Violation::new)?;
         let newest_good = vec![0; applications.len()];
-        let mut history =
-            History { rng, clock, production, clone: None, applications, newest_good, faults };
+        let mut history = History {
+            rng,
+            clock,
+            production,
+            clone: None,
+            applications,
+            newest_good,
+            faults,
+            is_hourly,
+            is_faultless,
+        };
         history.settle().await?;
         history.production.events.lock().clear();
         Ok(history)
     }
 
     async fn run(mut self) -> Result<(), Violation> {
-        for _ in 0..NIGHTS {
+        for _ in 0..if self.is_hourly { HOURLY_DAYS } else { NIGHTS } {
             let days = pick(&mut self.rng, &[1, 1, 1, 2, 14, 35]);
             self.change_faults().await?;
             self.night(days).await?;
@@ -111,6 +132,9 @@ impl History {
 
     /// The backups at 03:00, the cleanup at 05:30, and the drills and retries at 13:00.
     async fn night(&mut self, days_later: i64) -> Result<(), Violation> {
+        if self.is_hourly {
+            return self.hourly_day().await;
+        }
         let midnight = (self.now() / DAY + days_later) * DAY;
         let mut is_calm = true;
         for minutes in [180, 190, 330, 780] {
@@ -125,10 +149,28 @@ impl History {
             self.check_tasks(false)?;
             self.check_kept()?;
         }
-        if is_calm && self.storage().works() {
+        if is_calm && self.can_save() {
             self.check_progress(&["shop_db", "media_app"])?;
         }
         self.check_verdicts().await
+    }
+
+    /// Each of the next 24 full hours. The cleanup of 05:30 runs beside the backups of 06:00.
+    async fn hourly_day(&mut self) -> Result<(), Violation> {
+        for _ in 0..24 {
+            self.skip_to((self.now() / HOUR + 1) * HOUR);
+            let is_calm = !self.interrupt().await && self.can_save();
+            self.settle().await?;
+            self.check_tasks(false)?;
+            self.check_hourly(is_calm)?;
+        }
+        self.check_kept()?;
+        self.check_verdicts().await
+    }
+
+    /// Whether the storage takes backups, and the nodes have room for all copies.
+    fn can_save(&self) -> bool {
+        self.storage().works() && !self.production.machines.has_little_room()
     }
 
     /// Waits until the due runs have ended, apart from a dump that hangs and those behind it.
@@ -159,6 +201,7 @@ impl History {
     async fn lose_machine(&mut self) -> Result<(), Violation> {
         // In half of the histories, the last night has failed in the middle of a run.
         if self.rng.random_bool(0.5) {
+            self.is_faultless = false;
             self.storage().state().room = Some(self.rng.random_range(2..12));
             self.night(1).await?;
             self.storage().state().room = None;

@@ -15,6 +15,9 @@ use crate::Violation;
 
 /// Two due times of the schedule, and the time that a run takes.
 const AGE_SECONDS_MAX: i64 = 2 * DAY + HOUR;
+const HOURLY_AGE_SECONDS_MAX: i64 = 3 * HOUR;
+/// What the default retention keeps within 15 days, and the backups of one day since the cleanup.
+const HOURLY_BACKUPS_MAX: usize = 24 + 7 + 4 + 2 + 25;
 
 impl History {
     /// `ok`: data that is shown as saved and ok restores, from one moment of production that is no
@@ -49,11 +52,13 @@ impl History {
                     "whole: {names:?} has a backup, but its restore gives {chosen:?}"
                 ));
             }
+            let age_max =
+                if application.is_hourly { HOURLY_AGE_SECONDS_MAX } else { AGE_SECONDS_MAX };
             let is_good = |(stored, name): (&&Stored, &&str)| {
                 stored.data_of == place(name)
                     && !stored.content.is_broken
                     && !(stored.is_damaged && state.is_damage_known)
-                    && self.now() - stored.content.moment / 1000 <= AGE_SECONDS_MAX
+                    && self.now() - stored.content.moment / 1000 <= age_max
             };
             if is_ok && (stored.len() < names.len() || !stored.iter().zip(names).all(is_good)) {
                 return Err(violation!("ok: {names:?} is shown as ok, but restores {contents:?}"));
@@ -79,11 +84,50 @@ impl History {
         let volumes = application.names.iter().map(|name| (*name).to_owned()).collect();
         let request =
             RestoreBackupsRequest { volumes, stop: true, dry_run: true, ..Default::default() };
-        let plan = backups.restore(&request, None).await?;
+        let plan = match backups.restore(&request, None).await {
+            // The newest run has left a volume out. The refusal advises to choose a run of all.
+            Err(error) if error.to_string().contains("choose a run of all with --id") => {
+                let backup_id = self.newest_whole_run(application).await?;
+                backups.restore(&RestoreBackupsRequest { backup_id, ..request }, None).await?
+            }
+            plan => plan?,
+        };
         let volumes = Vec::from_iter(plan.runs.into_iter().flat_map(|run| run.volumes));
         let of_name =
             |name: &&str| volumes.iter().find(|volume| volume.name == *name)?.backup.clone();
         Ok(application.names.iter().filter_map(of_name).collect())
+    }
+
+    /// The ID of a backup whose run has all data of the application; empty if there is none.
+    async fn newest_whole_run(&self, application: &Application) -> skep_volumes::Result<String> {
+        let listed = self.production.backups.list(&ListBackupsRequest::default(), None).await?;
+        let has_all = |backup: &&Backup| {
+            let parts = listed.iter().filter(|part| {
+                (part.number, part.is_foreign) == (backup.number, false)
+                    && application.names.contains(&part.volume.as_str())
+            });
+            !backup.is_foreign && parts.count() == application.names.len()
+        };
+        Ok(listed.iter().find(has_all).map(|backup| backup.id.clone()).unwrap_or_default())
+    }
+
+    /// `hourly`: after an hour without faults, the database has a backup of that hour. Without any
+    /// fault, the cleanups keep the last 24 hours and no more than the retention allows.
+    pub(super) fn check_hourly(&self, is_calm: bool) -> Result<(), Violation> {
+        let state = self.storage().state();
+        let saved = state.stored.iter().filter(|stored| {
+            stored.data_of == "shop_data" && stored.content.line == Line::Production
+        });
+        let ages = Vec::from_iter(saved.map(|stored| self.now() - stored.content.moment / 1000));
+        if is_calm && !ages.iter().any(|age| *age < HOUR) {
+            return Err(violation!("hourly: no backup of this hour; their ages are {ages:?}"));
+        }
+        let of_last_day = ages.iter().filter(|age| **age < DAY - HOUR / 2).count();
+        let is_wrong = of_last_day < ages.len().min(24) || ages.len() > HOURLY_BACKUPS_MAX;
+        if self.is_faultless && is_wrong {
+            return Err(violation!("hourly: the cleanups have left backups of the ages {ages:?}"));
+        }
+        Ok(())
     }
 
     /// `kept`: the newest good backup of each application is never deleted.
@@ -102,7 +146,7 @@ impl History {
     }
 
     /// `start`: a task starts only on its data, from one moment. `window`: it is stopped only in
-    /// the two hours after 03:00, or for the operator.
+    /// the two hours after 03:00, or for the operator. An hourly backup never stops it.
     pub(super) fn check_tasks(&mut self, may_stop: bool) -> Result<(), Violation> {
         for event in std::mem::take(&mut *self.production.events.lock()) {
             match event {
@@ -112,7 +156,9 @@ impl History {
                     }
                 }
                 Event::Stop { service, at } => {
-                    if !may_stop && !(3 * HOUR..5 * HOUR + 600).contains(&(at % DAY)) {
+                    let is_in_window = (3 * HOUR..5 * HOUR + 600).contains(&(at % DAY));
+                    let is_only_paused = self.is_hourly && service == "shop_db";
+                    if !may_stop && (!is_in_window || is_only_paused) {
                         return Err(violation!(
                             "window: {service} was stopped at {} h",
                             at % DAY / HOUR

@@ -5,9 +5,10 @@ use std::fs;
 use skep_testkit::requirements::{missing_programs, skipped};
 
 use super::{applications, image};
-use crate::docker::machines::machine::{IMAGE, Machine, eventually};
+use crate::docker::machines::machine::{Machine, eventually};
 
-/// The number of paused backups of each database.
+/// The number of paused backups of each database. For 100, run
+/// `SKEP_TEST_PAUSES=100 cargo test --workspace --test processes is_saved_with_a_pause`.
 const ROUNDS_VARIABLE: &str = "SKEP_TEST_PAUSES";
 const ENGINE: &str = "env -u DOCKER_HOST docker";
 
@@ -16,7 +17,9 @@ struct Database {
     service: &'static str,
     /// Runs the SQL in `$1`.
     query: &'static str,
-    /// SQL that reads the whole table, also by its index.
+    /// SQL for 1,600 characters of text.
+    note: &'static str,
+    /// SQL for the database's own check of the table and its index. Its output ends with `ok`.
     check: &'static str,
 }
 
@@ -26,7 +29,18 @@ const POSTGRES: Database = Database {
     stop_signal: SIGINT
     volumes: [data:/var/lib/postgresql/data]",
     query: r#"psql -h 127.0.0.1 -qAt -v ON_ERROR_STOP=1 -c "$1""#,
-    check: "vacuum analyze orders",
+    note: "repeat(md5(concat($id)), 50)",
+    check: "create extension amcheck; select bt_index_check('orders_pkey', true); \
+            select coalesce(min(msg), 'ok') from verify_heapam('orders')",
+};
+const SQLITE: Database = Database {
+    service: "image: 127.0.0.1:1/programs:1
+    command: [sh, -c, 'sqlite3 /data/shop.db \"pragma journal_mode=wal\" && exec sleep 99999']
+    stop_signal: SIGKILL
+    volumes: [data:/data]",
+    query: r#"sqlite3 -bail -cmd '.timeout 60000' /data/shop.db "$1""#,
+    note: "hex(randomblob(800))",
+    check: "pragma integrity_check",
 };
 const MARIADB: Database = Database {
     service: "image: programs
@@ -42,6 +56,7 @@ const MARIADB: Database = Database {
     secrets: [root]
     volumes: [data:/var/lib/mysql]",
     query: r#"mariadb -h 127.0.0.1 -u root -pswordfish -N shop -e "$1""#,
+    note: "repeat(md5(concat($id)), 50)",
     check: "check table orders extended",
 };
 
@@ -96,8 +111,11 @@ secrets: {{ root: {{ file: root.txt }} }}",
         self.deploy("pause");
         self.query("create table orders (id int primary key, note text)");
         let container = machine.sh(&format!("{ENGINE} ps --quiet"));
-        let write = "for id in $(seq 1000000); do sh /query \"insert into orders values ($id, repeat(md5(concat($id)), 50))\" \
-                     && echo $id >> /tmp/acknowledged || echo $id >> /tmp/failed; done";
+        let write = format!(
+            "for id in $(seq 1000000); do sh /query \"insert into orders values ($id, {})\" \
+             && echo $id >> /tmp/acknowledged || echo $id >> /tmp/failed; done",
+            self.database.note
+        );
         machine.sh(&format!("{ENGINE} exec --detach {container} sh -c '{write}'"));
         machine.sh_until("skep exec shop_db cat /tmp/acknowledged", "1");
 
@@ -119,7 +137,7 @@ secrets: {{ root: {{ file: root.txt }} }}",
         for (id, rows) in backups {
             machine.sh(&format!("skep volume restore --quiet --stop --id {id} shop_data"));
             let checked = self.query(self.database.check);
-            assert!(checked.is_empty() || checked.ends_with("OK"), "{checked}");
+            assert!(checked.to_lowercase().ends_with("ok"), "{checked}");
             let whole =
                 format!("select count(*) from orders where id <= {rows} and length(note) = 1600");
             assert_eq!(self.query(&whole), rows.to_string());
@@ -154,6 +172,17 @@ async fn postgres_is_saved_with_a_pause_and_as_a_dump() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sqlite_is_saved_with_a_pause() {
+    let programs = [&image::PROGRAMS[..], &["restic"]].concat();
+    if skipped(missing_programs("backups of SQLite", &programs)) {
+        return;
+    }
+    let Some(machines) = Machine::start(1).await else { return };
+    image::import(&machines);
+    Scene::start(&machines[0], SQLITE).back_up_under_writes_and_restore();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn mariadb_is_saved_with_a_pause_and_as_a_dump() {
     if skipped(missing_programs("backups of MariaDB", &applications::PROGRAMS)) {
         return;
@@ -163,64 +192,4 @@ async fn mariadb_is_saved_with_a_pause_and_as_a_dump() {
     let scene = Scene::start(&machines[0], MARIADB);
     scene.back_up_under_writes_and_restore();
     scene.dump_drill_and_restore("mariadb");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_task_stays_paused_after_the_limit_or_the_death_of_skepd() {
-    if skipped(missing_programs("paused backups", &["restic"])) {
-        return;
-    }
-    let Some(machines) = Machine::start(1).await else { return };
-    let machine = &machines[0];
-    machine.start_skepd(&[]);
-    machine.init();
-    machine.sh("echo secret > password; skep backup repository add --password-file password /var/lib/backups");
-    machine.sh("echo rows > table");
-    let busy = "echo rows > /data/table; exec sleep 9999";
-    machine.sh(&format!(
-        "skep service create --quiet --no-resolve-image --name db --mount src=data,dst=/data --mount type=bind,src=/var/lib/table,dst=/table --stop-signal KILL \
-         --volume-backup pause --volume-backup-max-downtime 1s {IMAGE} sh -c '{busy}'"
-    ));
-    let container = machine.sh(&format!("{ENGINE} ps --quiet"));
-    let is_paused = format!("{ENGINE} inspect --format '{{{{.State.Paused}}}}' {container}");
-    // A single file is copied during the pause. A lease keeps it from being opened, as a disk that
-    // hangs would.
-    let lease = "import fcntl, os, signal, time\nsignal.signal(signal.SIGIO, signal.SIG_IGN)\n\
-                 fcntl.fcntl(os.open('table', os.O_RDWR), fcntl.F_SETLEASE, fcntl.F_WRLCK)\n\
-                 print('taken', flush=True)\ntime.sleep(300)";
-    fs::write(machine.host().lib_dir().join("lease.py"), lease).unwrap();
-    let hang = || {
-        machine.sh(": > lease.log; python3 lease.py >> lease.log 2>&1 & echo $! > lease.pid");
-        machine.sh_until("cat lease.log", "taken");
-    };
-    let end_hang = "kill $(cat lease.pid)";
-
-    hang();
-    machine.refuses("skep backup run --quiet data", 1, "need a longer pause than 1s");
-    assert_eq!(machine.sh(&is_paused), "false");
-
-    machine.sh(end_hang);
-    machine.sh("skep service update --quiet --volume-backup-max-downtime 1m db");
-    for by_unit in [true, false] {
-        hang();
-        machine.sh("skep backup run --detach data");
-        machine.sh_until(&is_paused, "true");
-        machine.kill_skepd();
-        machine.sh(end_hang);
-        if by_unit {
-            machine.sh("skepd resume-tasks");
-            assert_eq!(machine.sh(&is_paused), "false");
-        }
-        machine.start_skepd(&[]);
-        machine.sh_until(&is_paused, "false");
-        machine.sh_until("skep backup run --quiet data", "backed up as");
-    }
-    assert_eq!(machine.sh(&format!("{ENGINE} ps --quiet")), container);
-
-    machine.sh(&format!("{ENGINE} pause {container}"));
-    machine.sh("skep backup run --quiet data");
-    let said = machine.sh_until("skep doctor", "db.1 is paused");
-    let advice = said.lines().find(|line| line.contains("docker unpause")).unwrap();
-    machine.sh(&format!("unset DOCKER_HOST; {}", &advice[advice.find("docker").unwrap()..]));
-    machine.sh_until("skep doctor | grep -c task-paused", "0");
 }

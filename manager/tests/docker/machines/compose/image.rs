@@ -1,11 +1,12 @@
-//! An image with this machine's nginx, PostgreSQL, Redis and curl.
+//! An image with this machine's nginx, PostgreSQL, Redis, SQLite and curl.
 
 use std::{fs, path::Path};
 
 use crate::docker::machines::machine::Machine;
 
 pub const IMAGE: &str = "127.0.0.1:1/programs:1";
-pub const PROGRAMS: [&str; 5] = ["nginx", "pg_lsclusters", "redis-server", "redis-cli", "curl"];
+pub const PROGRAMS: [&str; 6] =
+    ["nginx", "pg_lsclusters", "redis-server", "redis-cli", "sqlite3", "curl"];
 
 /// Like the official image, it runs the init scripts only for a new database.
 const START_POSTGRES: &str = r#"#!/bin/sh -e
@@ -24,8 +25,8 @@ exec postgres -h 0.0.0.0 -k /tmp
 "#;
 
 const PACK: &str = r#"set -e; mkdir root; cd root; postgres=$(ls -d /usr/lib/postgresql/* | tail -n 1)
-    programs="$(which nginx redis-server redis-cli curl) $(echo $postgres/bin/{initdb,postgres,psql,pg_isready,pg_dump,pg_dumpall})"
-    modules=$(echo $postgres/lib/{plpgsql,dict_snowball}.so)
+    programs="$(which nginx redis-server redis-cli sqlite3 curl) $(echo $postgres/bin/{initdb,postgres,psql,pg_isready,pg_dump,pg_dumpall})"
+    modules=$(echo $postgres/lib/{plpgsql,dict_snowball,amcheck}.so)
     libraries=$(ldd $programs $modules | grep -oP '(=> |^\t)\K/\S+' | sort -u)
     cp --parents --dereference --recursive $programs $modules $libraries /usr/share/postgresql .
     mkdir -p bin etc tmp run var/{log,lib}/nginx var/lib/postgresql/data usr/share/{nginx/html,zoneinfo}

@@ -80,3 +80,43 @@ volumes: {{ data: {{}}, logs: {{}} }}
     write(machine, "shop/compose.yaml", &file);
     machine.sh("skep up --quiet --pull never -f shop/compose.yaml");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_backup() {
+    if is_skipped() {
+        return;
+    }
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    let storage = start_storage(machine);
+    add_repository(machine, &storage);
+    machine.sh(&format!(
+        "set -e; mkdir -p 'app/a disk'; mount -t tmpfs none 'app/a disk'
+         skep service create --quiet --no-resolve-image --name app --stop-signal KILL \
+         --mount src=data,dst=/data --mount type=bind,src=/var/lib/app,dst=/app \
+         --volume-backup pause {IMAGE} sleep 9999"
+    ));
+    let files = "/data/row /app/page '/app/a disk/photo'";
+    machine
+        .sh(&format!("echo saved | skep exec -i app tee {files} && skep backup run --quiet app"));
+    machine.sh(&format!("echo newer | skep exec -i app tee {files}"));
+    let said = machine.sh("skep volume restore --quiet --stop --together data");
+    assert!(said.contains("is a mount point, and keeps its present files"), "{said}");
+    assert_eq!(machine.sh(&format!("skep exec app cat {files}")), "saved\nsaved\nnewer");
+    assert_eq!(machine.sh("mountpoint -q 'app/a disk' && ls app.replaced-*"), "page");
+    assert_eq!(machine.sh("cat app.unrestored-*/'a disk'/photo"), "saved");
+
+    // The volumes move to a disk that is too small for a copy of the host path.
+    machine.sh(
+        "set -e; mkdir small; mount -t tmpfs -o size=64m none small; cp -a docker/volumes/. small
+         mount --bind small docker/volumes; head -c 80M /dev/zero > 'app/a disk/film'",
+    );
+    let said = machine.try_sh("skep backup run --quiet app");
+    assert!(said.0 == 1 && said.1.contains("left out app:/var/lib/app, because"), "{said:?}");
+    assert!(said.1.contains("data (") && said.1.contains("backed up as"), "{said:?}");
+    machine.refuses("skep volume restore --stop data", 1, "was saved without app:/var/lib/app");
+    machine.sh("skep service update --quiet --label-add skep.volume-backup.only=/data app");
+    machine.sh("skep backup run --quiet app");
+    machine.sh_until("skep doctor | grep -c backup-failed", "0");
+}

@@ -1,8 +1,10 @@
 //! Backups of PostgreSQL in a repository on a real S3 server.
 
+mod advice;
 mod drills;
 mod faults;
 mod host_paths;
+mod pauses;
 mod rebuild;
 mod released;
 

@@ -1,5 +1,5 @@
 # Prometheus alert rules for Skep: rule_files: [alerts.yaml]. See docs/reference/metrics.md for the metrics, and
-# docs/README.md for what to do. The rules expect one scrape job, called skep, for all daemons of a cluster.
+# docs/operations/troubleshooting.md for what to do. The rules expect one scrape job, called skep, for all daemons of a cluster.
 groups:
   - name: skep
     rules:
@@ -140,14 +140,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "network {{ $labels.network }} has {{ $value }} free addresses"
-          description: "Replace it with a larger one before nodes and tasks wait: docs/operations/network-problems.md, \"A network is nearly full\"."
+          description: "Replace it with a larger one before nodes and tasks wait: docs/operations/maintenance.md, \"Replace a full network\"."
       - alert: SkepNodesWaitForAddresses
         expr: skep_network_waiting_nodes > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes wait for an address in a network, and start none of its tasks"
-          description: "`skep node ls` shows the nodes: docs/operations/network-problems.md, \"A network is nearly full\"."
+          description: "`skep node ls` shows the nodes: docs/operations/maintenance.md, \"Replace a full network\"."
       - alert: SkepBackupOld
         # Managers may write to folders of their own, so the newest of all counts.
         expr: |

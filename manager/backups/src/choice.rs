@@ -16,6 +16,7 @@ use crate::{
 /// The backups that a swarm may choose from.
 pub struct Choice {
     pub catalog: Catalog,
+    /// The present name of the swarm, and then its names before each restore.
     pub swarms: Vec<String>,
     pub sources: Vec<Source>,
 }
@@ -77,11 +78,9 @@ impl Choice {
 
     /// The name of the dump that covers this data, if it has been made.
     pub fn dump_of(&self, name: &str) -> Option<&str> {
-        let covers = |source: &&Source| {
-            let mut selections = source.users.iter().filter_map(|user| user.selection());
-            selections.any(|selection| selection.dumped.iter().any(|dumped| dumped == name))
-        };
-        let dump = &self.sources.iter().find(covers)?.run.volumes[0];
+        let source = self.sources.iter().find(|source| is_dumped_by(source, name))?;
+        // The dump is the first part of its run.
+        let dump = &source.run.volumes[0];
         Some(&self.newest(&dump.name, dump.slot)?.volume)
     }
 
@@ -99,7 +98,8 @@ impl Choice {
         }
     }
 
-    /// The backup of the newest complete run that this swarm has made.
+    /// The backup of the newest complete run that this swarm has made. If no run is complete, it is
+    /// the newest backup.
     pub fn newest(&self, name: &str, slot: u64) -> Option<&Backup> {
         let of_slot = || self.of_volume(name).filter(|backup| backup.slot == slot);
         of_slot().find(|backup| !lacks_part(self, backup)).or_else(|| of_slot().next())
@@ -109,6 +109,7 @@ impl Choice {
     pub fn requested(&self, name: &str, request: &RestoreBackupsRequest) -> Result<Backup> {
         if !request.backup_id.is_empty() {
             let named = find(&self.catalog, &request.backup_id)?;
+            // The ID of any backup of a run chooses that run.
             let mut of_run = [named].into_iter().chain(self.catalog.of_run(named));
             return match of_run.find(|backup| backup.volume == name) {
                 Some(backup) => Ok(backup.clone()),
@@ -118,6 +119,7 @@ impl Choice {
                 )),
             };
         }
+        // A request without a slot has 0. It is enough if only one slot has backups.
         let is_meant = |slot: &u64| request.slot == 0 || *slot == request.slot;
         let mut slots = self.of_volume(name).map(|backup| backup.slot).filter(is_meant);
         let Some(newest) = slots.next().and_then(|slot| self.newest(name, slot)) else {
@@ -133,16 +135,14 @@ impl Choice {
 
     /// `None` if the chosen backups include all of this one's run that the swarm still uses.
     pub fn mix(&self, tables: &Tables, backup: &Backup, chosen: &[&RunVolume]) -> Option<Mix> {
-        let is_chosen = |part: &Backup| {
-            let mut backups = chosen.iter().filter_map(|volume| volume.backup.as_ref());
-            backups.any(|other| other.volume == part.volume && other.is_of_same_run(part))
-        };
-        let is_used = |part: &Backup| {
-            pins::is_pinned(tables, &part.volume) || self.source(&part.volume, part.slot).is_some()
-        };
-        let parts = self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files);
-        let left_out = parts.filter(|part| is_used(part) && !is_chosen(part));
-        let mut left_out = Vec::from_iter(left_out.map(|part| part.volume.clone()));
+        let mut left_out = Vec::new();
+        for part in self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files) {
+            let is_used = pins::is_pinned(tables, &part.volume)
+                || self.source(&part.volume, part.slot).is_some();
+            if is_used && !is_among(part, chosen) {
+                left_out.push(part.volume.clone());
+            }
+        }
         let cause = if has_lost_part(&self.catalog, backup) {
             Cause::Lost
         } else if backup.is_partial {
@@ -152,37 +152,58 @@ impl Choice {
         } else {
             Cause::NotNamed
         };
-        // The repository cannot name the parts that it lacks, but the service's labels can.
+        // The catalog does not list the parts that a run lacks, so their names come from what is
+        // backed up now.
         if matches!(cause, Cause::Lost | Cause::Oversized)
             && let Some(source) = self.source(&backup.volume, backup.slot)
         {
-            let is_kept = |name: &str| self.catalog.of_run(backup).any(|part| part.volume == name);
-            let names = source.files().iter().map(|volume| volume.name.clone());
-            left_out.extend(names.filter(|name| !is_kept(name)));
+            for volume in source.files() {
+                if !self.catalog.of_run(backup).any(|part| part.volume == volume.name) {
+                    left_out.push(volume.name.clone());
+                }
+            }
+        }
+        if left_out.is_empty() {
+            return None;
         }
         left_out.sort();
         left_out.dedup();
+        // These two modes save all volumes at one moment. Without a policy, the mode is unknown.
         let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
         let is_harmful =
             policy.is_none_or(|policy| matches!(policy.mode, Mode::Stop | Mode::Pause));
-        (!left_out.is_empty()).then_some(Mix { left_out, is_harmful, cause })
+        Some(Mix { left_out, is_harmful, cause })
     }
+}
+
+/// Whether the dump of the source covers this volume or host path.
+fn is_dumped_by(source: &Source, name: &str) -> bool {
+    let mut selections = source.users.iter().filter_map(|user| user.selection());
+    selections.any(|selection| selection.dumped.iter().any(|dumped| dumped == name))
+}
+
+/// Whether a restore has chosen this part of a run.
+fn is_among(part: &Backup, chosen: &[&RunVolume]) -> bool {
+    let mut backups = chosen.iter().filter_map(|volume| volume.backup.as_ref());
+    backups.any(|other| other.volume == part.volume && other.is_of_same_run(part))
 }
 
 fn has_lost_part(catalog: &Catalog, backup: &Backup) -> bool {
     catalog.of_run(backup).count() < backup.parts as usize
 }
 
-/// Up to 0.5.0, a receipt did not say how many parts its run has. Such a run is incomplete if it
-/// lacks a volume that is saved with this one, and that an earlier run has.
+/// Whether the run of a backup is incomplete.
 fn lacks_part(choice: &Choice, backup: &Backup) -> bool {
     if backup.parts > 0 || backup.kind() != Kind::Files {
         return has_lost_part(&choice.catalog, backup);
     }
-    let together = choice.source(&backup.volume, backup.slot).map_or(&[][..], Source::files);
-    together.iter().any(|other| {
+    // Up to 0.5.0, a receipt did not say how many parts its run has. Such a run is incomplete if it
+    // lacks a volume that is saved with this one, and that an earlier run has.
+    let Some(source) = choice.source(&backup.volume, backup.slot) else { return false };
+    source.files().iter().any(|other| {
         let saved = || choice.of_volume(&other.name).filter(|part| part.slot == other.slot);
-        !saved().any(|part| part.is_of_same_run(backup))
-            && saved().any(|part| part.swarm == backup.swarm && part.number < backup.number)
+        let is_in_this_run = saved().any(|part| part.is_of_same_run(backup));
+        let is_earlier = |part: &Backup| part.swarm == backup.swarm && part.number < backup.number;
+        !is_in_this_run && saved().any(is_earlier)
     })
 }

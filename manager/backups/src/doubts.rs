@@ -39,44 +39,36 @@ pub fn of_run(tables: &Tables, samples: &Samples, choice: &Choice, run: &BackupR
 }
 
 fn shrunk(backup: &Backup) -> Option<String> {
-    (backup.shrunk_from_bytes > 0).then(|| {
-        format!(
-            "backup {} is much smaller than an earlier one; see 'skep backup ls {}'",
-            backup.short_id(),
-            backup.volume
-        )
-    })
+    if backup.shrunk_from_bytes == 0 {
+        return None;
+    }
+    Some(format!(
+        "backup {} is much smaller than an earlier one; see 'skep backup ls {}'",
+        backup.short_id(),
+        backup.volume
+    ))
 }
 
 fn failed_drill(tables: &Tables, backup: &Backup) -> Option<String> {
+    // The drill has failed on another backup, if this one has passed a drill.
+    if backup.is_proven {
+        return None;
+    }
     let statuses = skep_resources::backups::statuses(tables);
     let failed = skep_objects::backup_verdict::failed_drills(&statuses);
-    (!backup.is_proven && failed.contains(&(backup.volume.clone(), backup.slot))).then(|| {
-        format!(
-            "the last drill on a backup of {0} has failed; 'skep backup ls {0}' shows if an earlier one is proven",
-            backup.volume
-        )
-    })
+    if !failed.contains(&(backup.volume.clone(), backup.slot)) {
+        return None;
+    }
+    Some(format!(
+        "the last drill on a backup of {0} has failed; 'skep backup ls {0}' shows if an earlier one is proven",
+        backup.volume
+    ))
 }
 
-/// The newest backup that a copy of the swarm, its original, or a swarm that was restored from it,
-/// has made later. After a restore of the swarm, an older one counts too if it is from a copy that
-/// the restored state does not know of.
+/// Names the newest backup of another line that may be better. Another line is a copy of the swarm,
+/// its original, or a swarm that was restored from it.
 fn other_line(choice: &Choice, backup: &Backup) -> Option<String> {
-    let is_from_before = choice.swarms.first() != Some(&backup.swarm);
-    let is_rival = |other: &&Backup| {
-        let is_of_copy = other.swarm == backup.swarm
-            && (other.is_foreign != backup.is_foreign
-                || have_diverged(&other.history, &backup.history));
-        let is_newer = other.created_at >= backup.created_at;
-        let is_own = choice.swarms.first() == Some(&other.swarm) && !other.is_foreign;
-        !is_own
-            && series(other) == series(backup)
-            && is_of_same_cluster(other, backup)
-            && (is_newer && (is_of_copy || other.swarm != backup.swarm)
-                || is_from_before && is_of_copy && !other.is_foreign)
-    };
-    let rivals = choice.catalog.backups.iter().filter(is_rival);
+    let rivals = choice.catalog.backups.iter().filter(|other| may_be_better(choice, other, backup));
     let other = rivals.max_by_key(|other| other.created_at)?;
     Some(format!(
         "another line of this swarm, with the machines {}, has saved {} at {}; '--id {}' restores that",
@@ -87,46 +79,76 @@ fn other_line(choice: &Choice, backup: &Backup) -> Option<String> {
     ))
 }
 
+/// Whether `other` is from another line of the swarm, and may have writes that `chosen` lacks.
+fn may_be_better(choice: &Choice, other: &Backup, chosen: &Backup) -> bool {
+    let has_present_name = |backup: &Backup| choice.swarms.first() == Some(&backup.swarm);
+    // This swarm has made it, so it is from no other line.
+    if has_present_name(other) && !other.is_foreign {
+        return false;
+    }
+    // It has other data: that of another volume, or of an unrelated swarm.
+    if series(other) != series(chosen) || !is_of_same_cluster(other, chosen) {
+        return false;
+    }
+    // A copy of a machine keeps the name of the swarm. A restored swarm gets a new name.
+    let has_same_name = other.swarm == chosen.swarm;
+    let is_of_copy = has_same_name
+        && (other.is_foreign != chosen.is_foreign
+            || have_diverged(&other.history, &chosen.history));
+    if other.created_at >= chosen.created_at {
+        return is_of_copy || !has_same_name;
+    }
+    // After a restore of the swarm, an older backup counts too. It must be from a copy that the
+    // restored state does not know of, and so has not marked as foreign.
+    let was_restored_since = !has_present_name(chosen);
+    was_restored_since && is_of_copy && !other.is_foreign
+}
+
 fn kept_data(tables: &Tables, samples: &Samples, backup: &Backup) -> Option<String> {
     let name = &backup.volume;
     let mut kept = kept::list(tables, samples, std::slice::from_ref(name));
     kept.retain(|kept| backup.created_at <= kept.kept_at.unwrap_or_default().seconds);
+    if kept.is_empty() {
+        return None;
+    }
     let how = if kept.iter().any(|kept| kept.is_removed) { "removed" } else { "replaced" };
-    (!kept.is_empty()).then(|| {
-        format!(
-            "volume {name} was {how} after this backup, and its data is still kept; \
-             'skep volume restore --kept {name}' brings that back"
-        )
-    })
+    Some(format!(
+        "volume {name} was {how} after this backup, and its data is still kept; \
+         'skep volume restore --kept {name}' brings that back"
+    ))
 }
 
-/// A generation is at least the time at which the data has left its former node.
+/// Names a node that still has the volume from before a move, if the move came after the backup.
 fn old_copy(tables: &Tables, run: &BackupRun, backup: &Backup) -> Option<String> {
     let name = &backup.volume;
     let pin = pins::get(tables, name, former_node(run).unwrap_or(&run.node_id));
+    // A generation is at least the time at which the data has left its former node.
     let moved_at = pin.unreadable_as_absent()?.data?.generation;
-    let is_old = |[volume, node_id]: &[String; 2]| {
+    if moved_at.cast_signed() <= backup.created_at {
+        return None;
+    }
+    let [_, node_id] = copies::keys(tables).find(|[volume, node_id]| {
         volume == name
             && tables.get_text::<Node>(node_id).is_some()
             && copies::is_old(tables, name, node_id) == Ok(true)
-    };
-    let [_, node_id] = copies::keys(tables).find(is_old)?;
-    (moved_at.cast_signed() > backup.created_at).then(|| {
-        format!(
-            "{} has an old copy of volume {name}, which may be newer than this backup; \
-             see 'skep volume ls {name}'",
-            hostname(tables, &node_id)
-        )
-    })
+    })?;
+    Some(format!(
+        "{} has an old copy of volume {name}, which may be newer than this backup; \
+         see 'skep volume ls {name}'",
+        hostname(tables, &node_id)
+    ))
 }
 
 fn lost_node(tables: &Tables, run: &BackupRun) -> Option<String> {
     let node_id = former_node(run)?;
-    (is_down_or_removed(tables, node_id) && tables.get_text::<Node>(node_id).is_some()).then(|| {
-        format!(
-            "{} is down, and may have newer data of {}; if it returns, that is an old copy",
-            run.from_hostname,
-            run.names().join(", ")
-        )
-    })
+    // Only a node that is still in the swarm can return with its data.
+    let is_removed = tables.get_text::<Node>(node_id).is_none();
+    if is_removed || !is_down_or_removed(tables, node_id) {
+        return None;
+    }
+    Some(format!(
+        "{} is down, and may have newer data of {}; if it returns, that is an old copy",
+        run.from_hostname,
+        run.names().join(", ")
+    ))
 }

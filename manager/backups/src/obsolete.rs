@@ -1,7 +1,15 @@
 //! What a cleanup removes. Pure.
 //!
-//! A run expires only as a whole, when the retention keeps none of its parts. The newest proven run
-//! of a service stays, and so do all its runs while its last drill has failed.
+//! A backup expires only if all of this holds:
+//!
+//! 1. This swarm has made it, under its present name.
+//! 2. A service of the stack that has made it still backs its volume up. The state needs none.
+//! 3. The last drill on its volume has not failed.
+//! 4. The `retention` does not keep it.
+//! 5. All other backups of its run expire too.
+//! 6. Its run is neither the last one of a volume, nor the last one that a drill has proven.
+//!
+//! The cleanup itself removes nothing while the repository has damage or foreign backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,58 +25,79 @@ use crate::{retention, sources, stored_repository, swarm_name};
 /// Only backups that this swarm has made under its present name.
 pub struct Obsolete<'c> {
     pub expired: Vec<&'c Backup>,
-    /// Of failed runs that a complete one has followed.
+    /// The snapshots of failed runs that a complete run has followed.
     pub incomplete: Vec<&'c Backup>,
+}
+
+/// How the backups of one volume and slot expire.
+struct Rule {
+    keep: Retention,
+    /// The stack that backs the volume up now.
+    stack: String,
 }
 
 pub fn obsolete<'c>(tables: &Tables, catalog: &'c Catalog, now: i64) -> Result<Obsolete<'c>> {
     let swarm = swarm_name(tables)?;
+    // The backups of other swarms and of copies of this one may have the data that matters.
     let is_own = |backup: &&'c Backup| backup.swarm == swarm && !backup.is_foreign;
-    let mut all: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
+    let mut by_series: BTreeMap<Series<'c>, Vec<&Backup>> = BTreeMap::new();
     for backup in catalog.backups.iter().filter(is_own) {
-        all.entry(series(backup)).or_default().push(backup);
+        by_series.entry(series(backup)).or_default().push(backup);
     }
     let drills: Vec<BackupStatus> =
         list(tables, &[Kind::Drill.word()]).collect::<std::result::Result<_, _>>()?;
     let mut rules = rules(tables)?;
+    // After a failed drill, an old backup may be the only one that works.
     for volume in failed_drills(&drills) {
         rules.remove(&volume);
     }
 
     let mut expired = Vec::new();
-    for ((_, volume, slot), backups) in &all {
-        if let Some((keep, stack)) = rules.get(&((*volume).to_owned(), *slot)) {
-            // A stack that takes the name of a removed stack's volume must not delete its backups.
-            let mut of_stack = backups.clone();
-            of_stack.retain(|backup| catalog.is_of_stack(backup, stack));
-            expired.extend(retention::expired(&of_stack, *keep, now));
+    for ((_, volume, slot), backups) in &by_series {
+        // Without a rule, all backups of the volume stay.
+        let Some(rule) = rules.get(&((*volume).to_owned(), *slot)) else { continue };
+        // A stack that takes the name of a removed stack's volume must not delete its backups.
+        let mut of_stack = backups.clone();
+        of_stack.retain(|backup| catalog.is_of_stack(backup, &rule.stack));
+        expired.extend(retention::expired(&of_stack, rule.keep, now));
+    }
+    spare_needed_runs(tables, catalog, &mut expired);
+
+    let mut incomplete = Vec::new();
+    for snapshot in catalog.unconfirmed.iter().filter(is_own) {
+        // An incomplete snapshot stays as long as it is newer than each backup of its volume.
+        let newest = by_series.get(&series(snapshot)).and_then(|backups| backups.first());
+        if newest.is_some_and(|newest| newest.number >= snapshot.number) {
+            incomplete.push(snapshot);
         }
     }
-    let expired_ids = BTreeSet::from_iter(expired.iter().map(|backup| &backup.id));
-    let kept = catalog.backups.iter().filter(|backup| !expired_ids.contains(&backup.id));
-    let statuses = statuses(tables);
-    let last_or_proven = statuses.iter().filter_map(|status| status.last.as_ref());
-    let kept_runs = BTreeSet::from_iter(kept.chain(last_or_proven).map(Backup::run));
-    expired.retain(|backup| !kept_runs.contains(&backup.run()));
-
-    let is_followed = |snapshot: &&'c Backup| {
-        let newest = all.get(&series(snapshot)).and_then(|backups| backups.first());
-        newest.is_some_and(|newest| newest.number >= snapshot.number)
-    };
-    let incomplete = catalog.unconfirmed.iter().filter(is_own).filter(is_followed).collect();
     Ok(Obsolete { expired, incomplete })
 }
 
-/// The retention and the stack for each volume and slot that has a label, and for the state.
-fn rules(tables: &Tables) -> Result<BTreeMap<(String, u64), (Retention, String)>> {
+/// Takes the backups out of `expired` whose run is still needed. The volumes of a run are restored
+/// together, so a run expires only as a whole.
+fn spare_needed_runs(tables: &Tables, catalog: &Catalog, expired: &mut Vec<&Backup>) {
+    let expired_ids: BTreeSet<_> = expired.iter().map(|backup| &backup.id).collect();
+    let kept = catalog.backups.iter().filter(|backup| !expired_ids.contains(&backup.id));
+    // The status of a volume has its last backup, and the status of a drill the last proven one.
+    let statuses = statuses(tables);
+    let last_or_proven = statuses.iter().filter_map(|status| status.last.as_ref());
+    let needed_runs: BTreeSet<_> = kept.chain(last_or_proven).map(Backup::run).collect();
+    expired.retain(|backup| !needed_runs.contains(&backup.run()));
+}
+
+/// The rule for each volume and slot that has a label, and for the state of the swarm.
+fn rules(tables: &Tables) -> Result<BTreeMap<(String, u64), Rule>> {
     let settings = stored_repository(tables)?.settings.unwrap_or_default();
     let mut rules = BTreeMap::new();
+    // The backups of the state have no volume, no slot and no stack.
     if let Ok(keep) = Retention::parse(&settings.keep) {
-        rules.insert((String::new(), 0), (keep, String::new()));
+        rules.insert((String::new(), 0), Rule { keep, stack: String::new() });
     }
     for source in sources::all(tables) {
         for volume in source.run.volumes {
-            rules.insert((volume.name, volume.slot), (source.keep, source.run.stack.clone()));
+            let rule = Rule { keep: source.keep, stack: source.run.stack.clone() };
+            rules.insert((volume.name, volume.slot), rule);
         }
     }
     Ok(rules)

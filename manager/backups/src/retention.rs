@@ -1,4 +1,6 @@
-//! Which backups are kept, and which ones are suspiciously small. Pure.
+//! Which backups the retention keeps, and which ones are suspiciously small. Pure.
+//!
+//! A backup that the retention does not keep can still stay. `obsolete` has the further rules.
 
 use jiff::{Timestamp, tz::TimeZone};
 use skep_ca::date_watch::is_from_future;
@@ -7,7 +9,7 @@ use skep_proto::skep::{Backup, BackupStatus};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-/// How long the backup before a much smaller one is kept after that has recovered or was accepted.
+/// How long the backup before a much smaller one is kept at least, from the time of the small one.
 const SHRUNK_SECONDS: i64 = 30 * DAY;
 /// Below these sizes, a change by half, or to a tenth, says nothing.
 const HALVED_BYTES_MIN: u64 = 1 << 20;
@@ -15,43 +17,64 @@ const DECIMATED_BYTES_MIN: u64 = 1 << 10;
 
 /// The size of the last good backup, if the new one is much smaller.
 pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
+    // The size of a dump cannot be compared with that of the files.
+    if previous.kind != new.kind {
+        return None;
+    }
+    // A previous backup that had shrunk too has recorded the last good size. So a broken dump does
+    // not become the measure of the next one.
     let good = previous.shrunk_from_bytes.max(previous.size_bytes);
-    let size = new.size_bytes;
-    let has_shrunk = good > 0 && size == 0
-        || good >= HALVED_BYTES_MIN && size < good / 2
-        || good >= DECIMATED_BYTES_MIN && size < good / 10;
-    (previous.kind == new.kind && has_shrunk).then_some(good)
+    let is_emptied = good > 0 && new.size_bytes == 0;
+    let is_below_half = good >= HALVED_BYTES_MIN && new.size_bytes < good / 2;
+    let is_below_tenth = good >= DECIMATED_BYTES_MIN && new.size_bytes < good / 10;
+    if is_emptied || is_below_half || is_below_tenth { Some(good) } else { None }
 }
 
 /// Whether the operator has accepted a drop of about this size before. Redis has one whenever it
 /// rewrites its log. Data that has grown much since then is judged anew.
 pub fn is_accepted_drop(status: &BackupStatus, from_bytes: u64, to_bytes: u64) -> bool {
-    status.accepted_to_bytes > 0
-        && from_bytes <= status.accepted_from_bytes.saturating_mul(2)
-        && to_bytes >= status.accepted_to_bytes.div_ceil(2)
+    // Either no drop was accepted, or one to nothing. Neither says that this one is normal.
+    if status.accepted_to_bytes == 0 {
+        return false;
+    }
+    let has_grown_much = from_bytes > status.accepted_from_bytes.saturating_mul(2);
+    let has_dropped_further = to_bytes < status.accepted_to_bytes.div_ceil(2);
+    !has_grown_much && !has_dropped_further
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
-///
-/// Only periods with a backup count, so nothing expires while backups fail. A backup with a
-/// date in the future is kept, and takes no other's place. While the newest backups are much
-/// smaller, they take the place of no earlier one either.
 pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+    // While the newest backups are much smaller, they must not take the place of the good ones.
+    // So the retention applies to each of the two groups by itself.
     let shrunk = series.iter().take_while(|backup| backup.shrunk_from_bytes > 0).count();
     let (small, earlier) = series.split_at(shrunk);
     [small, earlier].into_iter().flat_map(|part| expired_among(part, keep, now)).collect()
 }
 
 fn expired_among<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
-    let is_dated = |backup: &&Backup| !is_from_future(backup.created_at, now);
-    let series: Vec<&Backup> = series.iter().copied().filter(is_dated).collect();
+    // A backup with a date in the future is from a wrong clock. It does not expire, and it takes
+    // the place of no other backup.
+    let mut series = series.to_vec();
+    series.retain(|backup| !is_from_future(backup.created_at, now));
+
     let mut is_kept = vec![false; series.len()];
-    is_kept.iter_mut().take(keep.last.max(1) as usize).for_each(|kept| *kept = true);
+    // The newest backup is kept even with `last=0`.
+    for kept in is_kept.iter_mut().take(keep.last.max(1) as usize) {
+        *kept = true;
+    }
+    keep_newest_of_periods(&series, keep, &mut is_kept);
+    keep_around_drops(&series, now, &mut is_kept);
+    series.iter().zip(is_kept).filter(|(_, kept)| !kept).map(|(backup, _)| *backup).collect()
+}
+
+/// Keeps the newest backup of each of the last hours, days, weeks, months and years, in UTC. Only
+/// periods with a backup count, so nothing expires while backups fail.
+fn keep_newest_of_periods(series: &[&Backup], keep: Retention, is_kept: &mut [bool]) {
     type Period = fn(i64) -> i64;
     let rules: [(u32, Period); 5] = [
         (keep.hourly, |time| time.div_euclid(HOUR)),
         (keep.daily, |time| time.div_euclid(DAY)),
-        // 1970 began on a Thursday.
+        // A week begins on Monday, and 1970 began on a Thursday.
         (keep.weekly, |time| (time.div_euclid(DAY) + 3).div_euclid(7)),
         (keep.monthly, month),
         (keep.yearly, |time| month(time).div_euclid(12)),
@@ -66,17 +89,19 @@ fn expired_among<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'
             }
         }
     }
-    for (index, backup) in series.iter().enumerate() {
-        // The small one is the only record of why the one before it is kept.
-        let follows_good = series.get(index + 1).is_some_and(|next| next.shrunk_from_bytes == 0);
-        if backup.shrunk_from_bytes > 0
-            && follows_good
-            && now.saturating_sub(backup.created_at) < SHRUNK_SECONDS
-        {
-            is_kept.iter_mut().skip(index).take(2).for_each(|kept| *kept = true);
+}
+
+/// Keeps the last good backup for 30 days after a much smaller one. Keeps the small one too,
+/// because the next cleanup recognizes the pair by it.
+fn keep_around_drops(series: &[&Backup], now: i64, is_kept: &mut [bool]) {
+    for (index, pair) in series.windows(2).enumerate() {
+        let (newer, older) = (pair[0], pair[1]);
+        let is_drop = newer.shrunk_from_bytes > 0 && older.shrunk_from_bytes == 0;
+        if is_drop && now.saturating_sub(newer.created_at) < SHRUNK_SECONDS {
+            is_kept[index] = true;
+            is_kept[index + 1] = true;
         }
     }
-    series.iter().zip(is_kept).filter(|(_, kept)| !kept).map(|(backup, _)| *backup).collect()
 }
 
 /// Months since the year 0, in UTC.

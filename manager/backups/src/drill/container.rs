@@ -11,7 +11,7 @@ use skep_objects::{
     volumes::{mounts_any, name as volume_name},
 };
 use skep_proto::{
-    skep::{Backup, DrillCommand, DrillFile, DrillOptions, backup::Kind},
+    skep::{Backup, DrillCommand, DrillFile, DrillOptions, RunVolume, backup::Kind},
     swarmkit::{
         Config, ContainerSpec, FileTarget, Mount, Secret, Service, config_reference,
         mount::{Type, VolumeOptions},
@@ -35,30 +35,42 @@ const SECRET_CHARS_MIN: usize = 4;
 /// The newest backups of the task's data. Those of its own source come first.
 pub fn backups(choice: &Choice, source: &Source, user: &User) -> Result<Vec<Backup>> {
     let is_mounted = |name: &String| mounts_any(&user.task, std::slice::from_ref(name));
-    let dump = &source.run.volumes[..source.run.volumes.len() - source.files().len()];
-    let own = dump.iter().chain(source.files().iter().filter(|file| is_mounted(&file.name)));
-    let is_neighbour = |other: &&Source| {
-        (&other.run.stack, &other.run.node_id) == (&source.run.stack, &source.run.node_id)
-    };
-    let shared = choice.sources.iter().filter(is_neighbour).flat_map(Source::files);
-    // A dump is loaded into empty volumes.
-    let dumped = user.selection().map(|all| all.dumped).unwrap_or_default();
-    let shared = shared.filter(|file| is_mounted(&file.name) && !dumped.contains(&file.name));
-
+    let stack = &source.run.stack;
     let mut backups: Vec<Backup> = Vec::new();
-    for (volume, is_own) in own.map(|one| (one, true)).chain(shared.map(|one| (one, false))) {
-        let newest = choice.newest(&volume.name, volume.slot);
-        // A deployer must not read the backups of a removed stack that had this name.
-        match newest.filter(|backup| choice.catalog.is_of_stack(backup, &source.run.stack)) {
-            Some(backup) if backups.contains(backup) => {}
-            Some(backup) => backups.push(backup.clone()),
-            None if is_own => {
-                return refuse(format!("{} has no backup yet; run 'skep backup run'", volume.name));
-            }
-            None => {}
+
+    // The drill is about the data of its own source, so each part of that must have a backup.
+    let dump = &source.run.volumes[..source.run.volumes.len() - source.files().len()];
+    for volume in dump.iter().chain(source.files().iter().filter(|file| is_mounted(&file.name))) {
+        let Some(backup) = newest_of_stack(choice, volume, stack) else {
+            return refuse(format!("{} has no backup yet; run 'skep backup run'", volume.name));
+        };
+        if !backups.contains(backup) {
+            backups.push(backup.clone());
+        }
+    }
+
+    // The task may also mount data that is saved with another service of its stack and node.
+    let dumped = user.selection().map(|all| all.dumped).unwrap_or_default();
+    let on_node = choice.sources.iter().filter(|other| other.run.node_id == source.run.node_id);
+    for volume in on_node.filter(|other| other.run.stack == *stack).flat_map(Source::files) {
+        // A dump is loaded into empty volumes, so those get no backup of their files.
+        if !is_mounted(&volume.name) || dumped.contains(&volume.name) {
+            continue;
+        }
+        if let Some(backup) = newest_of_stack(choice, volume, stack)
+            && !backups.contains(backup)
+        {
+            backups.push(backup.clone());
         }
     }
     Ok(backups)
+}
+
+/// The newest backup of a volume, unless another stack has made it. A deployer must not read the
+/// backups of a removed stack that had a volume of this name.
+fn newest_of_stack<'c>(choice: &'c Choice, volume: &RunVolume, stack: &str) -> Option<&'c Backup> {
+    let newest = choice.newest(&volume.name, volume.slot);
+    newest.filter(|backup| choice.catalog.is_of_stack(backup, stack))
 }
 
 /// The command for a drill, unless the service could fail for another reason than its backup.
@@ -126,8 +138,10 @@ fn has_neighbours(tables: &Tables, service: &Service) -> bool {
     others.any(|other| networks(other).any(|network| own.contains(&network)))
 }
 
-/// A mount gets its backup. Otherwise it stays if it has only files that no task writes, and else
-/// becomes an empty volume. `None` for the sockets and the folders of the system.
+/// What the drill's container gets in place of a mount of the service. `None` leaves it out.
+///
+/// Data with a backup gets that backup. A read-only mount of files that no task writes stays.
+/// Anything else could lead to live data, and becomes an empty volume.
 fn isolated(tables: &Tables, user: &User, mount: &Mount, backups: &[Backup]) -> Option<Mount> {
     let as_volume = |source: &str, subpath: String| Mount {
         r#type: Type::Volume.into(),
@@ -138,29 +152,39 @@ fn isolated(tables: &Tables, user: &User, mount: &Mount, backups: &[Backup]) -> 
         ..Default::default()
     };
     let mut files = backups.iter().filter(|backup| backup.kind() == Kind::Files);
+    let is_constant = |name: &str| mount.readonly && !is_written(tables, user, name);
     let empty = as_volume("", String::new());
     match mount.r#type() {
         Type::Tmpfs => Some(mount.clone()),
+        // The sockets and the folders of the system are left out, apart from a few harmless files.
         Type::Bind if is_of_system(&mount.source) => {
-            (mount.readonly && HARMLESS_PATHS.contains(&&*mount.source)).then(|| mount.clone())
+            let is_harmless = mount.readonly && HARMLESS_PATHS.contains(&&*mount.source);
+            if is_harmless { Some(mount.clone()) } else { None }
         }
         Type::Bind => {
-            let restored = files.find_map(|backup| {
-                let below =
-                    Path::new(&mount.source).strip_prefix(data_names::path(&backup.volume)?);
-                Some(as_volume(&backup.volume, below.ok()?.display().to_string()))
-            });
+            // The backup may be of this host path, or of a folder above it.
+            for backup in files {
+                if let Some(saved_path) = data_names::path(&backup.volume)
+                    && let Ok(below) = Path::new(&mount.source).strip_prefix(saved_path)
+                {
+                    return Some(as_volume(&backup.volume, below.display().to_string()));
+                }
+            }
             let name = data_names::of_path(user.name(), &mount.source);
-            let is_constant = mount.readonly && !is_written(tables, user, &name);
-            Some(restored.unwrap_or(if is_constant { mount.clone() } else { empty }))
+            Some(if is_constant(&name) { mount.clone() } else { empty })
         }
         Type::Volume => {
-            let name = volume_name(mount, user.name(), user.task.slot);
-            let is_restored = |name: &String| files.any(|backup| backup.volume == *name);
-            let is_constant = |name: &String| mount.readonly && !is_written(tables, user, name);
-            let subpath = mount.volume_options.clone().unwrap_or_default().subpath;
-            let kept = name.clone().filter(is_restored).or_else(|| name.filter(is_constant));
-            Some(kept.map_or(empty, |name| as_volume(&name, subpath)))
+            let Some(name) = volume_name(mount, user.name(), user.task.slot) else {
+                return Some(empty);
+            };
+            // For the name of a backup, the node mounts the restored data. It mounts any other
+            // named volume read-only.
+            let has_backup = files.any(|backup| backup.volume == name);
+            if has_backup || is_constant(&name) {
+                let subpath = mount.volume_options.clone().unwrap_or_default().subpath;
+                return Some(as_volume(&name, subpath));
+            }
+            Some(empty)
         }
         Type::Npipe | Type::Cluster => Some(empty),
     }
@@ -178,16 +202,6 @@ fn is_written(tables: &Tables, user: &User, name: &str) -> bool {
 
 /// The secrets and configs, at the paths that an engine gives them.
 fn files(tables: &Tables, container: &ContainerSpec) -> Result<Vec<DrillFile>> {
-    let file = |folder: &str, target: &FileTarget, data: Option<Vec<u8>>, name: &str| {
-        let Some(data) = data else {
-            return refuse(format!(
-                "a drill cannot provide {}, which is gone or has a driver or a template",
-                bare(name)
-            ));
-        };
-        let name = Path::new(folder).join(&target.name).display().to_string();
-        Ok(DrillFile { target: Some(FileTarget { name, ..target.clone() }), data: data.into() })
-    };
     let mut files = Vec::new();
     for reference in &container.secrets {
         let Some(secret_reference::Target::File(target)) = &reference.target else { continue };
@@ -207,7 +221,20 @@ fn files(tables: &Tables, container: &ContainerSpec) -> Result<Vec<DrillFile>> {
     Ok(files)
 }
 
-/// The output of the container goes into findings and notifications.
+/// One secret or config. `data` is `None` if the store does not have its final content.
+fn file(folder: &str, target: &FileTarget, data: Option<Vec<u8>>, name: &str) -> Result<DrillFile> {
+    let Some(data) = data else {
+        return refuse(format!(
+            "a drill cannot provide {}, which is gone or has a driver or a template",
+            bare(name)
+        ));
+    };
+    let name = Path::new(folder).join(&target.name).display().to_string();
+    Ok(DrillFile { target: Some(FileTarget { name, ..target.clone() }), data: data.into() })
+}
+
+/// Masks the content of these files in the output of the container, because that output goes into
+/// findings and notifications.
 pub fn hide_secrets(text: &mut String, files: &[DrillFile]) {
     for value in files.iter().filter_map(|file| std::str::from_utf8(&file.data).ok()) {
         if value.trim().len() >= SECRET_CHARS_MIN {

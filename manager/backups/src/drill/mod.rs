@@ -29,12 +29,13 @@ use crate::{
 
 /// A plan for each task whose data has a backup.
 pub fn plans(tables: &Tables, sources: &[Source]) -> Vec<Plan> {
-    let has_backup = |source: &&Source| {
-        let first = &source.run.volumes[0];
-        let key = status_key(Kind::Volumes, &first.name, first.slot);
-        get_readable::<BackupStatus>(tables, &key).is_some_and(|status| status.last.is_some())
-    };
-    sources.iter().filter(has_backup).flat_map(plans_of).collect()
+    sources.iter().filter(|source| has_backup(tables, source)).flat_map(plans_of).collect()
+}
+
+fn has_backup(tables: &Tables, source: &Source) -> bool {
+    let first = &source.run.volumes[0];
+    let key = status_key(Kind::Volumes, &first.name, first.slot);
+    get_readable::<BackupStatus>(tables, &key).is_some_and(|status| status.last.is_some())
 }
 
 fn plans_of(source: &Source) -> impl Iterator<Item = Plan> {
@@ -162,13 +163,14 @@ impl Runner {
     }
 }
 
+/// The data that the drill is about, and the task that uses it.
 fn subject<'s>(sources: &'s [Source], run: &BackupRun) -> Result<(&'s Source, &'s User)> {
-    let mut of_slot =
-        sources.iter().filter(|source| source.run.volumes[0].slot == run.drill_slot());
-    let found = of_slot.find_map(|source| {
-        Some((source, source.users.iter().find(|user| user.name() == run.service_name)?))
-    });
-    found.map_or_else(|| refuse(format!("{} no longer has backups", run.service_name)), Ok)
+    for source in sources.iter().filter(|source| source.run.volumes[0].slot == run.drill_slot()) {
+        if let Some(user) = source.users.iter().find(|user| user.name() == run.service_name) {
+            return Ok((source, user));
+        }
+    }
+    refuse(format!("{} no longer has backups", run.service_name))
 }
 
 /// The backups that the drill judges. Those of other runs only complete the container's data.
@@ -179,6 +181,7 @@ fn tried(run: &BackupRun) -> impl Iterator<Item = &Backup> {
 
 /// Stores which backup a drill has proven or has failed on, also without a schedule.
 pub fn record(tx: &mut Tx, run: &BackupRun) -> Result<()> {
+    // A drill that could not be run says nothing about the backup.
     if run.phase() != Phase::Done && run.failure() != BackupFailure::Unusable {
         return Ok(());
     }
@@ -193,7 +196,9 @@ pub fn record(tx: &mut Tx, run: &BackupRun) -> Result<()> {
     if run.phase() == Phase::Done {
         let result = run.drill.as_ref().and_then(|drill| drill.result.as_ref());
         status.restore_millis = result.map_or(0, |result| result.restore_millis);
-        if result.is_none_or(|result| !result.is_files_only) {
+        // A backup is proven only if the service has run on it. Cleanups keep the last proven one.
+        let is_files_only = result.is_some_and(|result| result.is_files_only);
+        if !is_files_only {
             status.last = tried(run).next().cloned();
         }
     }

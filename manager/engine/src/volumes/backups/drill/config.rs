@@ -20,7 +20,8 @@ pub const DUMP_PATH: &str = "/.skep-dump";
 /// The official images of databases run the scripts in this folder when they create a database.
 const INIT_SCRIPTS: &str = "/docker-entrypoint-initdb.d";
 
-/// The code says that the command has not run, and so blames no backup.
+/// Ends a list of commands after a closed pipe. The exit code 126 says that the command has not
+/// run, and so blames no backup.
 const LIST_WITH_CLOSED_PIPE: &str = "echo \"a pipe was closed early, so later commands may not have \
     run; in place of 'grep -q TEXT', write 'grep TEXT > /dev/null'\" >&2; exit 126";
 
@@ -43,15 +44,18 @@ impl Check {
     /// A failure inside a pipe counts, apart from a write to a reader such as `grep -q` that has
     /// ended. All output is kept.
     pub fn of_command(command: &str) -> Option<Check> {
+        if command.is_empty() {
+            return None;
+        }
         let is_list = command.trim().contains([';', '\n'])
             || command.contains("&&")
             || command.contains("||");
-        // In a list, that code may have kept the later commands from running.
+        // A write to a closed pipe exits with 141. In a list, that may have kept the later commands
+        // from running.
         let after_closed_pipe = if is_list { LIST_WITH_CLOSED_PIPE } else { "exit 0" };
         let script =
             format!("run \"$1\" >&2; code=$?; [ $code = 141 ] || exit $code\n{after_closed_pipe}");
-        (!command.is_empty())
-            .then_some(Check { name: "the command", words: shell(&script, command) })
+        Some(Check { name: "the command", words: shell(&script, command) })
     }
 
     /// It never succeeds, so that a drill waits until the container exits.
@@ -200,7 +204,8 @@ fn bind(source: &Path, target: &str, is_read_only: bool) -> Value {
     json!({ "Type": "bind", "Source": source.to_string_lossy(), "Target": target, "ReadOnly": is_read_only })
 }
 
-/// A link in the restored data must not lead the engine to other files of the host.
+/// Resolves a subpath of the restored data. A link in that data must not lead the engine to other
+/// files of the host.
 fn below(data: &Path, subpath: &str) -> io::Result<PathBuf> {
     let data = data.canonicalize()?;
     let path =

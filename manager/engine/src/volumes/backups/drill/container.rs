@@ -44,7 +44,7 @@ const STOP_SECONDS: u32 = 60;
 /// What has become of a command.
 pub enum Ran {
     Command(Exit),
-    /// With the exit code and the last output of the container.
+    /// The text has the exit code and the last output of the container.
     ContainerExited(String),
 }
 
@@ -67,12 +67,12 @@ impl Container {
             let target = file.target.as_ref().map_or("", |target| &target.name);
             format!("{}/{index}:{target}:ro,Z", folder.display())
         });
-        let binds = Vec::from_iter(binds);
+        let binds: Vec<String> = binds.collect();
         let labels = json!({ LABEL: temporary_name });
         let (order, restored) = (command.clone(), restored.clone());
         let config = blocking(move || of_container(&order, &restored, binds, labels)).await?;
         docker.read::<Value>(post(&format!("/containers/create?name={name}"), &config)).await?;
-        // Only now, so that the files are removed with the container.
+        // The files are written only when the container exists, so that they are removed with it.
         let files = command.files.clone();
         blocking(move || write_files(&folder, &files)).await?;
         let start = post(&format!("/containers/{name}/start"), &json!({}));
@@ -119,7 +119,7 @@ impl Container {
         remove(&self.docker, &self.name).await
     }
 
-    /// `None` while it runs.
+    /// Says how the container has ended. `None` while it runs.
     pub async fn end(&self) -> Done<Option<String>> {
         let name = &self.name;
         let state =
@@ -149,14 +149,16 @@ impl Volumes {
     pub(in crate::volumes) async fn remove_ended_drills(&self) {
         let all = self.docker.containers_with(&json!({ "label": [LABEL] })).await;
         for container in all.unwrap_or_default() {
-            // A spec can give its tasks the label, but not the name.
-            let is_ours = is_generated_name(NAME_PREFIX, container.name()) && !container.is_task();
-            let is_needed =
-                container.label(LABEL).is_some_and(|name| self.transfers.lock().needs(name));
-            if is_ours
-                && !is_needed
-                && let Err(status) = remove(&self.docker, container.name()).await
-            {
+            // The label alone proves nothing: a spec can give its tasks the label, but not the
+            // name.
+            if !is_generated_name(NAME_PREFIX, container.name()) || container.is_task() {
+                continue;
+            }
+            // A drill runs as long as its transfer needs the temporary volume.
+            if container.label(LABEL).is_some_and(|name| self.transfers.lock().needs(name)) {
+                continue;
+            }
+            if let Err(status) = remove(&self.docker, container.name()).await {
                 debug!(%status, "cannot remove the container of a drill");
             }
         }

@@ -66,11 +66,11 @@ const LOAD_LOG: &str = "load.log";
 const TABLES_PER_COMMAND: usize = 200;
 
 enum Outcome {
-    /// With what has succeeded.
+    /// The service works on the backup. The text says what has succeeded.
     Passed(String),
-    /// The service does not start alone. With what was checked instead.
+    /// The service does not start alone. The text says what was checked instead.
     FilesOnly(String),
-    /// With why the service does not work on the backup.
+    /// The service does not work on the backup. The text says why.
     Failed(String),
 }
 
@@ -116,6 +116,8 @@ impl Volumes {
         };
         let restore_millis = began.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
 
+        // A restore keeps its transfer, which now has the loaded data. Any other transfer ends
+        // here, so that the refresh removes its temporary volume and its container.
         let is_loaded = is_restore(order) && matches!(outcome, Ok(Outcome::Passed(_)));
         if !is_loaded {
             drop(self.transfers.lock().take(&command.name, command.transfer_id));
@@ -155,13 +157,14 @@ impl Volumes {
         Ok((health_check, check))
     }
 
-    /// The live data tells how much of a sparse file takes space.
+    /// Refuses the drill if the disk lacks room for the restored backups.
     async fn check_drill_room(&self, backups: &[Backup], folder: &Path) -> Done {
         let mut needed = ROOM_MARGIN_BYTES;
         for backup in backups {
             let bytes = if backup.kind() == Kind::Dump {
                 backup.size_bytes.saturating_mul(DUMP_ROOM_FACTOR)
             } else {
+                // A sparse file takes less space than its size. The live data tells how much.
                 let live = self.inspect(&backup.volume).await.ok().filter(|live| live.exists);
                 live.map_or(backup.size_bytes, |live| live.size_bytes.min(backup.size_bytes))
             };
@@ -183,9 +186,14 @@ impl Volumes {
 impl Drill<'_> {
     async fn run(&self, restic: &Restic, folder: &Path, progress: &Progress) -> Done<Outcome> {
         let restored = self.restore(restic, folder, progress).await?;
-        let Some(dump) = restored.dump.clone() else {
-            return self.on_files(&restored).await;
-        };
+        match restored.dump.clone() {
+            Some(dump) => self.on_dump(dump, &restored, folder).await,
+            None => self.on_files(&restored).await,
+        }
+    }
+
+    /// Loads the dump into a new container, and checks that. Each attempt has its own container.
+    async fn on_dump(&self, dump: PathBuf, restored: &Restored, folder: &Path) -> Done<Outcome> {
         let file = dump.clone();
         let (format, missing_end) = blocking(move || {
             let format = Format::of(&file)?;
@@ -197,15 +205,15 @@ impl Drill<'_> {
         }
         let load = self.load_command(format)?;
         let mut command = self.command.clone();
-        // This dump has all that the scripts have created, and would collide with it.
+        // The dump of a whole server has all that the init scripts create, so both would collide.
         if format == Format::PostgresServer {
             config::hide_init_scripts(&mut command);
         }
         let mut failure = String::new();
         for delay in LOAD_DELAYS {
-            let container = self.start(&command, &restored).await?;
+            let container = self.start(&command, restored).await?;
             if let Some(check) = &self.health_check {
-                // It may need the data, so the load is tried anyway.
+                // The health check may need the data, so the load is tried also if it fails.
                 let _ = timeout_at(
                     Instant::now() + RELOAD_TIME_MAX,
                     self.until_passed(&container, check),
@@ -216,11 +224,12 @@ impl Drill<'_> {
             let began = Instant::now();
             match self.load(&container, &load, format, folder.join(LOAD_LOG)).await? {
                 Outcome::Failed(why) => failure = why,
-                _ => {
-                    let database = format.database().filter(|_| counts_rows(self.command));
-                    let loaded = match database {
-                        Some(database) => compare_rows(&container, database, dump).await?,
-                        None => Outcome::Passed(String::new()),
+                Outcome::Passed(_) | Outcome::FilesOnly(_) => {
+                    let loaded = match format.database() {
+                        Some(database) if counts_rows(self.command) => {
+                            compare_rows(&container, database, dump).await?
+                        }
+                        _ => Outcome::Passed(String::new()),
                     };
                     let Outcome::Passed(rows) = loaded else { return Ok(loaded) };
                     return self.after_load(container, folder, rows).await;
@@ -234,11 +243,16 @@ impl Drill<'_> {
         Ok(Outcome::Failed(failure))
     }
 
-    /// A failure counts against the backup, unless the service fails in the same way without it.
+    /// Starts the service on the restored files, and checks it. A failure counts against the
+    /// backup, unless the service fails in the same way without it.
     async fn on_files(&self, restored: &Restored) -> Done<Outcome> {
         let container = self.start(self.command, restored).await?;
         let outcome = self.check(&container).await?;
-        if !matches!(outcome, Outcome::Failed(_)) || !self.command.has_neighbours {
+        if !matches!(outcome, Outcome::Failed(_)) {
+            return Ok(outcome);
+        }
+        // A service that is alone on its networks misses no other service in the drill.
+        if !self.command.has_neighbours {
             return Ok(outcome);
         }
         let has_exited = container.end().await?.is_some();
@@ -248,6 +262,15 @@ impl Drill<'_> {
             return Ok(outcome);
         }
         container.remove().await?;
+        if self.fails_without_data(restored, has_exited).await? {
+            return self.check_files_only(restored, has_command).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Whether the service fails on empty volumes as it has on the backup: both containers have
+    /// exited, or both keep running. Only that tells a bad backup from a need for other services.
+    async fn fails_without_data(&self, restored: &Restored, has_exited: bool) -> Done<bool> {
         let empty = self.start(&config::without_data(self.command, restored), restored).await?;
         let health = match &self.health_check {
             Some(check) => self.until_passed(&empty, check).await?,
@@ -256,13 +279,16 @@ impl Drill<'_> {
         let fails_alike =
             matches!(health, Outcome::Failed(_)) && empty.end().await?.is_some() == has_exited;
         empty.remove().await?;
-        if !fails_alike {
-            return Ok(outcome);
-        }
+        Ok(fails_alike)
+    }
+
+    /// Runs the user's command, if there is one, in a container that does not start the service.
+    async fn check_files_only(&self, restored: &Restored, has_command: bool) -> Done<Outcome> {
         let shown = "the service does not start without the other services, also on empty \
                      volumes, so this shows only that its files restore";
-        let Some(check) = self.check.as_ref().filter(|_| has_command) else {
-            return Ok(Outcome::FilesOnly(shown.to_owned()));
+        let check = match &self.check {
+            Some(check) if has_command => check,
+            _ => return Ok(Outcome::FilesOnly(shown.to_owned())),
         };
         let idle = self.start(&config::without_program(self.command), restored).await?;
         match self.until_passed(&idle, check).await? {
@@ -404,7 +430,8 @@ impl Drill<'_> {
     }
 }
 
-/// With a load of the user, the database may need other credentials than those of the image.
+/// Whether the rows of a loaded dump are counted. They are not if the user has given the command
+/// that loads it, because the database may then need other credentials than those of the image.
 fn counts_rows(command: &DrillCommand) -> bool {
     command.backups.iter().any(|backup| backup.kind() == Kind::Dump)
         && command.options.iter().all(|options| options.load.is_empty())
@@ -431,6 +458,7 @@ async fn compare_rows(container: &Container, database: Database, dump: PathBuf) 
     Ok(Outcome::Passed(format!("it has all {count} rows of the dump's {} tables", tables.len())))
 }
 
+/// Whether the command restores a dump into a volume, and so keeps the data that it has loaded.
 fn is_restore(command: &DrillCommand) -> bool {
     !command.loaded_path.is_empty()
 }

@@ -61,7 +61,7 @@ fn of_postgres(dump: &mut impl BufRead) -> io::Result<Vec<Table>> {
             database_line = text;
         } else if text.starts_with("-- Data for Name: ") {
             is_data_next = true;
-        } else if let Some(rest) = text.strip_prefix("COPY ").filter(|_| is_data_next) {
+        } else if is_data_next && let Some(rest) = text.strip_prefix("COPY ") {
             // Without the comment before it, the line is a part of a function.
             is_data_next = false;
             let mut rows = 0;

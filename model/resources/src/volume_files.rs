@@ -83,15 +83,17 @@ pub fn after_replacement(
     files.into_values().collect()
 }
 
+/// Whether the list has a database or a large folder at this path, or above it.
+fn is_within_never_merged(list: &BTreeMap<&str, &VolumeFile>, path: &str) -> bool {
+    let ends = path.match_indices('/').map(|(end, _)| end).chain([0, path.len()]);
+    let mut above = ends.filter_map(|end| list.get(&path[..end]));
+    above.any(|file| matches!(file.kind(), Kind::Database | Kind::Large))
+}
+
 /// The changes that give a volume the `wanted` files, without their content.
 pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String]) -> Vec<Change> {
     let [current, wanted] = [current, wanted].map(by_path);
     let forced = BTreeSet::from_iter(forced.iter().map(String::as_str));
-    let is_in_fixed = |path: &str| {
-        let ends = path.match_indices('/').map(|(end, _)| end).chain([0, path.len()]);
-        let mut above = ends.filter_map(|end| wanted.get(&path[..end]));
-        above.any(|file| matches!(file.kind(), Kind::Database | Kind::Large))
-    };
     let state = |file: &VolumeFile| (file.digest.clone(), file.mode & 0o111 != 0);
     let nothing = VolumeFile::default();
     let mut changes = Vec::new();
@@ -99,8 +101,12 @@ pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String])
         let [old, new] = [&current, &wanted].map(|all| all.get(path).copied().unwrap_or(&nothing));
         let is_forced = forced.contains(path);
         let is_same = state(old) == state(new) && old.pending_digests.is_empty();
-        let was_fixed = matches!(old.kind(), Kind::Database | Kind::Large);
-        if is_same && !is_forced || was_fixed || is_in_fixed(path) {
+        if is_same && !is_forced {
+            continue;
+        }
+        // Nothing in a database or a large folder changes, not even by force.
+        let was_never_merged = matches!(old.kind(), Kind::Database | Kind::Large);
+        if was_never_merged || is_within_never_merged(&wanted, path) {
             continue;
         }
         let kind = match new.kind() {

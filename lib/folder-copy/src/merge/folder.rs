@@ -77,20 +77,30 @@ impl Present {
     /// Whether the change was made already.
     pub fn is_as_in(&self, change: &Change) -> bool {
         let Present::Entry { kind, data, access } = self else { return false };
-        let has_mode =
-            |access: Access| (access.mode & EXECUTE == 0) == (change.mode & EXECUTE == 0);
-        digest(*kind, data) == change.digest
-            && (*kind != Kind::File || access.is_some_and(has_mode))
+        if digest(*kind, data) != change.digest {
+            return false;
+        }
+        if *kind != Kind::File {
+            return true;
+        }
+        // Of a file's mode, only the permission to execute follows the change.
+        access.is_some_and(|access| (access.mode & EXECUTE == 0) == (change.mode & EXECUTE == 0))
     }
 
-    /// Whether the change replaces only what it may. A file replaces a folder only by force.
+    /// Whether the change replaces only what it may.
     pub fn may_get(&self, change: &Change) -> bool {
+        // Not even force replaces what cannot be read, and so cannot be put into the store.
         let Present::Entry { kind, data, .. } = self else { return false };
         let found = digest(*kind, data);
-        let replaces_folder = self.is_folder() && matches!(change.kind(), Kind::File | Kind::Link);
-        change.is_forced
-            || found == change.digest
-            || change.expected.contains(&found) && !replaces_folder
+        if change.is_forced || found == change.digest {
+            return true;
+        }
+        // A file replaces a folder only by force.
+        if self.is_folder() && matches!(change.kind(), Kind::File | Kind::Link) {
+            return false;
+        }
+        // Anything unexpected is from the other program.
+        change.expected.contains(&found)
     }
 }
 
@@ -119,6 +129,7 @@ impl Folder {
         let (parent, name) = self.parent(&change.path, change.kind() != Kind::Nothing)?;
         if present.is_folder() {
             match (fs::unlinkat(&parent, name, AtFlags::REMOVEDIR), change.kind()) {
+                // A folder stays if it has files of the other program, or is a mount point.
                 (Err(Errno::NOTEMPTY | Errno::BUSY), Kind::Nothing | Kind::Folder) => return Ok(()),
                 (removed, _) => removed?,
             }
@@ -149,7 +160,7 @@ impl Folder {
 
     /// The folder and the name of a path.
     fn parent<'p>(&self, path: &'p str, creates: bool) -> io::Result<(OwnedFd, &'p str)> {
-        let mut names = Vec::from_iter(path.split('/'));
+        let mut names: Vec<_> = path.split('/').collect();
         if names.len() > DEPTH_MAX || names.iter().any(|name| ["", ".", ".."].contains(name)) {
             return Err(invalid("the path leads out of the folder, or is too deep"));
         }
@@ -168,16 +179,19 @@ impl Folder {
     }
 }
 
-/// The program that uses the folder may have given its files to another user, and relies on that.
+/// The owner and the mode that a path gets. The program that uses the folder may have given its
+/// files to another user, and relies on that.
 fn access(change: &Change, present: &Present, of_parent: Access) -> Access {
     let mode = change.mode & PERMISSIONS;
     match present {
         Present::Entry { kind: Kind::File, access: Some(old), .. }
             if change.kind() == Kind::File =>
         {
+            // A file keeps its owner and its mode. Whoever may read an executable may execute it.
             let execute = if mode & EXECUTE == 0 { 0 } else { (old.mode & READ) >> 2 };
             Access { mode: old.mode & !EXECUTE | execute, ..*old }
         }
+        // A new entry that everybody may read gets the owner of its folder.
         _ if mode & READ_BY_OTHERS != 0 => Access { mode, ..of_parent },
         _ => Access { uid: change.uid, gid: change.gid, mode },
     }

@@ -26,7 +26,7 @@ use crate::error::{at, invalid};
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The content of all files of one merge, which is held in memory.
 pub const BYTES_MAX: u64 = 64 << 20;
-/// For a file that returns to a path which no list has had.
+/// The mode of an overwritten file that returns, if the earlier state has no file at its path.
 const OVERWRITTEN_MODE: u32 = 0o644;
 
 /// What a path has after its change.
@@ -120,7 +120,7 @@ pub struct Outcome {
     pub is_staged: bool,
 }
 
-/// Identifies content. That of nothing is empty.
+/// Identifies content. The digest of [`Kind::Nothing`] is empty.
 pub fn digest(kind: Kind, data: &[u8]) -> Vec<u8> {
     match kind {
         Kind::Nothing => Vec::new(),
@@ -140,10 +140,15 @@ impl Merge {
         }
         let (steps, outcome) = self.compare(&folder, &store)?;
         let outcome = Outcome { is_staged: self.is_staged, ..outcome };
-        let is_blocked = !outcome.conflicts.is_empty() || !outcome.unavailable.is_empty();
-        if self.dry_run || is_blocked && !self.is_partial || steps.is_empty() {
+        if self.dry_run || steps.is_empty() {
             return Ok(outcome);
         }
+        // One impossible change stops all others, except in a return to an earlier state.
+        let is_blocked = !outcome.conflicts.is_empty() || !outcome.unavailable.is_empty();
+        if is_blocked && !self.is_partial {
+            return Ok(outcome);
+        }
+        // A folder comes before its content, so the reverse order empties it before its removal.
         let (removals, writes): (Vec<_>, Vec<_>) =
             steps.iter().partition(|change| change.kind() == Kind::Nothing);
         for change in removals.into_iter().rev().chain(writes) {
@@ -153,7 +158,8 @@ impl Merge {
         folder.sync().map(|()| outcome)
     }
 
-    /// Content that does not have the digest of its change is left out.
+    /// Puts the content of the changes into the store. Content that does not have the digest of its
+    /// change is left out.
     fn stage(&self, store: &Store) -> io::Result<()> {
         for change in &self.changes {
             if let Some(data) = &change.data
@@ -172,6 +178,7 @@ impl Merge {
         let mut new_folders = BTreeSet::new();
         for mut change in std::mem::take(&mut self.changes) {
             let path = change.path.clone();
+            // A folder that this merge creates will be empty, whatever is at its path now.
             let mut parents = path.match_indices('/').map(|(end, _)| &path[..end]);
             let present = if parents.any(|parent| new_folders.contains(parent)) {
                 Present::NOTHING
@@ -197,7 +204,9 @@ impl Merge {
                     let sent = change.data.take().filter(is_right);
                     let kept = || store.get(&change.digest).filter(is_right);
                     change.data = sent.or(present.into_data().filter(is_right)).or_else(kept);
-                    if change.data.is_none() && (self.is_partial || !self.dry_run) {
+                    // A dry run needs no content, unless it is one of a return to an earlier state.
+                    let needs_content = self.is_partial || !self.dry_run;
+                    if change.data.is_none() && needs_content {
                         outcome.unavailable.push(path);
                         continue;
                     }
@@ -210,7 +219,9 @@ impl Merge {
     }
 }
 
+/// Makes one change, after it has put what the path has into the store.
 fn make(change: &Change, folder: &Folder, store: &Store) -> io::Result<()> {
+    // The other program keeps running, and may have written since the comparison.
     let present = folder.read(&change.path)?;
     if !present.may_get(change) {
         return Err(invalid("it was changed during the merge"));
@@ -221,11 +232,13 @@ fn make(change: &Change, folder: &Folder, store: &Store) -> io::Result<()> {
     if let Some(listed) = change.expected.last() {
         let key = overwritten_key(&change.path, listed);
         match &present {
+            // The other program has written this file. A merge that undoes the change restores it.
             Present::Entry { kind: Kind::File, data, .. }
                 if !change.expected.contains(&digest(Kind::File, data)) =>
             {
                 store.put(&key, data)?;
             }
+            // Nothing unexpected is overwritten, so the file of an earlier merge must not return.
             _ => store.remove(&key)?,
         }
     }

@@ -33,12 +33,18 @@ impl Checkout {
 
     /// Whether a deployed file with this origin is missing here because somebody has deleted it.
     pub(super) fn shows_deletion(&self, path: &Path, origin: u64) -> bool {
+        // This checkout has brought the file, so it has had it.
         if origin == self.id {
             return true;
         }
         // This checkout may never have had the file of another one.
-        let (IN_GIT, Some(tracked)) = (origin, &self.tracked) else { return false };
-        // A tracked folder is a submodule that is not checked out.
+        if origin != IN_GIT {
+            return false;
+        }
+        // Without Git, this may be an export that has only some of the tracked files.
+        let Some(tracked) = &self.tracked else { return false };
+        // Each clone has all tracked files, apart from those of a submodule that is not checked
+        // out. Such a submodule is the only folder in `tracked`.
         !path.ancestors().skip(1).any(|above| tracked.contains(above) && !above.is_file())
     }
 }

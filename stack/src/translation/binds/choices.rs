@@ -25,7 +25,9 @@ pub struct Choices {
 /// Which side the user wants where the checkout and the swarm differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Side {
+    /// `--keep`: the volume keeps what it has.
     Swarm,
+    /// `--replace`: the volume gets what the checkout has.
     Checkout,
 }
 
@@ -99,8 +101,11 @@ impl Choices {
 
     /// Whether a mounted path must become a volume with a copy. Data can be nowhere else.
     pub fn is_seeded(&self, path: &Path) -> bool {
-        self.seeded.iter().any(|seeded| seeded == path)
-            || self.data.iter().any(|data| data.starts_with(path)) && path.exists()
+        if self.seeded.iter().any(|seeded| seeded == path) {
+            return true;
+        }
+        // `--data` names the path or a part of it. A missing path has nothing to copy.
+        self.data.iter().any(|data| data.starts_with(path)) && path.exists()
     }
 
     pub fn is_renamed(&self, path: &Path) -> bool {
@@ -110,7 +115,13 @@ impl Choices {
     /// The choice for exactly this path.
     pub fn at(&self, path: &Path) -> Option<Side> {
         let has = |paths: &[PathBuf]| paths.iter().any(|named| named == path);
-        has(&self.kept).then_some(Side::Swarm).or(has(&self.replaced).then_some(Side::Checkout))
+        if has(&self.kept) {
+            Some(Side::Swarm)
+        } else if has(&self.replaced) {
+            Some(Side::Checkout)
+        } else {
+            None
+        }
     }
 
     /// The choice for this path, or for the nearest folder above it.

@@ -2,6 +2,10 @@
 //!
 //! Code follows the checkout, and loses a file only if somebody has deleted it. Data stays as it
 //! is. The user's `--keep` and `--replace` come before both rules.
+//!
+//! The result is the next list. A merge then writes the files whose entries have changed, and
+//! deletes those that have left the list. Unless a path is forced, the merge refuses to change a
+//! file that a container has changed too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +21,7 @@ use super::{checkout::IN_GIT, choices::Side, scan::Scan};
 /// The next list of a volume, or what the user must decide first.
 #[derive(Default)]
 pub struct Comparison {
+    /// The next list, by path.
     pub files: BTreeMap<String, VolumeFile>,
     /// The paths that change whatever the volume has there.
     pub forced: Vec<String>,
@@ -27,9 +32,11 @@ pub struct Comparison {
     pub withheld: Vec<VolumeFile>,
     /// The code that a fresh clone would lack too. It stays.
     pub not_cloned: Vec<String>,
-    /// The code that the checkout lacks or has emptied, for a reason that is not known.
+    /// The code that the checkout lacks or has emptied, for a reason that is not known. The
+    /// deployment is refused.
     pub missing: Vec<String>,
-    /// The databases and large folders among the code that have changed in the checkout.
+    /// The databases and large folders among the code that have changed in the checkout. The
+    /// deployment is refused.
     pub unmerged: Vec<VolumeFile>,
 }
 
@@ -38,9 +45,25 @@ pub struct Request<'r> {
     /// The paths that were scanned.
     pub roots: &'r [&'r str],
     pub has_git: bool,
+    /// Whether the absence of this file in the checkout means that somebody has deleted it.
     pub shows_deletion: &'r dyn Fn(&VolumeFile) -> bool,
     /// The user's choice, and whether it names exactly that path.
     pub choice: &'r dyn Fn(&str) -> (Option<Side>, bool),
+}
+
+/// What becomes of a path of the volume that the checkout lacks.
+enum Fate {
+    /// It is deleted, unless a container has changed it.
+    Delete,
+    /// It is deleted, whatever the volume has there.
+    DeleteByForce,
+    Keep,
+    /// It stays, and later checkouts may lack it too.
+    KeepFromNowOn,
+    /// It stays, and the user gets a note.
+    KeepAndTell,
+    /// The deployment is refused until the user chooses.
+    Ask,
 }
 
 struct Comparer<'c> {
@@ -51,28 +74,37 @@ struct Comparer<'c> {
 
 /// `current` must have the kinds of its paths.
 pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Comparison {
-    let is_below = |path: &str, folder: &str| Path::new(path).starts_with(folder);
-    let is_filled = |root: &str| {
-        scan.files.values().any(|file| is_below(&file.path, root) && has_content(file))
-    };
-    let roots: Vec<_> = request.roots.iter().map(|root| (*root, is_filled(root))).collect();
+    let roots: Vec<_> = request.roots.iter().map(|root| (*root, is_filled(scan, root))).collect();
     let unmerged: Vec<_> = scan.files.values().filter(|file| is_never_merged(file)).collect();
     let mut comparer = Comparer { current, request, result: Comparison::default() };
     for old in &current.files {
         let path = old.path.as_str();
-        let root = roots.iter().find(|(root, _)| is_below(path, root));
+        // The project no longer mounts this path, so the checkout says nothing about it.
+        let Some(&(_, is_filled)) = roots.iter().find(|(root, _)| is_below(path, root)) else {
+            comparer.keep(old.clone());
+            continue;
+        };
+        let new = scan.files.get(path);
+        if let Some(new) = new
+            && !comparer.is_placeholder(old, new)
+        {
+            comparer.present(Some(old), new);
+            continue;
+        }
+        // A folder of code above it is now a database or too large. The entry of that folder
+        // stands for all its content.
+        if new.is_none()
+            && !is_data(current, path)
+            && unmerged.iter().any(|folder| is_below(path, &folder.path))
+        {
+            continue;
+        }
+        // A path that cannot be read is not absent. Databases and large folders are never deleted.
         let is_unknown = scan.unknown.keys().any(|unknown| is_below(path, unknown));
-        match (root, scan.files.get(path)) {
-            (Some(_), Some(new)) if !comparer.is_placeholder(old, new) => {
-                comparer.present(Some(old), new)
-            }
-            (Some(_), None)
-                if !is_data(current, path)
-                    && unmerged.iter().any(|new| is_below(path, &new.path)) => {}
-            (Some((_, is_filled)), new) if !is_unknown && !is_never_merged(old) => {
-                comparer.absent(old, new, *is_filled);
-            }
-            _ => comparer.keep(old.clone()),
+        if is_unknown || is_never_merged(old) {
+            comparer.keep(old.clone());
+        } else {
+            comparer.absent(old, new, is_filled);
         }
     }
     let known: BTreeSet<_> = current.files.iter().map(|file| &file.path).collect();
@@ -83,6 +115,18 @@ pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Compari
     comparer.result
 }
 
+/// Whether the path is the folder, or is within it.
+fn is_below(path: &str, folder: &str) -> bool {
+    Path::new(path).starts_with(folder)
+}
+
+/// Whether the checkout has any content in a mounted path. A fresh clone has none in a folder that
+/// Git ignores.
+fn is_filled(scan: &Scan, root: &str) -> bool {
+    scan.files.values().any(|file| is_below(&file.path, root) && has_content(file))
+}
+
+/// Whether the entry stands for a file or a whole folder that is copied once, and never changed.
 pub fn is_never_merged(file: &VolumeFile) -> bool {
     matches!(file.kind(), Kind::Database | Kind::Large)
 }
@@ -104,6 +148,7 @@ fn is_unchanged(old: &VolumeFile, new: &VolumeFile) -> bool {
 }
 
 impl Comparer<'_> {
+    /// Puts an entry into the next list.
     fn keep(&mut self, file: VolumeFile) {
         // An entry that says nothing stands for a path that the list does not have.
         if !file.digest.is_empty() || !file.declined_digest.is_empty() || is_never_merged(&file) {
@@ -114,13 +159,18 @@ impl Comparer<'_> {
 
     /// Whether `new` is an empty file that only stands in for one that this checkout lacks.
     fn is_placeholder(&self, old: &VolumeFile, new: &VolumeFile) -> bool {
-        new.kind() == Kind::File
-            && !has_content(new)
-            && has_content(old)
-            && (is_data(self.current, &old.path) || !(self.request.shows_deletion)(old))
+        let is_emptied = new.kind() == Kind::File && !has_content(new) && has_content(old);
+        if !is_emptied {
+            return false;
+        }
+        if is_data(self.current, &old.path) {
+            return true;
+        }
+        // In code, the file was emptied on purpose if its absence would count as a deletion.
+        !(self.request.shows_deletion)(old)
     }
 
-    /// For a path that the checkout has.
+    /// Decides about a path that the checkout has. The first rule that applies wins.
     fn present(&mut self, old: Option<&VolumeFile>, new: &VolumeFile) {
         // Without Git, the checkout cannot tell that Git has stopped tracking a file.
         let stays_in_git = !self.request.has_git && old.is_some_and(|old| old.checkout == IN_GIT);
@@ -133,12 +183,14 @@ impl Comparer<'_> {
         let (path, is_data) = (new.path.clone(), is_data(self.current, &new.path));
         let is_file = matches!(new.kind(), Kind::File | Kind::Link);
         // After a restore, the list does not say what the volume has.
-        let may_differ = !is_unchanged(old, new) || is_file && !is_data && self.current.is_replaced;
+        let is_restored_code = is_file && !is_data && self.current.is_replaced;
+        let may_differ = !is_unchanged(old, new) || is_restored_code;
         let is_declined = !old.declined_digest.is_empty();
-        match (self.request.choice)(&path) {
-            (Some(Side::Checkout), is_exact)
-                if is_file && (is_exact || is_declined || may_differ) =>
-            {
+        let (side, is_exact) = (self.request.choice)(&path);
+        match side {
+            // `--replace` always writes a file that it names. In a folder, it writes the files that
+            // the volume may not have as the checkout has them.
+            Some(Side::Checkout) if is_file && (is_exact || is_declined || may_differ) => {
                 self.result.forced.push(path);
                 // The count restarts the services although the list has this content already.
                 let rewrites = old.rewrites + u32::from(is_exact || old.digest == new.digest);
@@ -146,8 +198,10 @@ impl Comparer<'_> {
             }
             // The volume never got it, and the user has accepted that.
             _ if is_never_merged(old) && old.digest.is_empty() => self.keep(old.clone()),
-            (Some(Side::Swarm), _) if may_differ && is_never_merged(new) => self.keep(new.clone()),
-            (Some(Side::Swarm), _) if may_differ => {
+            // `--keep` records what the checkout has, so that the option is needed only once. A
+            // database or a large folder is never written, so its entry can be the checkout's.
+            Some(Side::Swarm) if may_differ && is_never_merged(new) => self.keep(new.clone()),
+            Some(Side::Swarm) if may_differ => {
                 if is_file && !is_data {
                     self.result.declined.push(path);
                 }
@@ -158,10 +212,12 @@ impl Comparer<'_> {
                     self.result.still_declined.push(path);
                 }
                 // An untracked file still belongs to the checkout that has brought it.
-                let keeps_origin = is_data || old.checkout != IN_GIT && new.checkout != IN_GIT;
+                let is_untracked = old.checkout != IN_GIT && new.checkout != IN_GIT;
+                let keeps_origin = is_data || is_untracked;
                 let checkout = if keeps_origin { old.checkout } else { new.checkout };
                 self.keep(VolumeFile { checkout, ..old.clone() });
             }
+            // Data belongs to the containers. A checkout may only have test data there.
             _ if is_data => {
                 if new.kind() != Kind::Folder {
                     self.result.withheld.push(new.clone());
@@ -169,7 +225,9 @@ impl Comparer<'_> {
                 self.keep(old.clone());
             }
             _ if is_never_merged(new) => self.result.unmerged.push(new.clone()),
-            (side, _) => {
+            // Code follows the checkout.
+            _ => {
+                // Only `--replace` of something that is no file gets here with a choice.
                 if side.is_some() {
                     self.result.forced.push(path);
                 }
@@ -178,29 +236,72 @@ impl Comparer<'_> {
         }
     }
 
-    /// For a path that the checkout lacks, or at which it has a placeholder. `is_filled` says that
-    /// the mounted path has any content here; a fresh clone has none in a folder that Git ignores.
+    /// Records the fate of a path that the checkout lacks, or at which it has a placeholder.
+    /// `is_filled` says that the checkout has any content in the mounted path.
     fn absent(&mut self, old: &VolumeFile, placeholder: Option<&VolumeFile>, is_filled: bool) {
-        let (path, is_data) = (old.path.clone(), is_data(self.current, &old.path));
-        let is_in_git = old.checkout == IN_GIT;
-        match (self.request.choice)(&path) {
-            _ if old.digest.is_empty() => {}
-            (Some(Side::Checkout), is_exact)
-                if is_exact || !is_data && (is_filled || is_in_git) =>
-            {
-                self.result.forced.push(path);
-                placeholder.into_iter().for_each(|new| self.keep(new.clone()));
+        // The volume never got this path, so there is nothing to keep or to delete.
+        if old.digest.is_empty() {
+            return;
+        }
+        match self.fate(old, is_filled) {
+            // It is left out of the next list.
+            Fate::Delete => {}
+            Fate::DeleteByForce => {
+                self.result.forced.push(old.path.clone());
+                if let Some(empty_file) = placeholder {
+                    self.keep(empty_file.clone());
+                }
             }
-            _ if is_data || old.may_be_missing => self.keep(old.clone()),
-            (Some(Side::Swarm), _) => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
-            _ if is_filled && (self.request.shows_deletion)(old) => {}
-            _ if old.kind() == Kind::Folder => self.keep(old.clone()),
-            _ if !is_in_git && (self.request.has_git || !is_filled) => {
-                self.result.not_cloned.push(path);
+            Fate::Keep => self.keep(old.clone()),
+            Fate::KeepFromNowOn => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
+            Fate::KeepAndTell => {
+                self.result.not_cloned.push(old.path.clone());
                 self.keep(old.clone());
             }
-            _ => self.result.missing.push(path),
+            Fate::Ask => self.result.missing.push(old.path.clone()),
         }
+    }
+
+    fn fate(&self, old: &VolumeFile, is_filled: bool) -> Fate {
+        let is_data = is_data(self.current, &old.path);
+        let is_in_git = old.checkout == IN_GIT;
+        let (side, is_exact) = (self.request.choice)(&old.path);
+        if side == Some(Side::Checkout) {
+            // `--replace` names this very path.
+            if is_exact {
+                return Fate::DeleteByForce;
+            }
+            // It names a folder above the path. That deletes no data. Nor does it delete untracked
+            // code if the whole mount is empty, as in a fresh clone.
+            if !is_data && (is_filled || is_in_git) {
+                return Fate::DeleteByForce;
+            }
+        }
+        // Data does not follow the checkout.
+        if is_data {
+            return Fate::Keep;
+        }
+        // An earlier `--keep` has accepted checkouts without it.
+        if old.may_be_missing {
+            return Fate::Keep;
+        }
+        if side == Some(Side::Swarm) {
+            return Fate::KeepFromNowOn;
+        }
+        // Somebody has deleted it. A mount without any content is not taken as proof of that.
+        if is_filled && (self.request.shows_deletion)(old) {
+            return Fate::Delete;
+        }
+        // The user is told or asked only about files.
+        if old.kind() == Kind::Folder {
+            return Fate::Keep;
+        }
+        // A fresh clone lacks the files that Git does not track. Without Git, only an empty mount
+        // looks like a fresh clone.
+        if !is_in_git && (self.request.has_git || !is_filled) {
+            return Fate::KeepAndTell;
+        }
+        Fate::Ask
     }
 
     /// Data gets no folder of the checkout either, unless a mount or a new file needs it.

@@ -38,7 +38,7 @@ pub enum Decision {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CopyReason {
-    /// By `--seed`.
+    /// The user has asked for the copy, as with `--seed`.
     Asked,
     /// It looks like the first state of something that the application writes.
     Written,
@@ -46,7 +46,12 @@ pub enum CopyReason {
     Writable,
 }
 
-/// `decided` has the paths below this one.
+/// Decides about one path. `decided` must have the paths below it.
+///
+/// 1. A path that has a volume keeps it.
+/// 2. In an edit, a path stays what the last deployment has made of it.
+/// 3. A seeded path becomes a volume with a copy.
+/// 4. Otherwise its content and its mounts decide.
 pub fn decide(
     project: &ComposeProject,
     source: &Source,
@@ -77,10 +82,12 @@ pub fn decide(
         let has_files = |content: Content| !content.files.is_empty();
         let has_content =
             edit.is_none() && request.read().map_or(true, |content| content.is_some_and(has_files));
-        // The volume may be left from an earlier path of this name.
-        let has_own_files = source.binds.iter().any(|bind| runs_with_files(bind, context))
-            || has_content && is_placeholder(&project.name, source, context);
-        if is_seeded || !has_own_files {
+        // If the service runs with configs, the volume is left from an earlier path of this name.
+        let runs_without_volume = source.binds.iter().any(|bind| runs_with_files(bind, context));
+        // A read-only folder has its volume only until it gets its first files.
+        let has_first_files = has_content && is_placeholder(&project.name, source, context);
+        let ignores_volume = runs_without_volume || has_first_files;
+        if is_seeded || !ignores_volume {
             return Decision::Existing { is_file: !is_folder, has_content };
         }
     }
@@ -95,29 +102,30 @@ pub fn decide(
     } else {
         request.read().map(|content| by_content(source, content, context))
     };
-    outcome.unwrap_or_else(|cause| {
-        if !is_seeded && guess::is_database_folder(&source.absolute) {
-            return Decision::Refused(format!(
-                "{shown} is a database: {}",
-                advice_for_data(&shown)
-            ));
+    outcome.unwrap_or_else(|cause| Decision::Refused(refusal(source, is_seeded, &cause)))
+}
+
+/// Says why a path cannot be sent to the nodes, and what the user can do.
+fn refusal(source: &Source, is_seeded: bool, cause: &Unreadable) -> String {
+    let shown = source.shown();
+    if !is_seeded && guess::is_database_folder(&source.absolute) {
+        return format!("{shown} is a database: {}", advice_for_data(&shown));
+    }
+    let advice = match cause {
+        Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
+            "remove or replace that, or mount an absolute path of the nodes".to_owned()
         }
-        let advice = match &cause {
-            Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
-                "remove or replace that, or mount an absolute path of the nodes".to_owned()
-            }
-            Unreadable::Name(_) => "rename it".to_owned(),
-            Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {
-                "run the command as a user who can read it".to_owned()
-            }
-            _ if source.is_read_only() => {
-                let option = seed_option(&shown);
-                format!("put it into the image, or copy it into a volume once with {option}")
-            }
-            _ => advice_for_data(&shown),
-        };
-        Decision::Refused(format!("{shown} cannot be sent to the nodes, because {cause}: {advice}"))
-    })
+        Unreadable::Name(_) => "rename it".to_owned(),
+        Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {
+            "run the command as a user who can read it".to_owned()
+        }
+        _ if source.is_read_only() => {
+            let option = seed_option(&shown);
+            format!("put it into the image, or copy it into a volume once with {option}")
+        }
+        _ => advice_for_data(&shown),
+    };
+    format!("{shown} cannot be sent to the nodes, because {cause}: {advice}")
 }
 
 /// The paths below a folder that no service gets as files.
@@ -130,8 +138,10 @@ fn skipped(source: &Source, decided: &BTreeMap<&Path, Decision>) -> Vec<PathBuf>
     apart.chain(covered.cloned()).collect()
 }
 
+/// Decides about a path that has no volume and is not seeded. `content` is `None` if it is missing.
 fn by_content(source: &Source, content: Option<Content>, context: &Context) -> Decision {
     let shown = source.shown();
+    // A path that a service has as configs does not become a volume by itself.
     let with_files = source.binds.iter().find(|bind| runs_with_files(bind, context));
     let Some(content) = content else {
         return match with_files {
@@ -151,7 +161,7 @@ fn by_content(source: &Source, content: Option<Content>, context: &Context) -> D
         return Decision::Files(content);
     }
     let written = source.binds.iter().filter(|bind| !bind.is_read_only);
-    let targets = Vec::from_iter(written.map(|bind| bind.target.as_path()));
+    let targets: Vec<_> = written.map(|bind| bind.target.as_path()).collect();
     match guess::purpose(&content, &source.relative, &targets) {
         Purpose::Data(_) if guess::is_database_folder(&source.absolute) => {
             Decision::Refused(format!("{shown} is a database: {}", advice_for_data(&shown)))

@@ -90,15 +90,22 @@ pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
     let has_only_code = files().all(|file| CODE_EXTENSIONS.contains(&&*extension(&file.name)));
     let is_at_data_path = targets.iter().any(|target| is_written_place(source, target));
     let is_written = has_only_placeholders || (is_at_data_path && !has_only_code);
-    let is_data = |file: &&File| {
-        let is_asset = !is_written && ASSET_EXTENSIONS.contains(&extension(&file.name).as_str());
-        is_database(file) || is_binary(file) && !is_asset && !is_key(source, file)
-    };
-    match files().find(is_data) {
+    match files().find(|file| is_data(source, file, is_written)) {
         Some(file) => Purpose::Data(file.name.clone()),
         None if is_written => Purpose::Written,
         None => Purpose::Read,
     }
+}
+
+/// Whether an application has probably produced this file of `source`. `is_written` says that
+/// applications usually write there.
+fn is_data(source: &Path, file: &File, is_written: bool) -> bool {
+    if is_database(file) {
+        return true;
+    }
+    // An image or an archive is part of the application, unless it is in a place such as `uploads`.
+    let is_asset = !is_written && ASSET_EXTENSIONS.contains(&extension(&file.name).as_str());
+    is_binary(file) && !is_asset && !is_key(source, file)
 }
 
 /// Whether a file is a database or a part of one, by the start of its content. Programs, images and
@@ -108,7 +115,7 @@ pub fn is_part_of_database(file: &File) -> bool {
         || file.data.starts_with(b"\x7fELF")
         || is_key(Path::new(""), file);
     let is_journal = ["-wal", "-shm", "-journal"].iter().any(|end| file.name.ends_with(end));
-    is_database(file) || is_journal || is_binary(file) && !is_known
+    is_database(file) || is_journal || (is_binary(file) && !is_known)
 }
 
 /// Whether a folder of this machine is a database.
@@ -126,18 +133,23 @@ pub fn is_written_place(source: &Path, target: &Path) -> bool {
     if target.starts_with("/etc") {
         return target.starts_with("/etc/letsencrypt");
     }
-    WRITTEN_PLACES.iter().any(|place| target.starts_with(place))
-        && !target.starts_with("/run/secrets")
-        || names().any(is_written)
+    let is_in_written_place = WRITTEN_PLACES.iter().any(|place| target.starts_with(place));
+    if is_in_written_place && !target.starts_with("/run/secrets") {
+        return true;
+    }
+    // The name of a folder counts anywhere in the target, but only at the end of the source.
+    names().any(is_written)
         || source.file_name().and_then(|name| name.to_str()).is_some_and(is_written)
 }
 
 fn is_database(file: &File) -> bool {
-    DATABASE_FILES.contains(&file.name.as_str())
-        || file.data.starts_with(b"SQLite format 3\0")
-        // Zone files of DNS servers end in `.db` too.
-        || DATABASE_EXTENSIONS.contains(&extension(&file.name).as_str())
-            && (is_binary(file) || file.data.starts_with(b"REDIS") || file.data.starts_with(b"*"))
+    if DATABASE_FILES.contains(&file.name.as_str()) || file.data.starts_with(b"SQLite format 3\0") {
+        return true;
+    }
+    // The extension alone is not enough: zone files of DNS servers end in `.db` too.
+    let is_of_redis = file.data.starts_with(b"REDIS") || file.data.starts_with(b"*");
+    DATABASE_EXTENSIONS.contains(&extension(&file.name).as_str())
+        && (is_binary(file) || is_of_redis)
 }
 
 fn is_binary(file: &File) -> bool {

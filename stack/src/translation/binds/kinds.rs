@@ -75,11 +75,14 @@ pub fn note(decided: &[MountedPath]) -> String {
     format!("{}; --code PATH and --data PATH change that", parts.join("; "))
 }
 
+/// Guesses the kind of a mounted path that has none yet.
 fn looks_like_data(source: &Source, place: &Place, merge: &FileMerge, scan: &Scan) -> bool {
     let list = &merge.wanted;
     let mut files: Vec<&VolumeFile> = list.files.iter().collect();
-    // A list of 0.6 says what the path was deployed with. This checkout may have test data there.
-    if merge.base.list().is_none_or(|list| !list.paths.is_empty()) {
+    // A list of 0.6 has no kinds, but says what the path was deployed with. Only that counts then,
+    // because this checkout may have test data there.
+    let is_list_without_kinds = merge.base.list().is_some_and(|list| list.paths.is_empty());
+    if !is_list_without_kinds {
         files.extend(scan.files.values());
     }
     files.retain(|file| {
@@ -88,12 +91,14 @@ fn looks_like_data(source: &Source, place: &Place, merge: &FileMerge, scan: &Sca
             && !file.path.ends_with(".log")
     });
     let whole = files.iter().find(|file| Path::new(&file.path) == place.subpath);
+    // Whatever appears in an empty path is written by containers, if they may write there.
     if files.is_empty() {
         return place.is_written;
     }
     if whole.is_some_and(|file| file.kind() == Kind::Database) {
         return true;
     }
+    // `follows_removals` marks a volume that was created for code or configuration.
     if list.follows_removals || was_deployed_as_code(list, &files) {
         return false;
     }
@@ -103,7 +108,8 @@ fn looks_like_data(source: &Source, place: &Place, merge: &FileMerge, scan: &Sca
     let is_single_file = whole.is_some_and(|file| file.kind() == Kind::File);
     let mut written = source.binds.iter().filter(|bind| !bind.is_read_only);
     written.any(|bind| {
-        // Applications write their settings too, but users edit those in the project.
+        // Applications write their settings too, but users edit those in the project. So settings
+        // are data only if they were seeded.
         let has_settings = is_single_file || bind.target.starts_with("/config");
         guess::is_written_place(&source.relative, &bind.target) && (was_seeded || !has_settings)
     })

@@ -88,16 +88,19 @@ impl FileMerge {
     /// The first of these paths, and the options that concern all of them and little else.
     pub fn describe(&self, paths: &[String], option: &str) -> (String, String) {
         let named = named(&paths.iter().map(|path| self.shown(path)).collect::<Vec<_>>());
-        let mut advised = BTreeSet::from_iter(paths.iter().map(|path| {
-            if paths.len() > NAMED_MAX { self.missing_folder(path) } else { self.shown(path) }
-        }));
+        let mut advised: BTreeSet<String> = if paths.len() > NAMED_MAX {
+            paths.iter().map(|path| self.missing_folder(path)).collect()
+        } else {
+            paths.iter().map(|path| self.shown(path)).collect()
+        };
         if advised.len() > ADVISED_MAX {
             advised = paths
                 .iter()
                 .filter_map(|path| Some(root_of(&self.roots, path)?.0.shown.clone()))
                 .collect();
         }
-        (named, Vec::from_iter(advised.iter().map(|path| shell_option(option, path))).join(" "))
+        let options: Vec<_> = advised.iter().map(|path| shell_option(option, path)).collect();
+        (named, options.join(" "))
     }
 
     /// The highest folder above a path that the checkout lacks, or else the path.
@@ -123,13 +126,39 @@ impl FileMerge {
 
     /// Whether the checkout has the content that this path of the volume is to have.
     pub fn has_content_of(&self, path: &str) -> bool {
-        let is_own = |foreign: &Vec<String>| {
-            foreign.binary_search_by(|other| other.as_str().cmp(path)).is_err()
-        };
+        // An edit has no checkout.
+        let Some(foreign) = &self.foreign else { return false };
+        if foreign.binary_search_by(|other| other.as_str().cmp(path)).is_ok() {
+            return false;
+        }
         let wanted = self.wanted.files.binary_search_by(|file| file.path.as_str().cmp(path));
-        self.foreign.as_ref().is_some_and(is_own)
-            && wanted
-                .is_ok_and(|at| matches!(self.wanted.files[at].kind(), Kind::File | Kind::Link))
+        wanted.is_ok_and(|at| matches!(self.wanted.files[at].kind(), Kind::File | Kind::Link))
+    }
+
+    /// Where a path of the volume is on this machine.
+    fn absolute(&self, path: &str) -> Option<PathBuf> {
+        root_of(&self.roots, path).map(|(root, rest)| joined(&root.absolute, rest))
+    }
+
+    /// The user's choice for a path of the volume, and whether an option names exactly that path.
+    fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
+        let Some(absolute) = self.absolute(path) else { return (None, false) };
+        let (side, is_exact) = (choices.above(&absolute), choices.at(&absolute).is_some());
+        // To replace a folder of code says nothing about the data within it.
+        if side == Some(Side::Checkout) && is_data(&self.wanted, path) {
+            let named = absolute.ancestors().find(|above| choices.at(above).is_some());
+            let named = named.and_then(|named| self.path_in_volume(named));
+            if !named.is_some_and(|named| is_data(&self.wanted, &named)) {
+                return (None, is_exact);
+            }
+        }
+        (side, is_exact)
+    }
+
+    /// Whether an entry of the next list is code whose content this checkout does not have.
+    fn is_foreign(&self, file: &VolumeFile, scan: &Scan) -> bool {
+        !is_data(&self.wanted, &file.path)
+            && scan.files.get(&file.path).is_none_or(|local| local.digest != file.digest)
     }
 
     /// Where a path of this machine is in the volume.
@@ -198,6 +227,7 @@ pub fn plan(
             kinds::decide(&mut merge, &scan, &members, choices, report);
             update(&mut merge, &scan, &members, choices, context, report);
         } else if merge.base == MergeBase::Unknown {
+            // An edit has no checkout from which it could make the first list.
             continue;
         }
         merges.push(merge);
@@ -233,13 +263,14 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
 
 fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: &Context) -> Scan {
     let listed = &merge.wanted.files;
-    let fixed = listed
+    let never_merged: BTreeMap<_, _> = listed
         .iter()
         .filter(|file| is_never_merged(file))
-        .map(|file| (file.path.as_str(), file.kind()));
-    let fixed = BTreeMap::from_iter(fixed);
+        .map(|file| (file.path.as_str(), file.kind()))
+        .collect();
+    // The scan skips the paths of other volumes, and those that other mounts hide in all services.
     let elsewhere = places.iter().filter(|(_, place)| place.volume != merge.wanted.volume);
-    let mut skipped = Vec::from_iter(elsewhere.map(|(path, _)| path.to_path_buf()));
+    let mut skipped: Vec<_> = elsewhere.map(|(path, _)| path.to_path_buf()).collect();
     for (source, _) in members {
         let covered = source.binds.iter().flat_map(|bind| &bind.covered);
         let hidden = covered.filter(|path| source.binds.iter().all(|bind| !bind.shows(path)));
@@ -251,13 +282,16 @@ fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: 
     }
     let request = scan::Request {
         skipped: &skipped,
-        fixed: &fixed,
+        never_merged: &never_merged,
         is_copied: merge.base == MergeBase::New,
         checkout: &context.checkout,
     };
     let mut scan = Scan::default();
-    merge.roots.iter().for_each(|root| scan.add(&root.absolute, &root.subpath, &request));
-    // An engine mounts only a part that exists.
+    for root in &merge.roots {
+        scan.add(&root.absolute, &root.subpath, &request);
+    }
+    // An engine mounts only a part of a volume that exists. So a mounted folder counts as present
+    // although the checkout lacks it.
     for (_, place) in members.iter().filter(|(source, _)| !source.absolute.exists()) {
         let path = place.subpath.display().to_string();
         let is_folder = |file: &VolumeFile| file.path == path && file.kind() == Kind::Folder;
@@ -286,33 +320,24 @@ fn update(
     context: &Context,
     report: &mut Report,
 ) {
-    let absolute =
-        |path: &str| root_of(&merge.roots, path).map(|(root, rest)| joined(&root.absolute, rest));
-    let choice = |path: &str| {
-        let Some(absolute) = absolute(path) else { return (None, false) };
-        // To replace a folder of code says nothing about the data within it.
-        let named = absolute.ancestors().find(|above| choices.at(above).is_some());
-        let named = named.and_then(|named| merge.path_in_volume(named));
-        let is_spared = is_data(&merge.wanted, path)
-            && !named.is_some_and(|named| is_data(&merge.wanted, &named));
-        let side = choices.above(&absolute).filter(|side| *side == Side::Swarm || !is_spared);
-        (side, choices.at(&absolute).is_some())
-    };
     let checkout = &context.checkout;
-    let roots = Vec::from_iter(merge.roots.iter().map(|root| root.subpath.as_str()));
+    let roots: Vec<_> = merge.roots.iter().map(|root| root.subpath.as_str()).collect();
     let request = compare::Request {
         roots: &roots,
         has_git: checkout.tracked.is_some(),
         shows_deletion: &|file| {
-            absolute(&file.path).is_some_and(|path| checkout.shows_deletion(&path, file.checkout))
+            let absolute = merge.absolute(&file.path);
+            absolute.is_some_and(|path| checkout.shows_deletion(&path, file.checkout))
         },
-        choice: &choice,
+        choice: &|path| merge.choice(choices, path),
     };
     let mut comparison = match merge.base {
         MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
         _ => compare(&merge.wanted, scan, &request),
     };
     if merge.base == MergeBase::Unknown {
+        // Without a list, nothing shows that a database or a large folder has changed. It is only
+        // recorded.
         comparison
             .files
             .extend(comparison.unmerged.drain(..).map(|file| (file.path.clone(), file)));
@@ -326,11 +351,13 @@ fn update(
     let mut messages = Differences { merge, entry: &members[0].0.binds[0].entry, report };
     messages.of_comparison(&comparison, request.has_git);
     for (path, why) in scan.unknown.iter().filter(|(path, _)| !is_data(&merge.wanted, path)) {
-        if choice(path).0 != Some(Side::Swarm) {
+        let (side, _) = merge.choice(choices, path);
+        if side != Some(Side::Swarm) {
             let is_untracked =
-                request.has_git && absolute(path).is_some_and(|path| !checkout.tracks(&path));
+                request.has_git && merge.absolute(path).is_some_and(|path| !checkout.tracks(&path));
             messages.of_unknown(path, why, is_untracked);
         } else if matches!(why, Unknown::OtherDatabase) {
+            // An entry without a digest records the `--keep`, so that it is needed only once.
             let declined = VolumeFile {
                 path: path.clone(),
                 kind: Kind::Database.into(),
@@ -339,12 +366,8 @@ fn update(
             comparison.files.entry(path.clone()).or_insert(declined);
         }
     }
-    let is_foreign = |file: &&VolumeFile| {
-        !is_data(&merge.wanted, &file.path)
-            && scan.files.get(&file.path).is_none_or(|local| local.digest != file.digest)
-    };
-    merge.foreign =
-        Some(comparison.files.values().filter(is_foreign).map(|file| file.path.clone()).collect());
+    let foreign = comparison.files.values().filter(|file| merge.is_foreign(file, scan));
+    merge.foreign = Some(foreign.map(|file| file.path.clone()).collect());
     merge.wanted.files = comparison.files.into_values().collect();
     merge.forced = comparison.forced;
 }
@@ -358,8 +381,8 @@ pub fn limit_seeds(merges: &[FileMerge], seeds: &mut [Seed]) {
     }
 }
 
-/// Gives each container a label that changes with the files that it sees. A running one gets its
-/// first with the first change.
+/// Gives each container a label that changes with the files that it sees. A changed label restarts
+/// the service.
 pub fn label(merges: &[FileMerge], drafts: &mut [Draft], context: &Context) {
     for draft in drafts {
         let running = context.container(draft.name());
@@ -372,8 +395,11 @@ pub fn label(merges: &[FileMerge], drafts: &mut [Draft], context: &Context) {
         });
         let is_unknown = context.volume_files.is_none()
             || merges.iter().any(|merge| merge.base == MergeBase::Unknown);
-        let stays = running.is_some() && wanted == present && (old.is_none() || is_unknown);
-        let label = if stays { old } else { wanted };
+        // A running service must not restart while its files stay the same. So it gets its first
+        // label with the first change, and keeps its label while a list of files is unknown.
+        let runs_with_same_files = running.is_some() && wanted == present;
+        let keeps_label = runs_with_same_files && (old.is_none() || is_unknown);
+        let label = if keeps_label { old } else { wanted };
         draft.container.labels.extend(label.map(|label| (FILES_DIGEST.to_owned(), label)));
     }
 }
@@ -402,6 +428,8 @@ fn digest_of_files(
             }
         }
     }
-    has_files
-        .then(|| hasher.finish().as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect())
+    if !has_files {
+        return None;
+    }
+    Some(hasher.finish().as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect())
 }

@@ -36,22 +36,23 @@ pub fn check(
     let (mut missing, mut renamed) = (Vec::new(), Vec::new());
     for path in &earlier {
         let absolute = source.absolute.join(path);
-        if absolute.symlink_metadata().is_ok()
-            || guess::is_junk(path)
-            || choices.above(&absolute) == Some(Side::Checkout)
-            || context.checkout.shows_deletion(&absolute, origin(source, path, context))
-        {
+        let is_present = absolute.symlink_metadata().is_ok();
+        if is_present || guess::is_junk(path) {
             continue;
         }
-        // A build gives its files other names each time.
-        let is_successor = |file: &File| {
-            !earlier.contains(&file.path)
-                && !context.checkout.tracks(&source.absolute.join(&file.path))
-                && !guess::is_secret(&source.relative, file)
-                && (file.path.parent(), file.path.extension()) == (path.parent(), path.extension())
-        };
-        let lost = if content.files.iter().any(is_successor) { &mut renamed } else { &mut missing };
-        lost.push(shown(source, path));
+        // The user has asked for a deployment without it.
+        if choices.above(&absolute) == Some(Side::Checkout) {
+            continue;
+        }
+        if context.checkout.shows_deletion(&absolute, origin(source, path, context)) {
+            continue;
+        }
+        let mut new_files = content.files.iter().filter(|file| !earlier.contains(&file.path));
+        if new_files.any(|file| is_successor(file, path, source, context)) {
+            renamed.push(shown(source, path));
+        } else {
+            missing.push(shown(source, path));
+        }
     }
     let entry = &source.binds[0].entry;
     if !missing.is_empty() {
@@ -69,6 +70,15 @@ pub fn check(
         report.warn(entry, what, "");
     }
     record_untracked(source, content, context, report);
+}
+
+/// Whether a new file probably takes the place of a lost one. A build gives its files other names
+/// each time, but they stay untracked, in the same folder and of the same type.
+fn is_successor(new: &File, lost: &Path, source: &Source, context: &Context) -> bool {
+    !context.checkout.tracks(&source.absolute.join(&new.path))
+        && !guess::is_secret(&source.relative, new)
+        && new.path.parent() == lost.parent()
+        && new.path.extension() == lost.extension()
 }
 
 /// Keeps the origins of the folders that this deployment has not read.
@@ -113,6 +123,7 @@ fn earlier_files(stack: &str, source: &Source, context: &Context) -> BTreeSet<Pa
     files
 }
 
+/// The checkout that a deployed file came from, or [`IN_GIT`].
 fn origin(source: &Source, path: &Path, context: &Context) -> u64 {
     let (record, checkout) = (&context.record, &context.checkout);
     let recorded =

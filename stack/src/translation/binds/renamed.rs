@@ -55,7 +55,9 @@ pub fn resolve(
         });
         if follows {
             continue;
-        } else if can_follow && choices.is_renamed(&source.absolute) {
+        }
+        // `--renamed` takes the data along, and `--replace` deploys without it.
+        if can_follow && choices.is_renamed(&source.absolute) {
             let place = Place { volume: old.source.clone(), subpath: old.subpath.clone() };
             kept.push((source.absolute.clone(), place));
         } else if choices.above(&source.absolute) != Some(Side::Checkout) {
@@ -75,6 +77,7 @@ fn restore(stack: &str, sources: &mut Sources, context: &Context) {
         let recorded = context.record.renamed.get(&names::folder_volume(stack, &source.relative));
         source.renamed = recorded.filter(|place| context.volumes.contains(&place.volume)).cloned();
     }
+    // If a renamed path has taken the volume of this name, a new path of that name needs another.
     let taken = taken(sources, context);
     for source in sources.values_mut().filter(|source| source.renamed.is_none()) {
         if own_volumes(stack, &source.relative).iter().any(|volume| taken.contains(volume)) {
@@ -82,7 +85,8 @@ fn restore(stack: &str, sources: &mut Sources, context: &Context) {
                 names::folder_volume(stack, &source.relative.join(format!("#{number}")))
             });
             let volume = names.find(|name| !context.volumes.contains(name)).unwrap_or_default();
-            let file_name = source.absolute.file_name().filter(|_| source.absolute.is_file());
+            let is_file = source.absolute.is_file();
+            let file_name = if is_file { source.absolute.file_name() } else { None };
             let subpath = file_name.unwrap_or_default().to_string_lossy().into_owned();
             source.renamed = Some(Place { volume, subpath });
         }
@@ -139,14 +143,7 @@ struct Project<'p, 't> {
 impl<'p> Project<'p, '_> {
     /// The data that this mount probably stood for, and would not get.
     fn left_behind(&self, source: &Source, bind: &Bind) -> Option<&'p EarlierMount> {
-        let is_other_data = |old: &&EarlierMount| {
-            // A service that only reads may have written before, or read what another has written.
-            let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
-            (!old.is_read_only || list.is_some_and(|list| !list.is_unwritten))
-                && names::is_path_volume(self.stack, &old.source)
-                && self.context.volumes.contains(&old.source)
-                && !self.is_own(source, old)
-        };
+        let is_other_data = |old: &&EarlierMount| self.has_data(old) && !self.is_own(source, old);
         if let Some(old) = self.earlier.at(&bind.service_name, &bind.target) {
             return Some(old).filter(is_other_data);
         }
@@ -158,14 +155,26 @@ impl<'p> Project<'p, '_> {
         if own.iter().any(|name| self.earlier.has_source(name)) {
             return None;
         }
+        // Only a writable mount may stand for a mount that its service had at another target.
+        let of_service = if bind.is_read_only { &[] } else { self.earlier.of(&bind.service_name) };
         let of_removed = self.earlier.of_removed(&bind.service_name, &bind.target);
-        let all = self
-            .earlier
-            .of(&bind.service_name)
-            .iter()
-            .filter(|_| !bind.is_read_only)
-            .chain(of_removed);
+        let all = of_service.iter().chain(of_removed);
         all.filter(is_other_data).find(|old| self.is_unused(old) && !self.is_replaced(old))
+    }
+
+    /// Whether the mount showed the volume of a path, and containers may have written to it.
+    fn has_data(&self, old: &EarlierMount) -> bool {
+        if !names::is_path_volume(self.stack, &old.source)
+            || !self.context.volumes.contains(&old.source)
+        {
+            return false;
+        }
+        if !old.is_read_only {
+            return true;
+        }
+        // A service that only reads may have written before, or read what another has written.
+        let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
+        list.is_some_and(|list| !list.is_unwritten)
     }
 
     /// Whether another path now has the target of this mount, and is asked about it.

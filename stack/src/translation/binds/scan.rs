@@ -45,7 +45,7 @@ pub struct Request<'r> {
     /// Absolute paths to leave out.
     pub skipped: &'r [PathBuf],
     /// The entries that stood for databases and large folders last time.
-    pub fixed: &'r BTreeMap<&'r str, Kind>,
+    pub never_merged: &'r BTreeMap<&'r str, Kind>,
     /// Whether the volume gets a copy of everything, also of databases.
     pub is_copied: bool,
     pub checkout: &'r Checkout,
@@ -75,7 +75,7 @@ impl Scan {
         for found in self.or_unknown(path, found) {
             let digest = match found.kind {
                 Kind::Database
-                    if !request.is_copied && !request.fixed.contains_key(&*found.path) =>
+                    if !request.is_copied && !request.never_merged.contains_key(&*found.path) =>
                 {
                     self.unknown.insert(found.path, Unknown::OtherDatabase);
                     continue;
@@ -120,7 +120,7 @@ impl Scan {
             kind,
             metadata: metadata.clone(),
         };
-        let before = request.fixed.get(path).copied();
+        let before = request.never_merged.get(path).copied();
         let kind = if metadata.is_symlink() {
             Kind::Link
         } else if metadata.is_file() {
@@ -132,17 +132,19 @@ impl Scan {
         } else {
             Kind::Folder
         };
-        if kind != Kind::Folder {
-            return Ok(vec![own(if kind == Kind::Database {
-                kind
-            } else {
-                before.unwrap_or(kind)
-            })]);
+        if kind == Kind::Database {
+            return Ok(vec![own(kind)]);
         }
-        let Some(names) = names(absolute, request)?.filter(|_| depth < DEPTH_MAX) else {
-            return Ok(vec![own(Kind::Large)]);
+        // A path that was a database or too large stays one entry of that kind.
+        if kind != Kind::Folder {
+            return Ok(vec![own(before.unwrap_or(kind))]);
+        }
+        let names = match names(absolute, request)? {
+            Some(names) if depth < DEPTH_MAX => names,
+            _ => return Ok(vec![own(Kind::Large)]),
         };
         match before {
+            // An empty folder in its place counts as absent, so the volume keeps its entry.
             Some(_) if names.is_empty() => return Ok(Vec::new()),
             Some(Kind::Database) => {
                 self.unknown.insert(path.to_owned(), Unknown::InDatabase);
@@ -252,7 +254,7 @@ fn digest_of(found: &Found) -> io::Result<Vec<u8>> {
     Ok(digest(kind, &content(&found.absolute, &found.metadata)?))
 }
 
-/// That of a file, or the target of a link.
+/// Reads the content of a file, or the target of a link.
 pub fn content(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
     if metadata.is_symlink() {
         return Ok(fs::read_link(path)?.as_os_str().as_bytes().to_vec());

@@ -72,16 +72,8 @@ pub fn places<'s>(
             place
         };
         let nested = || below(decisions, path).map(|(_, decision)| decision);
-        let whole = |is_file: bool, start: Start, is_chosen: bool| {
-            let name = if is_file { names::file_volume } else { names::folder_volume };
-            let file_name = path.file_name().filter(|_| is_file).unwrap_or_default();
-            let mut all = sources.values().filter(|other| other.absolute.starts_with(path));
-            let is_written = all.any(|other| !other.is_read_only());
-            let (volume, subpath) = match source.renamed.clone() {
-                Some(place) => (place.volume, place.subpath.into()),
-                None => (name(stack, &source.relative), file_name.into()),
-            };
-            Place { volume, subpath, start, is_chosen, is_written }
+        let whole = |is_file, start, is_chosen| {
+            own_place(stack, source, sources, is_file, start, is_chosen)
         };
         let outer = path
             .ancestors()
@@ -91,9 +83,11 @@ pub fn places<'s>(
             earlier(stack, source, decision, context).filter(|place| !taken.contains(&place.volume))
         };
         let place = match (decision, outer.or_else(unmounted)) {
+            // A path keeps its own volume, also if a folder above it has one.
             (Decision::Existing { is_file, .. }, _) => {
                 whole(*is_file, Start::Existing { has_content }, true)
             }
+            // Any other path is a part of the volume of the folder above it, if there is one.
             (_, Some(place)) => place,
             (Decision::Copied { is_file, reason }, None) => {
                 whole(*is_file, Start::Copy(path.into(), *reason), *reason == CopyReason::Asked)
@@ -109,6 +103,28 @@ pub fn places<'s>(
         places.insert(path, place);
     }
     places
+}
+
+/// The place of a path that has a volume of its own. A single file is in it under its name.
+fn own_place(
+    stack: &str,
+    source: &Source,
+    sources: &BTreeMap<PathBuf, Source>,
+    is_file: bool,
+    start: Start,
+    is_chosen: bool,
+) -> Place {
+    let mut within = sources.values().filter(|other| other.absolute.starts_with(&source.absolute));
+    let is_written = within.any(|other| !other.is_read_only());
+    let (volume, subpath) = match source.renamed.clone() {
+        Some(place) => (place.volume, place.subpath.into()),
+        None if is_file => {
+            let file_name = source.absolute.file_name().unwrap_or_default();
+            (names::file_volume(stack, &source.relative), file_name.into())
+        }
+        None => (names::folder_volume(stack, &source.relative), PathBuf::new()),
+    };
+    Place { volume, subpath, start, is_chosen, is_written }
 }
 
 /// The place of a path in the volume of a folder above it that the project no longer mounts.
@@ -210,7 +226,9 @@ pub fn seeds(
         }
         if let Decision::Empty(content) = decision {
             let inner = content.iter().flat_map(|content| &content.empty_folders);
-            seed.folders.extend((!is_whole).then(|| place.subpath.clone()));
+            if !is_whole {
+                seed.folders.push(place.subpath.clone());
+            }
             seed.folders.extend(inner.map(|folder| joined(&place.subpath, folder)));
         }
     }

@@ -81,10 +81,12 @@ impl Maintenance {
     /// Removes the damaged records of a kind, which would otherwise stop its loop for good.
     async fn remove_damaged<T: Typed>(&self) -> Result<(), Status> {
         let view = self.store.view();
-        let is_damaged = |key: &Vec<String>| {
-            matches!(skep_resources::get::<T>(&view, key), Err(ReadError::Damaged(_)))
-        };
-        for key in Vec::from_iter(skep_resources::keys::<T>(&view, &[]).filter(is_damaged)) {
+        let damaged: Vec<_> = skep_resources::keys::<T>(&view, &[])
+            .filter(|key| {
+                matches!(skep_resources::get::<T>(&view, key), Err(ReadError::Damaged(_)))
+            })
+            .collect();
+        for key in damaged {
             tracing::warn!(kind = T::KIND, ?key, "removing a damaged record");
             let remove = |tx: &mut Tx| {
                 Ok(skep_resources::remove::<T>(tx, &key).map_or(Ok(()), |write| write.apply(tx))?)

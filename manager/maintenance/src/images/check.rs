@@ -61,8 +61,8 @@ impl Maintenance {
             by_tag.entry(query(&view, service, tag)).or_default().push(service);
         }
         let platforms = platform_names(machines(&view));
-        let asked =
-            Vec::from_iter(by_registry.values().map(|by_tag| self.ask(&view, &platforms, by_tag)));
+        let asked: Vec<_> =
+            by_registry.values().map(|by_tag| self.ask(&view, &platforms, by_tag)).collect();
         let answers = stream::iter(asked).buffered(REGISTRIES_MAX).concat().await;
 
         let written = self.store.batch(&answers, store_result).await;
@@ -226,9 +226,11 @@ fn note_failure(record: &mut NewImage, service: &Service, error: &RegistryError,
     record.failed_check = Some(FailedCheck { since, error: error.to_string(), is_refused });
 }
 
-/// Engines would pull with the login, and be refused too. Running tasks do not depend on it.
+/// Removes a refused login from the spec of a service with a public image. Engines would pull with
+/// the login, and be refused too. Running tasks do not depend on it.
 fn remove_login(tx: &mut Tx, checked: &Service) -> Result<(), ControlError> {
     let Some(stored) = tx.get_text::<Service>(&checked.id) else { return Ok(()) };
+    // The service may have got another image or login since the check.
     if stored.task_spec() != checked.task_spec() {
         return Ok(());
     }

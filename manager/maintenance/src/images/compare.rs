@@ -29,12 +29,12 @@ pub struct Comparison {
 /// A service, and what is known of it.
 pub struct Subject<'s> {
     pub service: &'s Service,
-    /// That of its spec.
+    /// The image in its spec.
     pub image: ImageReference<'s>,
     pub record: &'s NewImage,
     /// The rights for its lookups.
     pub query: &'s Query,
-    /// Those of the nodes.
+    /// The platforms of the nodes.
     pub platforms: &'s BTreeSet<String>,
 }
 

@@ -1,7 +1,7 @@
 //! The transactions that change the services of an update, and that record how it ends.
 
 use skep_control::control::{errors::ControlError, service as services};
-use skep_objects::labels::{self, PRE_START_DONE};
+use skep_objects::labels::PRE_START_DONE;
 use skep_orchestrator::revisions::with_author;
 use skep_proto::{
     skep::{Deployment, DeploymentState, ImageUpdate, NewImage, image_update::Phase},
@@ -15,7 +15,7 @@ use skep_resources::{
 };
 use skep_store::{Tables, Tx};
 
-use super::check::forget_comparison;
+use super::{check::forget_comparison, turn::is_involved};
 
 /// A tag that moves back and forth between more digests than this is not worth following.
 const TRIED_MAX: usize = 20;
@@ -35,22 +35,16 @@ pub fn replace_image(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlErr
 /// Begins the rollback of a failed update, or stops it if the new image has run on data.
 pub fn fail(tx: &mut Tx, update: &mut ImageUpdate) -> Result<(), ControlError> {
     fail_deployment(tx, update)?;
-    let ran = |service: &Service| has_run(tx, service, &update.image);
-    let with_data = update.services.iter().filter(|service| service.has_data);
-    if with_data
-        .filter_map(|service| tx.get_text::<Service>(&service.id))
-        .any(|service| ran(service))
-    {
+    // The new image may have migrated the data, and the old one could then destroy it.
+    if has_run_on_data(tx, update) {
         update.set_phase(Phase::Stopped);
         return Ok(());
     }
-    // The steps of the stack count too.
-    let is_involved = |service: &Service| {
-        labels::stack(service) == Some(&update.stack)
-            || update.services.iter().any(|updated| updated.id == service.id)
-    };
-    let has_not_run = !tx.all::<Service>().any(|service| is_involved(service) && ran(service));
-    update.has_not_run = has_not_run;
+    // The new image may also have run in a step of the stack, which is a service too.
+    let has_run_anywhere = tx
+        .all::<Service>()
+        .any(|service| is_involved(update, service) && has_run(tx, service, &update.image));
+    update.has_not_run = !has_run_anywhere;
     update.set_phase(Phase::RollingBack);
     for updated in &update.services {
         let Some((service, mut spec)) =
@@ -66,7 +60,15 @@ pub fn fail(tx: &mut Tx, update: &mut ImageUpdate) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// A deployment that has completed before the failure must not be the target of a later rollback.
+/// Whether a container of the new image has started in a service with data.
+fn has_run_on_data(tables: &Tables, update: &ImageUpdate) -> bool {
+    let with_data = update.services.iter().filter(|service| service.has_data);
+    let mut services = with_data.filter_map(|service| tables.get_text::<Service>(&service.id));
+    services.any(|service| has_run(tables, service, &update.image))
+}
+
+/// Marks the deployment of the update as failed, if it has completed before the failure. It must
+/// not be the target of a later rollback.
 fn fail_deployment(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
     let stored = get::<Deployment>(tx, &key(&update.stack, update.deployment))?;
     let Some(mut deployment) =
@@ -88,6 +90,7 @@ pub fn record(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
         let Some(service) = tx.get_text::<Service>(&updated.id) else { continue };
         match update.phase() {
             Phase::Done => note_success(&mut new, &update.image, digest_in(&updated.old_image)),
+            // The image has failed, and no window applies it again.
             Phase::RolledBack | Phase::Stopped => {
                 remember(&mut new.tried_digests, digest);
                 remember(&mut new.failed_digests, digest);
@@ -99,6 +102,7 @@ pub fn record(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
                 // The user has rolled it back.
                 remember(&mut new.tried_digests, digest);
             }
+            // The image has not failed, so the next window tries it again.
             _ => {
                 new.postponed_because.clone_from(&update.message);
                 new.missed_updates = new.missed_updates.saturating_add(1);
@@ -110,7 +114,8 @@ pub fn record(tx: &mut Tx, update: &ImageUpdate) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// From now on, only the user can take the image away without another update.
+/// Records that the service has the new image. Its digest counts as tried, so that no window
+/// applies it again if the user rolls it back.
 fn note_success(record: &mut NewImage, image: &str, old_digest: &str) {
     let digest = digest_in(image);
     record.tried_digests.retain(|tried| tried != old_digest);
@@ -136,7 +141,10 @@ pub fn remember(digests: &mut Vec<String>, digest: &str) {
 /// The service and its spec with the image `to`, if it has `from` now.
 fn with_image(tables: &Tables, id: &str, from: &str, to: &str) -> Option<(Service, ServiceSpec)> {
     let service = tables.get_text::<Service>(id)?;
-    let mut spec = service.spec.clone().filter(|_| image_of(service.task_spec()) == from)?;
+    if image_of(service.task_spec()) != from {
+        return None;
+    }
+    let mut spec = service.spec.clone()?;
     to.clone_into(&mut spec.container_mut()?.image);
     Some((Service::clone(service), spec))
 }

@@ -28,6 +28,13 @@ const FOLLOWED_SECONDS: i64 = 3 * 3600;
 /// The records that one transaction removes.
 const REMOVALS_MAX: usize = 100;
 
+/// What one update changes: services of a stack, or one service outside of any.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Owner<'s> {
+    Stack(&'s str),
+    Service(&'s str),
+}
+
 impl Maintenance {
     /// Queues the new images of these services. Those of one stack that have the same image change
     /// together. `template` has the author and the times. Returns the updates, also those that were
@@ -39,7 +46,7 @@ impl Maintenance {
     ) -> Result<Vec<ImageUpdate>, Status> {
         let mut groups = BTreeMap::<_, Vec<&str>>::new();
         for service in services {
-            let owner = labels::stack(service).ok_or(&service.id);
+            let owner = labels::stack(service).map_or(Owner::Service(&service.id), Owner::Stack);
             let tag = tagged_image(service).map(|image| image.with_digest(""));
             groups.entry((owner, tag)).or_default().push(&service.id);
         }
@@ -67,20 +74,16 @@ fn create(
     service_ids: &[&str],
     template: &ImageUpdate,
 ) -> Result<Option<ImageUpdate>, ControlError> {
-    let has_one = |update: &ImageUpdate| {
-        !has_ended(update)
-            && update.services.iter().any(|updated| service_ids.contains(&&*updated.id))
-    };
-    if let Some(open) = updates(tx).into_iter().find(has_one) {
-        return Ok(Some(open));
+    // A service has only one open update at a time.
+    for open in updates(tx).into_iter().filter(|update| !has_ended(update)) {
+        if open.services.iter().any(|updated| service_ids.contains(&&*updated.id)) {
+            return Ok(Some(open));
+        }
     }
     let mut update = template.clone();
     for service in service_ids.iter().filter_map(|id| tx.get_text::<Service>(id)) {
-        let Some(((new, image), spec)) =
-            available(tx, service)?.zip(tagged_image(service)).zip(service.spec.as_ref())
-        else {
-            continue;
-        };
+        let Some(new) = available(tx, service)? else { continue };
+        let (Some(image), Some(spec)) = (tagged_image(service), &service.spec) else { continue };
         update.image = image.with_digest(&new.digest);
         update.stack = labels::stack(service).unwrap_or_default().to_owned();
         update.services.push(UpdatedService {
@@ -105,20 +108,23 @@ pub fn remove_obsolete(tx: &mut Tx) -> Result<(), ControlError> {
     let now = tx.now().seconds;
     let old = updates(tx).into_iter().rev().filter(has_ended).skip(KEPT_MAX);
     let old = old.filter(|update| now - update.phase_began_at > FOLLOWED_SECONDS);
-    for update in Vec::from_iter(old.filter(|update| !is_needed(tx, update)).take(REMOVALS_MAX)) {
+    let old: Vec<_> = old.filter(|update| !is_needed(tx, update)).take(REMOVALS_MAX).collect();
+    for update in old {
         delete::<ImageUpdate>(tx, &update.key())?;
     }
     let keys = skep_resources::keys::<NewImage>(tx, &[]);
     let orphans =
         keys.filter(|key| key.first().is_some_and(|id| tx.get_text::<Service>(id).is_none()));
-    for key in Vec::from_iter(orphans.take(REMOVALS_MAX)) {
+    let orphans: Vec<_> = orphans.take(REMOVALS_MAX).collect();
+    for key in orphans {
         skep_resources::check_versions::<NewImage>(tx, &[&key[0]])?;
         skep_resources::remove::<NewImage>(tx, &key).map_or(Ok(()), |write| write.apply(tx))?;
     }
     Ok(())
 }
 
-/// Whether the update has stopped, and a service still has its image.
+/// Whether the update has stopped, and a service still has its image. Its record then keeps the old
+/// image from returning by itself, and names the backups.
 fn is_needed(tables: &Tables, update: &ImageUpdate) -> bool {
     let mut services =
         update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));

@@ -34,8 +34,8 @@ impl Maintenance {
         let errors = self.check(&services).await?;
         let images = statuses(&self.store.view(), &services, &errors, &request.service_ids)?;
         let free = images.iter().filter(|image| image.obstacle.is_empty());
-        let free = BTreeSet::from_iter(free.map(|image| &image.service_id));
-        let due = Vec::from_iter(services.iter().filter(|it| free.contains(&it.id)).cloned());
+        let free: BTreeSet<_> = free.map(|image| &image.service_id).collect();
+        let due: Vec<_> = services.iter().filter(|it| free.contains(&it.id)).cloned().collect();
         let template = ImageUpdate {
             author: author.name().to_owned(),
             start_before: self.now() + WAIT_SECONDS,
@@ -67,20 +67,20 @@ impl Maintenance {
             };
             return Ok(tables.all::<Service>().filter(is_covered).cloned().collect());
         }
-        let named = |id: &String| {
+        let ids: BTreeSet<&String> = request.service_ids.iter().collect();
+        let mut named = Vec::new();
+        for id in ids {
             let service = wanted::<Service>(tables, id)?;
-            tagged_image(service).map(|_| service.clone()).ok_or_else(|| {
-                ControlError::Precondition(format!(
+            if tagged_image(service).is_none() {
+                return Err(ControlError::Precondition(format!(
                     "service {} follows no tag of a registry: its image is built, was not looked \
                      up, or is written with its digest; deploy it again instead",
                     names::service(service)
-                ))
-            })
-        };
-        let mut ids = Vec::from_iter(&request.service_ids);
-        ids.sort_unstable();
-        ids.dedup();
-        ids.into_iter().map(named).collect()
+                )));
+            }
+            named.push(service.clone());
+        }
+        Ok(named)
     }
 }
 

@@ -35,7 +35,8 @@ use crate::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// Leaders that change often send no requests.
+/// The wait before a new leader's first daily check, so that leaders that change often send no
+/// requests.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10 * 60);
 /// A registry that has failed is asked again after this time, while the window is open.
 const RETRY_SECONDS: i64 = 15 * 60;
@@ -76,8 +77,8 @@ impl Schedule<'_> {
         self.maintenance.remove_damaged::<ImageUpdate>().await?;
         self.maintenance.write(remove_obsolete).await?;
         let view = self.maintenance.store.view();
-        let services = view.all::<Service>().filter(|_| has_checks(&view));
-        let services = Vec::from_iter(services.cloned());
+        let services: Vec<_> =
+            if has_checks(&view) { view.all::<Service>().cloned().collect() } else { Vec::new() };
         drop(view);
         self.maintenance.check(&services).await.map(drop)
     }
@@ -88,7 +89,8 @@ impl Schedule<'_> {
         for (opened_at, services) in self.due_services(now) {
             let checked = with_others(&maintenance.store.view(), &services);
             let errors = maintenance.check(&checked).await?;
-            let (outdated, unchecked) = sort_out(&maintenance.store.view(), &services, &errors);
+            let (outdated, unchecked) =
+                outdated_and_unchecked(&maintenance.store.view(), &services, &errors);
             let start_before = opened_at + Window::SECONDS;
             let template = ImageUpdate { is_automatic: true, start_before, ..Default::default() };
             for update in maintenance.queue(&outdated, &template).await? {
@@ -110,14 +112,19 @@ impl Schedule<'_> {
         let mut due = BTreeMap::<i64, Vec<Arc<Service>>>::new();
         for service in view.all::<Service>() {
             let Some(opened_at) = window_opened_at(service, now) else { continue };
-            let is_due = self.attempts.get(&service.id).is_none_or(|last| {
-                last.opened_at != opened_at
-                    || last.failed_at.is_some_and(|at| now - at >= RETRY_SECONDS)
-            });
+            let is_due = match self.attempts.get(&service.id) {
+                // A window has one check, which is repeated only if the registry has failed.
+                Some(last) if last.opened_at == opened_at => {
+                    last.failed_at.is_some_and(|at| now - at >= RETRY_SECONDS)
+                }
+                _ => true,
+            };
             if is_due && tagged_image(service).is_some() {
                 due.entry(opened_at).or_default().push(service.clone());
             }
         }
+        // A new leader does not know the attempts of the last one. The stored updates keep it from
+        // starting a second one in the same window.
         if !due.is_empty() {
             for update in updates(&view).iter().filter(|update| update.is_automatic) {
                 let Some(services) = due.get_mut(&(update.start_before - Window::SECONDS)) else {
@@ -133,7 +140,7 @@ impl Schedule<'_> {
 }
 
 /// The services that get their new images now, and the IDs of those that need another check.
-fn sort_out(
+fn outdated_and_unchecked(
     tables: &Tables,
     due: &[Arc<Service>],
     errors: &Errors,
@@ -141,6 +148,7 @@ fn sort_out(
     let applications = Applications::new(tables);
     let (mut outdated, mut unchecked) = (Vec::new(), BTreeSet::new());
     for service in due {
+        // Services with the same image change together, so the checks of all must have succeeded.
         let mut members = applications.others(service).into_iter().chain([service]);
         if members.any(|member| errors.contains_key(&member.id)) {
             unchecked.insert(service.id.clone());

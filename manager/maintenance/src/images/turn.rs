@@ -31,52 +31,75 @@ pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<Str
     }
     let mut running = updates(tables);
     running.retain(|other| !has_ended(other) && other.phase() != Phase::Waiting);
-    // A site that fails must show which update has broken it.
-    let is_in_the_way = |other: &&ImageUpdate| {
-        running.len() >= RUNNING_MAX
-            || !update.stack.is_empty() && other.stack == update.stack
-            || is_of_proxy(tables, update)
-            || is_of_proxy(tables, other)
-    };
-    if let Some(other) = running.iter().find(is_in_the_way) {
+    let is_full = running.len() >= RUNNING_MAX;
+    if let Some(other) = running.iter().find(|other| is_full || share_sites(tables, update, other))
+    {
         return Some(format!("{} is being updated", service_names(other)));
     }
     let mut deployments = list_readable::<Deployment>(tables, &[&update.stack]);
     deployments.find(is_unfinished).map(|_| format!("stack {} is being deployed", update.stack))
 }
 
-/// Why the update could take a service away from its data: its new task may get another node.
-pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
-    let mut with_data = update.services.iter().filter(|service| service.has_data);
-    with_data.find_map(|service| {
-        let spec = tables.get_text::<Service>(&service.id)?.spec.as_ref()?;
-        let may_move = DataWarnings::new(tables, []).may_lose_data(spec);
-        may_move.then(|| format!("service {}: {MAY_LOSE_DATA}", service.name))
-    })
+/// Whether two updates can break the same site. They must not run together, because a site that
+/// fails must show which update has broken it.
+fn share_sites(tables: &Tables, one: &ImageUpdate, other: &ImageUpdate) -> bool {
+    let is_same_stack = !one.stack.is_empty() && one.stack == other.stack;
+    is_same_stack || is_of_proxy(tables, one) || is_of_proxy(tables, other)
 }
 
-/// Why a service is in no state for the update. One that is broken gets it only on request.
-pub fn trouble(update: &ImageUpdate, health: &[ServiceHealth]) -> Option<String> {
-    update.services.iter().find_map(|service| {
-        let health = health.iter().find(|health| health.service_id == service.id)?;
-        let waits = health.level() == Level::Changing
-            || health.level() == Level::Problem && update.is_automatic;
-        waits.then(|| format!("service {}: {}", service.name, health.summary))
-    })
+/// Whether the update changes the service, or another service of its stack.
+pub fn is_involved(update: &ImageUpdate, service: &Service) -> bool {
+    update.services.iter().any(|updated| updated.id == service.id)
+        || labels::stack(service) == Some(&update.stack)
+}
+
+/// Why the update could take a service away from its data: its new task may get another node.
+pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
+    for service in update.services.iter().filter(|service| service.has_data) {
+        if let Some(stored) = tables.get_text::<Service>(&service.id)
+            && let Some(spec) = &stored.spec
+            && DataWarnings::new(tables, []).may_lose_data(spec)
+        {
+            return Some(format!("service {}: {MAY_LOSE_DATA}", service.name));
+        }
+    }
+    None
+}
+
+/// Why a service is in no state for the update.
+pub fn unready_service(update: &ImageUpdate, health: &[ServiceHealth]) -> Option<String> {
+    for service in &update.services {
+        let Some(health) = health.iter().find(|health| health.service_id == service.id) else {
+            continue;
+        };
+        let must_wait = match health.level() {
+            Level::Changing => true,
+            // A broken service gets a new image only on request.
+            Level::Problem => update.is_automatic,
+            _ => false,
+        };
+        if must_wait {
+            return Some(format!("service {}: {}", service.name, health.summary));
+        }
+    }
+    None
 }
 
 /// The other services whose sites work now: those of the stack, and for a proxy all.
 pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) -> Vec<String> {
     let is_of_proxy = is_of_proxy(tables, update);
-    let is_watched = |health: &&ServiceHealth| {
+    let mut watched = Vec::new();
+    for health in health {
         let service = tables.get_text::<Service>(&health.service_id);
         let is_in_stack = service.and_then(|service| labels::stack(service)) == Some(&update.stack);
-        (is_of_proxy || is_in_stack)
-            && health.level() == Level::Running
-            && !health.sites.is_empty()
-            && update.services.iter().all(|updated| updated.id != health.service_id)
-    };
-    health.iter().filter(is_watched).map(|health| health.service_id.clone()).collect()
+        let may_depend_on_update = is_of_proxy || is_in_stack;
+        let has_working_sites = health.level() == Level::Running && !health.sites.is_empty();
+        let is_updated = update.services.iter().any(|updated| updated.id == health.service_id);
+        if may_depend_on_update && has_working_sites && !is_updated {
+            watched.push(health.service_id.clone());
+        }
+    }
+    watched
 }
 
 /// Whether all sites depend on the update.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use skep_control::control::errors::ControlError;
-use skep_objects::labels;
 use skep_proto::{
     skep::{
         BackupRun, ImageUpdate, SavedVolume, ServiceHealth, backup, backup_run, image_update::Phase,
@@ -29,9 +28,10 @@ use crate::{
     pace::{self, Pace},
 };
 
-/// Each look reads the tasks of all services.
+/// The interval between two passes while updates run. A pass reads the tasks of all services, so it
+/// is not shorter.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// A new update wakes the loop.
+/// The interval while no update runs. It can be long, because a new update wakes the loop.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Never returns; safe to drop.
@@ -44,7 +44,7 @@ pub async fn run(maintenance: &Maintenance) {
     }
 }
 
-/// An error of one update holds no other back.
+/// Takes the next step of each open update. An error of one update holds no other back.
 async fn pass(maintenance: &Maintenance, is_settled: bool) -> Result<Duration, Status> {
     let mut open = updates(&maintenance.store.view());
     open.retain(|update| !has_ended(update));
@@ -77,6 +77,7 @@ impl Step<'_> {
         let (verdict, next) = match update.phase() {
             Phase::Waiting => return self.begin(evidence.health).await,
             Phase::BackingUp => return self.back_up(evidence.tables).await,
+            // The update of a stack is a deployment, which has not been submitted yet.
             Phase::Deploying if !update.stack.is_empty() && update.deployment == 0 => {
                 return self.deploy().await;
             }
@@ -84,8 +85,14 @@ impl Step<'_> {
                 (evidence.of_deployment().map_err(ControlError::from)?, Phase::Watching)
             }
             Phase::Watching => (evidence.of_watch(), Phase::Done),
-            _ if update.has_not_run => (evidence.of_rollback(), Phase::Postponed),
-            _ => (evidence.of_rollback(), Phase::RolledBack),
+            // An image that has never started has not failed, so a later window tries it again.
+            Phase::RollingBack if update.has_not_run => (evidence.of_rollback(), Phase::Postponed),
+            Phase::RollingBack => (evidence.of_rollback(), Phase::RolledBack),
+            Phase::Done
+            | Phase::RolledBack
+            | Phase::Stopped
+            | Phase::Postponed
+            | Phase::Interrupted => return Ok(()),
         };
         match verdict {
             Verdict::Pending => Ok(()),
@@ -106,11 +113,12 @@ impl Step<'_> {
         }
     }
 
+    /// Lets a waiting update begin, ends it, or records what it waits for.
     async fn begin(&self, health: &[ServiceHealth]) -> Result<(), Status> {
         self.change(|tx, update| {
             let now = tx.now().seconds;
             let obstacle =
-                turn::other_work(tx, update, now).or_else(|| turn::trouble(update, health));
+                turn::other_work(tx, update, now).or_else(|| turn::unready_service(update, health));
             if let Some(why) = changed_service(tx, update) {
                 update.message = why;
                 update.set_phase(Phase::Interrupted);
@@ -132,6 +140,8 @@ impl Step<'_> {
         .await
     }
 
+    /// Starts the backups, and in later passes waits for them. The new image is deployed only if
+    /// all of them are good.
     async fn back_up(&self, tables: &Tables) -> Result<(), Status> {
         let service_ids = saved_services(tables, self.update);
         if self.update.backup_runs.is_empty() && !service_ids.is_empty() {
@@ -169,6 +179,7 @@ impl Step<'_> {
                 return Ok(());
             }
             update.set_phase(Phase::Deploying);
+            // A service outside of a stack gets its image here. A stack gets a deployment next.
             if update.stack.is_empty()
                 && let Err(error) = outcome::replace_image(tx, update)
             {
@@ -257,34 +268,35 @@ fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
 /// The IDs of the services that are backed up first. An application may migrate any database of its
 /// stack, in a step or when it starts.
 fn saved_services(tables: &Tables, update: &ImageUpdate) -> Vec<String> {
-    let is_involved = |service: &Service| {
-        update.services.iter().any(|updated| updated.id == service.id)
-            || labels::stack(service) == Some(&update.stack)
-    };
     let saved = tables
         .all::<Service>()
-        .filter(|service| is_involved(service) && has_backups(tables, service));
+        .filter(|service| turn::is_involved(update, service) && has_backups(tables, service));
     saved.map(|service| service.id.clone()).collect()
 }
 
-/// Why a backup is no way back.
+/// Why a backup could not undo an update.
 struct BadBackup(String);
 
 fn saved_volumes(run: BackupRun) -> Result<Vec<SavedVolume>, BadBackup> {
+    // The message of a run that is done is a doubt, such as damage in the repository.
     if run.phase() != backup_run::Phase::Done || !run.message.is_empty() {
         return Err(BadBackup(run.message));
     }
-    let saved = run.volumes.into_iter().filter_map(|volume| volume.backup).map(|saved| {
+    let mut volumes = Vec::new();
+    for saved in run.volumes.into_iter().filter_map(|volume| volume.backup) {
         if saved.shrunk_from_bytes > 0 {
-            return Err(BadBackup(format!(
-                "that of {} is much smaller than the last",
-                saved.volume
-            )));
+            let why = format!("that of {} is much smaller than the last", saved.volume);
+            return Err(BadBackup(why));
         }
         let is_dump = saved.kind() == backup::Kind::Dump;
-        Ok(SavedVolume { name: saved.volume, backup_id: saved.id, is_dump, run: run.number })
-    });
-    saved.collect()
+        volumes.push(SavedVolume {
+            name: saved.volume,
+            backup_id: saved.id,
+            is_dump,
+            run: run.number,
+        });
+    }
+    Ok(volumes)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Whether an update has worked. Pure.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use skep_objects::{
     containers::tasks_of,
-    labels, names,
+    names,
     service::replacement_time,
     task::{created_at, is_alive, is_on_lost_node, status_error},
     task_end::{has_crashed, status_time, was_interrupted},
@@ -12,7 +12,10 @@ use skep_objects::{
     update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
-    skep::{Deployment, DeploymentState, ImageUpdate, ServiceHealth, service_health::Level},
+    skep::{
+        Deployment, DeploymentState, ImageUpdate, ServiceHealth, UpdatedService,
+        service_health::Level,
+    },
     swarmkit::{Service, Task},
 };
 use skep_resources::{
@@ -22,7 +25,7 @@ use skep_resources::{
 };
 use skep_store::Tables;
 
-use super::turn::is_of_proxy;
+use super::turn::{is_involved, is_of_proxy};
 
 /// How long the new tasks must run. Nodes need 35 s to report a site that fails.
 const WATCH_SECONDS: u64 = 60;
@@ -64,6 +67,7 @@ impl Evidence<'_> {
         };
         Ok(match deployment.state() {
             DeploymentState::Complete => Verdict::Passed,
+            // The image is not to blame if somebody else has changed a service meanwhile.
             DeploymentState::Failed => match self.failure() {
                 Some(Verdict::Interrupted(why)) if self.is_changed_by_others() => {
                     Verdict::Interrupted(why)
@@ -95,18 +99,21 @@ impl Evidence<'_> {
     /// What a watch that has passed has not shown; empty if all services have run.
     pub fn untested(&self) -> String {
         let idle = self.services().filter(|it| !has_run(self.tables, it, &self.update.image));
-        match &Vec::from_iter(idle.map(names::service))[..] {
-            [] => String::new(),
-            idle => format!("it is not tested in {}, where no task runs", idle.join(", ")),
+        let idle: Vec<_> = idle.map(names::service).collect();
+        if idle.is_empty() {
+            return String::new();
         }
+        format!("it is not tested in {}, where no task runs", idle.join(", "))
     }
 
+    /// Judges by the health of the updated and the watched services.
     fn of_health(&self) -> Verdict {
         let mut verdict = Verdict::Passed;
         for health in self.watched_health() {
             let Some(service) = self.tables.get_text::<Service>(&health.service_id) else {
                 continue;
             };
+            // A problem of an updated service counts at once. The others get time to recover.
             let has_had_time = self.is_updated(&service.id) || self.seconds >= RECOVERY_SECONDS;
             match health.level() {
                 Level::Problem if has_had_time => return self.blame(service, health),
@@ -122,11 +129,10 @@ impl Evidence<'_> {
     /// The verdict for a service with a problem. A machine that is away is no fault of the image.
     fn blame(&self, service: &Service, health: &ServiceHealth) -> Verdict {
         let why = format!("service {}: {}", names::service(service), health.summary);
-        let is_lost = |task: &Task| {
-            is_on_lost_node(self.tables, task)
-                && (is_alive(task) || created_at(task).0 >= self.update.created_at)
-        };
-        if tasks_of(self.tables, service).any(is_lost) {
+        // A task that has ended before the update says nothing, wherever it was.
+        let mut recent = tasks_of(self.tables, service)
+            .filter(|task| is_alive(task) || created_at(task).0 >= self.update.created_at);
+        if recent.any(|task| is_on_lost_node(self.tables, task)) {
             return Verdict::Interrupted(format!("a node is down; {why}"));
         }
         Verdict::Failed(why)
@@ -146,10 +152,7 @@ impl Evidence<'_> {
 
     /// The time since an engine last lost a task of the update or its stack, during the watch.
     fn seconds_since_power_cut(&self) -> Option<u64> {
-        let is_concerned = |service: &&Arc<Service>| {
-            self.is_updated(&service.id) || labels::stack(service) == Some(&self.update.stack)
-        };
-        let services = self.tables.all::<Service>().filter(is_concerned);
+        let services = self.tables.all::<Service>().filter(|it| is_involved(self.update, it));
         let tasks = services.flat_map(|service| tasks_of(self.tables, service));
         let times = tasks.filter(|task| was_interrupted(task)).map(status_time);
         let after_start = unix_seconds(times.max()?) - self.update.phase_began_at;
@@ -170,18 +173,21 @@ impl Evidence<'_> {
     /// Whether the old image runs again.
     pub fn of_rollback(&self) -> Verdict {
         // If the new image has migrated a database, no wait helps the old one.
-        let fails_too = |task: &Task| {
-            has_crashed(task)
-                && image_of(task.spec.as_deref()) != self.update.image
-                && created_at(task).0 >= self.update.phase_began_at
-        };
         if !self.update.has_not_run
-            && let Some(service) =
-                self.services().find(|it| tasks_of(self.tables, it).any(fails_too))
+            && let Some(service) = self.services().find(|it| self.has_crashed_in_rollback(it))
         {
             return Verdict::Failed(format!("the old image of {} exits", names::service(service)));
         }
         self.rollout(|image| image == self.update.image)
+    }
+
+    /// Whether a task that the rollback has created with the old image has crashed.
+    fn has_crashed_in_rollback(&self, service: &Service) -> bool {
+        tasks_of(self.tables, service).any(|task| {
+            has_crashed(task)
+                && image_of(task.spec.as_deref()) != self.update.image
+                && created_at(task).0 >= self.update.phase_began_at
+        })
     }
 
     /// Whether the services have their tasks, and none with an unwanted image.
@@ -192,11 +198,13 @@ impl Evidence<'_> {
                 continue;
             };
             let mut alive = tasks_of(self.tables, service).filter(|task| is_alive(task));
-            let is_done = health.level() != Level::Changing
-                && (health.level() != Level::Problem
-                    || health.running_tasks >= health.desired_tasks)
-                && !alive.any(|task| is_unwanted(image_of(task.spec.as_deref())));
-            if is_done {
+            let has_its_tasks = match health.level() {
+                Level::Changing => false,
+                // A problem holds the rollout back only while tasks are missing.
+                Level::Problem => health.running_tasks >= health.desired_tasks,
+                _ => true,
+            };
+            if has_its_tasks && !alive.any(|task| is_unwanted(image_of(task.spec.as_deref()))) {
                 continue;
             }
             let for_each = service.spec.as_ref().map(replacement_time).unwrap_or_default();
@@ -216,35 +224,39 @@ impl Evidence<'_> {
 
     /// A failure that needs no more time to show.
     fn failure(&self) -> Option<Verdict> {
-        self.update.services.iter().find_map(|updated| {
-            let name = &updated.name;
-            let Some(service) = self.tables.get_text::<Service>(&updated.id) else {
-                return Some(Verdict::Interrupted(format!("service {name} was removed")));
+        self.update.services.iter().find_map(|updated| self.failure_of(updated))
+    }
+
+    fn failure_of(&self, updated: &UpdatedService) -> Option<Verdict> {
+        let name = &updated.name;
+        let Some(service) = self.tables.get_text::<Service>(&updated.id) else {
+            return Some(Verdict::Interrupted(format!("service {name} was removed")));
+        };
+        let new_tasks = || tasks_of(self.tables, service).filter(|task| self.has_created(task));
+        // A crash of the new image counts whatever image the service has by now.
+        let crashed = new_tasks().filter(|task| has_crashed(task));
+        if let Some(task) = crashed.max_by_key(|task| created_at(task)) {
+            let error = match status_error(task) {
+                "" => "its task has exited",
+                error => error,
             };
-            let has_image = image_of(service.task_spec()) == self.update.image;
-            let is_new = |task: &&Task| {
-                image_of(task.spec.as_deref()) == self.update.image
-                    && created_at(task).0 >= self.update.created_at
-            };
-            let tasks = || tasks_of(self.tables, service).filter(is_new);
-            let phase = UpdatePhase::of(service);
-            if let Some(task) =
-                tasks().filter(|task| has_crashed(task)).max_by_key(|task| created_at(task))
-            {
-                let error = Some(status_error(task)).filter(|error| !error.is_empty());
-                Some(Verdict::Failed(format!(
-                    "service {name}: {}",
-                    error.unwrap_or("its task has exited")
-                )))
-            } else if has_image && phase.has_failed() {
-                let stated = service.update_status.as_ref().map_or("", |status| &status.message);
-                let error = last_error(service, tasks()).unwrap_or(stated);
-                Some(Verdict::Failed(format!("service {name}: {error}")))
-            } else {
-                (!has_image)
-                    .then(|| Verdict::Interrupted(format!("service {name} has got another image")))
-            }
-        })
+            return Some(Verdict::Failed(format!("service {name}: {error}")));
+        }
+        if image_of(service.task_spec()) != self.update.image {
+            return Some(Verdict::Interrupted(format!("service {name} has got another image")));
+        }
+        if UpdatePhase::of(service).has_failed() {
+            let stated = service.update_status.as_ref().map_or("", |status| &status.message);
+            let error = last_error(service, new_tasks()).unwrap_or(stated);
+            return Some(Verdict::Failed(format!("service {name}: {error}")));
+        }
+        None
+    }
+
+    /// Whether the task has the new image, and is not older than the update.
+    fn has_created(&self, task: &Task) -> bool {
+        image_of(task.spec.as_deref()) == self.update.image
+            && created_at(task).0 >= self.update.created_at
     }
 
     /// Whether a service has neither its old nor its new image. After a failed step it has the old.

@@ -42,7 +42,7 @@ pub enum Obstacle {
     TwoManagers,
     #[error("{program} is running on {node}")]
     Busy { node: String, program: String },
-    /// With its title.
+    /// The text is the title of the run.
     #[error("{0} has not ended")]
     BackupRun(String),
     #[error("a volume is being moved or copied")]
@@ -61,7 +61,7 @@ pub enum Obstacle {
     Starting(String),
     #[error("{node}: {why}")]
     Unable { node: String, why: &'static str },
-    /// As `skep doctor` says it.
+    /// The text is the problem, as `skep doctor` says it.
     #[error("{0}")]
     Problem(String),
 }
@@ -76,22 +76,22 @@ pub fn is_one_of_two(members: &[MemberState], node: &Node) -> bool {
     members.len() == 2 && members.iter().any(|member| member.node_id == reporter(node))
 }
 
-/// Why the machine must not go now. It is asked until the machine gets its command.
-pub fn absence(
+/// Why the machine must not stop now. A round asks this at each step, until the machine has got its
+/// command.
+pub fn why_it_must_stay(
     tables: &Tables,
     members: &[MemberState],
     samples: &Samples,
     node: &Node,
 ) -> Option<Obstacle> {
+    // The quorum needs the other managers meanwhile, and a learner has no vote.
     let mut others = members.iter().filter(|member| member.node_id != reporter(node));
     if let Some(member) = others.find(|member| !member.reachable || member.learner) {
         return Some(Obstacle::ManagerAway(volumes::hostname(tables, &member.node_id).to_owned()));
     }
-    let is_away = |other: &&Node| {
-        other.id != node.id
-            && (reboots::is_stopped(tables, &other.id) || !other.is_ready() && !is_drained(other))
-    };
-    if let Some(other) = machines(tables).find(is_away) {
+    // Only one machine may be away at a time.
+    let mut others = machines(tables).filter(|other| other.id != node.id);
+    if let Some(other) = others.find(|other| is_away(tables, other)) {
         return Some(Obstacle::NodeAway(hostname(other).to_owned()));
     }
     if is_locked(tables) {
@@ -100,16 +100,32 @@ pub fn absence(
     if is_one_of_two(members, node) {
         return Some(Obstacle::TwoManagers);
     }
+    // A package manager runs there, or a program inhibits the shutdown.
     let program = samples.of_machine(node)?.busy_program.clone();
-    (!program.is_empty()).then(|| Obstacle::Busy { node: hostname(node).to_owned(), program })
+    if program.is_empty() {
+        return None;
+    }
+    Some(Obstacle::Busy { node: hostname(node).to_owned(), program })
 }
 
-/// The work that a reboot of this machine would interrupt.
-pub fn work(tables: &Tables, node: &Node) -> Option<Obstacle> {
-    let is_changing = |service: &&Service| {
-        let phase = UpdatePhase::of(service);
-        matches!(phase, UpdatePhase::Updating | UpdatePhase::RollingBack) || phase.is_canary_step()
-    };
+fn is_away(tables: &Tables, node: &Node) -> bool {
+    // A stop drains its machine too, so this comes first.
+    if reboots::is_stopped(tables, &node.id) {
+        return true;
+    }
+    // The swarm does not count on a machine that the operator has drained.
+    !node.is_ready() && !is_drained(node)
+}
+
+/// Whether an update, a rollback or a canary step of the service is in progress.
+fn is_changing(service: &Service) -> bool {
+    let phase = UpdatePhase::of(service);
+    matches!(phase, UpdatePhase::Updating | UpdatePhase::RollingBack) || phase.is_canary_step()
+}
+
+/// The work that a reboot of this machine would interrupt. A job counts only on this machine, and
+/// all other work counts anywhere in the swarm.
+pub fn running_work(tables: &Tables, node: &Node) -> Option<Obstacle> {
     if let Some(run) = open_runs(tables).first() {
         return Some(Obstacle::BackupRun(run.title()));
     }
@@ -122,7 +138,7 @@ pub fn work(tables: &Tables, node: &Node) -> Option<Obstacle> {
     if !image_updates::updates(tables).iter().all(image_updates::has_ended) {
         return Some(Obstacle::ImageUpdate);
     }
-    if let Some(service) = tables.all::<Service>().map(|service| &**service).find(is_changing) {
+    if let Some(service) = tables.all::<Service>().find(|service| is_changing(service)) {
         return Some(Obstacle::ServiceUpdate(names::service(service).to_owned()));
     }
     if let Some(other) = machines(tables).find(|other| Drain::of(other).is_some()) {
@@ -133,19 +149,22 @@ pub fn work(tables: &Tables, node: &Node) -> Option<Obstacle> {
 }
 
 /// A service that is still starting, of those on the next machine and on the last ones.
-pub fn starting(
+pub fn starting_service(
     tables: &Tables,
     health: &[ServiceHealth],
     next: Option<&Node>,
 ) -> Option<Obstacle> {
     let stopped = list_readable::<MachineStop>(tables, &[]).flat_map(|stop| stop.service_ids);
     let tasks = next.into_iter().flat_map(|node| stop::tasks(tables, node));
-    let ids = BTreeSet::from_iter(stopped.chain(tasks.map(|task| task.service_id.clone())));
-    let mut changing = health
-        .iter()
-        .filter(|health| health.level() == Level::Changing && ids.contains(&health.service_id));
-    changing.find_map(|health| {
-        let service = tables.get_text::<Service>(&health.service_id)?;
-        (!is_job(service)).then(|| Obstacle::Starting(names::service(service).to_owned()))
-    })
+    let ids: BTreeSet<_> = stopped.chain(tasks.map(|task| task.service_id.clone())).collect();
+    for health in health {
+        if health.level() == Level::Changing
+            && ids.contains(&health.service_id)
+            && let Some(service) = tables.get_text::<Service>(&health.service_id)
+            && !is_job(service)
+        {
+            return Some(Obstacle::Starting(names::service(service).to_owned()));
+        }
+    }
+    None
 }

@@ -78,7 +78,7 @@ pub(super) fn end_or_advance(
     }
 }
 
-/// Leaves a stop of the same machine that has begun since.
+/// Deletes the record of an ended stop, unless another stop of that machine has begun since.
 pub(super) fn delete_ended(tx: &mut Tx, stop: &MachineStop) -> Result<(), ControlError> {
     if !skep_resources::reboots::is_stopped(tx, &stop.node_id) {
         skep_resources::delete::<MachineStop>(tx, &[&stop.node_id])?;
@@ -86,6 +86,7 @@ pub(super) fn delete_ended(tx: &mut Tx, stop: &MachineStop) -> Result<(), Contro
     Ok(())
 }
 
+/// Whether a stopped machine may take tasks again.
 fn is_back(
     stop: &MachineStop,
     node: &Node,
@@ -94,6 +95,7 @@ fn is_back(
     now: i64,
 ) -> bool {
     let Some(machine) = samples.of_machine(node) else {
+        // Its `skepd` does not report, so only an engine that stays ready shows the return.
         if !node.is_ready() || !stop.is_empty {
             alone.remove(&node.id);
             return false;
@@ -103,6 +105,12 @@ fn is_back(
     };
     alone.remove(&node.id);
     let has_engine = samples.of_node(node).is_some_and(|report| report.problem.is_empty());
+    if !node.is_ready() || !has_engine {
+        return false;
+    }
+    // A node stays ready for some seconds after it has gone, so only another run ID shows that it
+    // is back. If it still has the old one when it should have returned, it has not stopped at all.
+    let has_restarted = machine.run_id != stop.run_id;
     let was_called_off = now > stop.return_by;
-    node.is_ready() && has_engine && (machine.run_id != stop.run_id || was_called_off)
+    has_restarted || was_called_off
 }

@@ -20,6 +20,7 @@ use skep_proto::{
 };
 use skep_resources::{reboots, save};
 use skep_store::{Tx, View};
+use skep_usage::Samples;
 use skep_work::Activity;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -27,7 +28,7 @@ use tracing::{info, warn};
 
 use super::{
     obstacles::{self, Obstacle},
-    start::{inability, window_opened_at},
+    start::{why_unable, window_opened_at},
     stop::{self, RETURN_SECONDS},
 };
 use crate::{
@@ -48,7 +49,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(Activity::Reboots, "the round");
-    // The last leader may just have sent one.
+    // The last leader may just have sent a command, so this one begins as if it had sent one.
     let commanded_at = Mutex::new(Instant::now());
     loop {
         let changes = pace::watch::<RebootRound>(&maintenance.store);
@@ -77,12 +78,13 @@ pub(super) async fn pass(
     };
     let Some(node) = view.get_text::<Node>(&machine.node_id) else {
         let why = format!("node {} was removed", machine.hostname);
-        return step.enter(Phase::Failed, why, |_, _| Ok(())).await.map(|()| BUSY_INTERVAL);
+        return step.enter(Phase::Failed, why).await.map(|()| BUSY_INTERVAL);
     };
     match round.phase() {
         Phase::Emptying => step.empty(machine, node).await.map(|()| BUSY_INTERVAL),
         Phase::Restarting => step.restart(machine, node).await.map(|()| SLOW_INTERVAL),
-        _ => step.begin_turn(machine, node).await.map(|()| SLOW_INTERVAL),
+        Phase::Waiting => step.begin_turn(machine, node).await.map(|()| SLOW_INTERVAL),
+        Phase::Done | Phase::Failed | Phase::Cancelled | Phase::Postponed => Ok(IDLE_INTERVAL),
     }
 }
 
@@ -96,38 +98,30 @@ struct Step<'s> {
 }
 
 impl Step<'_> {
+    /// Takes the next machine out, unless something holds its reboot back.
     async fn begin_turn(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
+        // A round that a window has started takes a machine out only while its window is open.
         if self.round.is_automatic && window_opened_at(node, self.maintenance.now()).is_none() {
-            return self.enter(Phase::Postponed, self.round.message.clone(), |_, _| Ok(())).await;
+            return self.enter(Phase::Postponed, self.round.message.clone()).await;
         }
         let samples = self.maintenance.reports.samples();
-        let has_restarted = samples.of_machine(node).is_some_and(|report| {
-            report.boot_id != machine.boot_id
-                || machine.daemon_only
-                    && report.run_id != machine.run_id
-                    && !report.is_daemon_outdated
-        });
-        if has_restarted {
-            return self.end_turn().await;
-        }
-        let obstacle = inability(&samples, node)
-            .map(|why| Obstacle::Unable { node: machine.hostname.clone(), why })
-            .or_else(|| self.absence(node))
-            .or_else(|| obstacles::work(self.view, node));
-        let obstacle = if obstacle.is_some() { obstacle } else { self.trouble(Some(node)).await? };
-        let report = match (obstacle, samples.of_machine(node)) {
-            (None, Some(report)) => report,
-            (obstacle, _) => {
-                return self
-                    .wait(obstacle.as_ref().map(Obstacle::to_string).unwrap_or_default())
-                    .await;
+        // Somebody else may have made the restart since the round was planned.
+        if let Some(report) = samples.of_machine(node) {
+            let has_rebooted = report.boot_id != machine.boot_id;
+            let has_new_daemon = report.run_id != machine.run_id && !report.is_daemon_outdated;
+            if has_rebooted || (machine.daemon_only && has_new_daemon) {
+                return self.end_turn().await;
             }
-        };
+        }
+        if let Some(obstacle) = self.first_obstacle(machine, node, &samples).await? {
+            return self.wait(obstacle.to_string()).await;
+        }
+        let Some(report) = samples.of_machine(node) else { return self.wait(String::new()).await };
         let phase = if machine.daemon_only { Phase::Restarting } else { Phase::Emptying };
         let begin = |tx: &mut Tx, turn: &mut RebootedMachine| {
             (turn.boot_id, turn.run_id) = (report.boot_id, report.run_id);
-            // The diagnosis has taken some time.
-            if let Some(work) = obstacles::work(tx, node) {
+            // The diagnosis has taken some time, in which other work may have begun.
+            if let Some(work) = obstacles::running_work(tx, node) {
                 return Err(ControlError::Precondition(work.to_string()));
             }
             let request = EmptyMachineRequest {
@@ -141,7 +135,7 @@ impl Step<'_> {
                 stop::begin(tx, &node.id, &request, MOVE_SECONDS)
             }
         };
-        match self.enter(phase, String::new(), begin).await {
+        match self.enter_with(phase, String::new(), begin).await {
             Err(status) if status.code() == Code::FailedPrecondition => {
                 self.wait(status.message().to_owned()).await
             }
@@ -154,31 +148,52 @@ impl Step<'_> {
         }
     }
 
+    /// Why the turn of a machine must not begin now.
+    async fn first_obstacle(
+        &self,
+        machine: &RebootedMachine,
+        node: &Node,
+        samples: &Samples,
+    ) -> Result<Option<Obstacle>, Status> {
+        if let Some(why) = why_unable(samples, node) {
+            return Ok(Some(Obstacle::Unable { node: machine.hostname.clone(), why }));
+        }
+        if let Some(obstacle) = self.why_it_must_stay(node) {
+            return Ok(Some(obstacle));
+        }
+        if let Some(work) = obstacles::running_work(self.view, node) {
+            return Ok(Some(work));
+        }
+        // This comes last, because a diagnosis asks all managers.
+        self.why_unhealthy(Some(node)).await
+    }
+
+    /// Waits until the tasks have left the machine.
     async fn empty(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
-        if let Some(why) = self.absence(node) {
+        if let Some(why) = self.why_it_must_stay(node) {
             return self.call_off(Phase::Waiting, why.to_string()).await;
         }
         match reboots::open_stop(self.view, &node.id).map_err(ControlError::from)? {
-            Some(stop) if stop.is_empty => {
-                self.enter(Phase::Restarting, String::new(), |_, _| Ok(())).await
-            }
+            Some(stop) if stop.is_empty => self.enter(Phase::Restarting, String::new()).await,
             Some(_) => Ok(()),
             None => {
                 let why = format!(
                     "{} has restarted, or somebody has changed its availability",
                     machine.hostname
                 );
-                self.enter(Phase::Failed, why, |_, _| Ok(())).await
+                self.enter(Phase::Failed, why).await
             }
         }
     }
 
+    /// Sends the command until the machine goes, and then waits for its return.
     async fn restart(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
         let samples = self.maintenance.reports.samples();
         let (report, name) = (samples.of_machine(node), &machine.hostname);
         let is_overdue = self.has_lasted(RETURN_SECONDS);
         let has_returned = machine.daemon_only || !reboots::is_stopped(self.view, &node.id);
         match report {
+            // The same run ID means that nothing has restarted there yet.
             Some(report) if report.run_id == machine.run_id && is_overdue => {
                 self.call_off(Phase::Failed, format!("{name} has not restarted")).await
             }
@@ -187,25 +202,31 @@ impl Step<'_> {
                 if !machine.daemon_only && report.boot_id == machine.boot_id {
                     let why =
                         format!("skepd or Docker has restarted on {name}, but not the machine");
-                    return self.enter(Phase::Failed, why, |_, _| Ok(())).await;
+                    return self.enter(Phase::Failed, why).await;
                 }
                 info!(node = name, "a machine is back from its restart");
                 self.end_turn().await
             }
+            // The machine sends no report, or does not take tasks yet.
             _ if is_overdue => {
                 let why = format!("{name} has not returned within {} minutes", RETURN_SECONDS / 60);
-                self.enter(Phase::Failed, why, |_, _| Ok(())).await
+                self.enter(Phase::Failed, why).await
             }
             _ => Ok(()),
         }
     }
 
+    /// Tells the machine to restart, after a last check that the swarm can do without it.
     async fn send(&self, machine: &RebootedMachine, node: &Node) -> Result<(), Status> {
         let Maintenance { group, manager, reports, store, .. } = self.maintenance;
+        // A manager whose disk has stalled must not count, and a deposed leader must send nothing.
         group.check_disks().await;
         group.read_barrier().await.map_err(ControlError::from)?;
         let members = group.members();
-        if let Some(why) = obstacles::absence(&store.view(), &members, &reports.samples(), node) {
+        if let Some(why) =
+            obstacles::why_it_must_stay(&store.view(), &members, &reports.samples(), node)
+        {
+            // A machine that may be acting on an earlier command must not get tasks again.
             let may_be_restarting = self.commanded_at.lock().elapsed() < COMMAND_TIMEOUT;
             return if may_be_restarting {
                 Ok(())
@@ -214,6 +235,7 @@ impl Step<'_> {
             };
         }
         let leads = members.iter().any(|member| member.leader && member.node_id == reporter(node));
+        // The next leader continues the round, and sends the command.
         if leads && members.len() > 1 {
             return Ok(group.transfer(None).await.map_err(ControlError::from)?);
         }
@@ -224,13 +246,13 @@ impl Step<'_> {
                 let why = format!("{} has refused: {}", machine.hostname, status.message());
                 self.call_off(Phase::Failed, why).await
             }
-            // It may stop before it answers.
+            // The machine may stop before it answers, so any other error proves nothing.
             _ => Ok(()),
         }
     }
 
     async fn end_turn(&self) -> Result<(), Status> {
-        self.enter(Phase::Waiting, String::new(), |_, turn| {
+        self.enter_with(Phase::Waiting, String::new(), |_, turn| {
             turn.is_done = true;
             Ok(())
         })
@@ -238,21 +260,21 @@ impl Step<'_> {
     }
 
     async fn finish(&self) -> Result<(), Status> {
-        match self.trouble(None).await? {
+        match self.why_unhealthy(None).await? {
             Some(why) => self.wait(why.to_string()).await,
-            None => self.enter(Phase::Done, String::new(), |_, _| Ok(())).await,
+            None => self.enter(Phase::Done, String::new()).await,
         }
     }
 
-    fn absence(&self, node: &Node) -> Option<Obstacle> {
+    fn why_it_must_stay(&self, node: &Node) -> Option<Obstacle> {
         let Maintenance { group, reports, .. } = self.maintenance;
-        obstacles::absence(self.view, &group.members(), &reports.samples(), node)
+        obstacles::why_it_must_stay(self.view, &group.members(), &reports.samples(), node)
     }
 
-    /// What is wrong with the swarm, or has not started yet.
-    async fn trouble(&self, next: Option<&Node>) -> Result<Option<Obstacle>, Status> {
+    /// A service that is still starting, or else the first problem that `skep doctor` finds.
+    async fn why_unhealthy(&self, next: Option<&Node>) -> Result<Option<Obstacle>, Status> {
         let manager = &self.maintenance.manager;
-        match obstacles::starting(self.view, &manager.service_health().await?, next) {
+        match obstacles::starting_service(self.view, &manager.service_health().await?, next) {
             None => Ok(manager.problem().await?.map(Obstacle::Problem)),
             starting => Ok(starting),
         }
@@ -260,17 +282,19 @@ impl Step<'_> {
 
     /// Records what the round waits for, or ends it after its time.
     async fn wait(&self, why: String) -> Result<(), Status> {
+        // The wait for a machine with a window ends when that window closes.
         let has_window = self.round.is_automatic && reboots::current(self.round).is_some();
         if self.has_lasted(WAIT_SECONDS) && !has_window {
             let why = format!("it has waited for {} minutes: {why}", WAIT_SECONDS / 60);
-            self.enter(Phase::Failed, why, |_, _| Ok(())).await
+            self.enter(Phase::Failed, why).await
         } else if why == self.round.message {
             Ok(())
         } else {
-            self.enter(Phase::Waiting, why, |_, _| Ok(())).await
+            self.enter(Phase::Waiting, why).await
         }
     }
 
+    /// Whether the phase has lasted this long. It never has for a leader that has not settled.
     fn has_lasted(&self, seconds: i64) -> bool {
         let lasted = self.maintenance.now().abs_diff(self.round.phase_began_at);
         self.is_settled && lasted >= seconds.unsigned_abs()
@@ -278,12 +302,17 @@ impl Step<'_> {
 
     /// Lets the machine that has its turn take tasks again.
     async fn call_off(&self, phase: Phase, why: String) -> Result<(), Status> {
-        self.enter(phase, why, |tx, turn| stop::end(tx, &turn.node_id)).await
+        self.enter_with(phase, why, |tx, turn| stop::end(tx, &turn.node_id)).await
+    }
+
+    /// Stores the phase, unless the round has changed meanwhile.
+    async fn enter(&self, phase: Phase, message: String) -> Result<(), Status> {
+        self.enter_with(phase, message, |_, _| Ok(())).await
     }
 
     /// Stores the phase, and makes a change for the machine that has its turn. It does neither if
     /// the round has changed meanwhile.
-    async fn enter(
+    async fn enter_with(
         &self,
         phase: Phase,
         message: String,

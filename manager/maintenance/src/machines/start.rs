@@ -40,24 +40,14 @@ impl Maintenance {
     /// one attempt.
     pub(super) async fn start_due_round(&self, last: &RebootRound) -> Result<(), Status> {
         let (view, now) = (self.store.view(), self.now());
-        let is_due = |node: &&Node| {
-            let has_had_turn = matches!(last.phase(), Phase::Failed | Phase::Cancelled)
-                || last
-                    .machines
-                    .iter()
-                    .any(|machine| machine.node_id == node.id && machine.is_done);
-            window_opened_at(node, now).is_some_and(|opened_at| {
-                !has_had_turn || !(opened_at..=now).contains(&last.phase_began_at)
-            })
-        };
-        let due = Vec::from_iter(machines(&view).filter(is_due));
+        let due: Vec<_> = machines(&view).filter(|node| is_due(node, last, now)).collect();
         if due.is_empty() {
             return Ok(());
         }
-        // What keeps them from rebooting shows as the reason for which the round waits.
+        // Obstacles are not checked here. They show as the reason for which the round waits.
         let samples = self.reports.samples();
         let request = StartRebootsRequest { if_needed: true, ..Default::default() };
-        let able = due.into_iter().filter(|node| inability(&samples, node).is_none());
+        let able = due.into_iter().filter(|node| why_unable(&samples, node).is_none());
         let machines = self.in_order(able.collect(), &samples, &request);
         if machines.is_empty() || stop::check_managers(&view).is_err() {
             return Ok(());
@@ -73,6 +63,7 @@ impl Maintenance {
             let current = reboots::current(&round).cloned().unwrap_or_default();
             match round.phase() {
                 _ if reboots::has_ended(&round) => return Ok(round),
+                // The round continues, but without the machines that have not had their turn.
                 Phase::Restarting => {
                     round.machines.retain(|machine| machine.is_done || *machine == current);
                 }
@@ -109,7 +100,7 @@ impl Maintenance {
         let (mut able, mut warnings, members) = (Vec::new(), Vec::new(), self.group.members());
         for node in machines(tables).filter(|node| request.node_ids.is_empty() || is_named(node)) {
             let name = hostname(node);
-            match inability(samples, node) {
+            match why_unable(samples, node) {
                 Some(why) if is_named(node) => {
                     return Err(ControlError::Precondition(format!("{name}: {why}")));
                 }
@@ -139,20 +130,41 @@ impl Maintenance {
         let members = self.group.members();
         let member = |node: &Node| members.iter().find(|member| member.node_id == reporter(node));
         nodes.sort_by_key(|node| (member(node).map(|member| member.leader), hostname(node)));
-        let turn = |node: &Node| {
-            let report = samples.of_machine(node)?;
-            let reboots = !request.daemon_only && (report.needs_reboot || !request.if_needed);
-            (reboots || report.is_daemon_outdated || !request.if_needed).then(|| RebootedMachine {
-                node_id: node.id.clone(),
-                hostname: hostname(node).to_owned(),
-                daemon_only: !reboots,
-                boot_id: report.boot_id,
-                run_id: report.run_id,
-                ..Default::default()
-            })
-        };
-        nodes.into_iter().filter_map(turn).collect()
+        nodes.into_iter().filter_map(|node| turn(node, samples, request)).collect()
     }
+}
+
+/// The turn of a machine in a round. `None` if it does not report, or needs no restart.
+fn turn(node: &Node, samples: &Samples, request: &StartRebootsRequest) -> Option<RebootedMachine> {
+    let report = samples.of_machine(node)?;
+    let reboots = !request.daemon_only && (report.needs_reboot || !request.if_needed);
+    // With `--if-needed`, a machine that is not rebooted gets a turn only for an outdated `skepd`.
+    if request.if_needed && !reboots && !report.is_daemon_outdated {
+        return None;
+    }
+    Some(RebootedMachine {
+        node_id: node.id.clone(),
+        hostname: hostname(node).to_owned(),
+        daemon_only: !reboots,
+        boot_id: report.boot_id,
+        run_id: report.run_id,
+        ..Default::default()
+    })
+}
+
+/// Whether the node's window is open, and the `last` round has not used up its attempt.
+fn is_due(node: &Node, last: &RebootRound, now: i64) -> bool {
+    let Some(opened_at) = window_opened_at(node, now) else { return false };
+    let has_ended_in_window = (opened_at..=now).contains(&last.phase_began_at);
+    if !has_ended_in_window {
+        return true;
+    }
+    // A round that has failed or was cancelled uses up the attempt of each open window.
+    if matches!(last.phase(), Phase::Failed | Phase::Cancelled) {
+        return false;
+    }
+    let has_had_turn = last.machines.iter().any(|turn| turn.node_id == node.id && turn.is_done);
+    !has_had_turn
 }
 
 /// When the node's window for reboots opened, if it is open now.
@@ -161,21 +173,20 @@ pub fn window_opened_at(node: &Node, now: i64) -> Option<i64> {
 }
 
 /// Why the leader cannot restart anything on this machine.
-pub fn inability(samples: &Samples, node: &Node) -> Option<&'static str> {
-    match samples.of_node(node) {
-        None => Some("no skepd with a Docker Engine reports from there"),
-        Some(report) => match &report.machine {
-            None => {
-                Some("its skepd is too old; run 'systemctl restart skepd' there after an upgrade")
-            }
-            Some(_) if report.access() != skep_proto::skep::ContainerAccess::All => {
-                Some("it is turned off by --container-access of skepd there")
-            }
-            Some(machine) => {
-                (!machine.has_systemd).then_some("its skepd does not run as skepd.service")
-            }
-        },
+pub fn why_unable(samples: &Samples, node: &Node) -> Option<&'static str> {
+    let Some(report) = samples.of_node(node) else {
+        return Some("no skepd with a Docker Engine reports from there");
+    };
+    let Some(machine) = &report.machine else {
+        return Some("its skepd is too old; run 'systemctl restart skepd' there after an upgrade");
+    };
+    if report.access() != skep_proto::skep::ContainerAccess::All {
+        return Some("it is turned off by --container-access of skepd there");
     }
+    if !machine.has_systemd {
+        return Some("its skepd does not run as skepd.service");
+    }
+    None
 }
 
 fn create(tx: &mut Tx, round: RebootRound) -> Result<RebootRound, ControlError> {

@@ -88,7 +88,7 @@ pub fn begin(
             pairing::label(&node, DRAIN_LABEL).map(str::to_owned),
         ),
     };
-    let services = BTreeSet::from_iter(tasks(tx, &node).map(|task| task.service_id.clone()));
+    let services: BTreeSet<_> = tasks(tx, &node).map(|task| task.service_id.clone()).collect();
     let stop = MachineStop {
         node_id: node_id.to_owned(),
         run_id,
@@ -129,12 +129,18 @@ pub fn advance(tx: &mut Tx, node_id: &str) -> Result<bool, ControlError> {
         // The operator has set an availability, which stays.
         return Ok(save(tx, &MachineStop { returned_at: now, ..stop }).map(|()| false)?);
     }
-    if stop.stop_by == 0 && (is_drained(&node) || is_lost(&node) || !has_movable_task(tx, &node)) {
+    // The moves end when the node is drained at their deadline, is lost, or has no task left that
+    // another node could take. The remaining tasks then get their time to stop.
+    let was_moving = stop.stop_by == 0;
+    if was_moving && (is_drained(&node) || is_lost(&node) || !has_movable_task(tx, &node)) {
         stop.stop_by = now + stop_seconds(tx, &node);
         set_availability(tx, &node, Availability::Drain.into(), None)?;
     }
+    // The machine counts as empty when its tasks have stopped or have had their time. A lost node
+    // cannot report that they have stopped.
+    let is_stopping = stop.stop_by != 0 && !stop.is_empty;
     let is_over = now >= stop.stop_by || is_lost(&node) || tasks(tx, &node).next().is_none();
-    if stop.stop_by != 0 && !stop.is_empty && is_over {
+    if is_stopping && is_over {
         stop.is_empty = true;
         let seconds = if stop.is_engine_only { ENGINE_RETURN_SECONDS } else { RETURN_SECONDS };
         stop.return_by = now + seconds;
@@ -149,6 +155,7 @@ pub fn advance(tx: &mut Tx, node_id: &str) -> Result<bool, ControlError> {
 pub fn end(tx: &mut Tx, node_id: &str) -> Result<(), ControlError> {
     let Some(stop) = open_stop(tx, node_id)? else { return Ok(()) };
     let node = tx.get_text::<Node>(node_id).cloned();
+    // A node that was removed, or that the operator has drained, will not take its tasks back.
     let stays_empty = node.is_none()
         || stop.drain_label.is_some()
         || stop.availability == Availability::Drain as i32;
@@ -162,12 +169,16 @@ pub fn end(tx: &mut Tx, node_id: &str) -> Result<(), ControlError> {
 
 /// Lets the tasks that waited only because of the stop start on another node.
 fn release_tasks(tx: &mut Tx, node_id: &str) -> Result<(), ControlError> {
-    let is_waiting = |task: &&Arc<Task>| {
-        waits_for_node(task) && pinned_node(task).is_some_and(|node| node.as_str() == node_id)
-    };
-    let pending = tx.find::<Task>(By::TaskState(TaskState::Pending));
-    let waiting = Vec::from_iter(pending.filter(is_waiting).cloned());
-    Ok(waiting.iter().try_for_each(|task| update_task(tx, task))?)
+    let waiting: Vec<Arc<Task>> = tx
+        .find::<Task>(By::TaskState(TaskState::Pending))
+        .filter(|task| waits_for_node(task))
+        .filter(|task| pinned_node(task).is_some_and(|node| node.as_str() == node_id))
+        .cloned()
+        .collect();
+    for task in &waiting {
+        update_task(tx, task)?;
+    }
+    Ok(())
 }
 
 fn set_availability(
@@ -195,13 +206,24 @@ pub fn tasks<'t>(tables: &'t Tables, node: &Node) -> impl Iterator<Item = &'t Ta
 }
 
 fn has_movable_task(tables: &Tables, node: &Node) -> bool {
-    tasks(tables, node).filter(|task| is_alive(task)).any(|task| {
-        let service = tables.get_text::<Service>(&task.service_id).map(as_job);
-        let constraints = task.spec.as_deref().map(Constraints::of).unwrap_or_default();
-        service.is_some_and(|service| !is_global(&service) && !is_job(&service))
-            && !stays_on_node(tables, task)
-            && machines(tables).any(|other| node_accepts_tasks(other) && constraints.matches(other))
-    })
+    tasks(tables, node).any(|task| is_alive(task) && can_move(tables, task))
+}
+
+/// Whether another node could take the task now.
+fn can_move(tables: &Tables, task: &Task) -> bool {
+    let Some(service) = tables.get_text::<Service>(&task.service_id).map(as_job) else {
+        return false;
+    };
+    // A global service has its tasks on the other nodes already, and a job runs to its end.
+    if is_global(&service) || is_job(&service) {
+        return false;
+    }
+    // A task with data waits for its node.
+    if stays_on_node(tables, task) {
+        return false;
+    }
+    let constraints = task.spec.as_deref().map(Constraints::of).unwrap_or_default();
+    machines(tables).any(|other| node_accepts_tasks(other) && constraints.matches(other))
 }
 
 /// The time that the slowest task of the node may take to leave the proxies and to stop.

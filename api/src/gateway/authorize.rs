@@ -117,34 +117,46 @@ fn forwarded(
     } else {
         claim.remote_addr.as_str().into()
     };
-    let blank = claim.node_id.is_empty() || claim.cluster_id.is_empty() || claim.units.is_empty();
-    let roles = roles(access);
-    let denied = if blank {
-        Some(Denied::Blank)
-    } else if !claim.units.iter().any(|unit| roles.contains(&unit.as_str())) {
-        Some(Denied::ForwardedRole(roles.join(" ")))
-    } else if claim.cluster_id != *own.cluster_id {
-        Some(Denied::ForwardedCluster(own.cluster_id.to_string()))
-    } else if blacklist.is_removed(&claim.node_id) {
-        Some(Denied::Removed(claim.node_id.clone()))
-    } else if was_demoted(&claim.node_id, roles, blacklist, former) {
-        Some(Denied::Demoted(claim.node_id.clone()))
-    } else {
-        None
-    };
-    match denied {
-        None => Ok(Caller {
+    match check_claim(&claim, roles(access), own, blacklist, former) {
+        Ok(()) => Ok(Caller {
             node_id: claim.node_id.into(),
             cluster_id: claim.cluster_id.into(),
             units: claim.units.into(),
             remote_addr,
             kind: CallerKind::Forwarded { by: peer.node_id.clone() },
         }),
-        Some(_) if access.insecure => Ok(Caller::anonymous(remote_addr)),
-        Some(denied) => Err(denied),
+        Err(_) if access.insecure => Ok(Caller::anonymous(remote_addr)),
+        Err(denied) => Err(denied),
     }
 }
 
+/// Checks the caller for whom a manager has forwarded the request.
+fn check_claim(
+    claim: &Claim,
+    roles: &[&str],
+    own: &OwnIdentity,
+    blacklist: &dyn Blacklist,
+    former: FormerManagers,
+) -> Result<(), Denied> {
+    if claim.node_id.is_empty() || claim.cluster_id.is_empty() || claim.units.is_empty() {
+        return Err(Denied::Blank);
+    }
+    if !claim.units.iter().any(|unit| roles.contains(&unit.as_str())) {
+        return Err(Denied::ForwardedRole(roles.join(" ")));
+    }
+    if claim.cluster_id != *own.cluster_id {
+        return Err(Denied::ForwardedCluster(own.cluster_id.to_string()));
+    }
+    if blacklist.is_removed(&claim.node_id) {
+        return Err(Denied::Removed(claim.node_id.clone()));
+    }
+    if was_demoted(&claim.node_id, roles, blacklist, former) {
+        return Err(Denied::Demoted(claim.node_id.clone()));
+    }
+    Ok(())
+}
+
+/// Checks the certificate of the connection.
 fn check(
     peer: &Caller,
     roles: &[&str],

@@ -21,6 +21,7 @@ impl RaftMembership for RaftServices {
         let receiver = self.receiver()?;
         let caller = caller(&request)?;
         let addr = joiners_addr(&request.get_ref().addr, caller.remote_ip())?;
+        // The node's ID is that of its certificate, so a node can add only itself.
         receiver.port.check_joiner(&caller.node_id, &addr).await?;
         let joined = receiver.port.join(caller.node_id.to_string(), addr).await.map_err(status)?;
         Ok(Response::new(JoinResponse {

@@ -166,18 +166,9 @@ impl RoleManager {
         let written = self
             .store
             .update(|tx| {
-                let wanted = |node: &&Arc<Node>| {
-                    node.spec.as_ref().is_some_and(|spec| spec.desired_role() == role)
-                };
-                if tx.get::<Node>(&id).filter(wanted).is_some() {
-                    tx.modify::<Node>(&id, |node| {
-                        node.role = role.into();
-                        let annotations = node.spec.as_mut().and_then(|s| s.annotations.as_mut());
-                        if let Some(annotations) = annotations.filter(|_| role == NodeRole::Manager)
-                        {
-                            annotations.labels.remove(DEMOTED_LABEL);
-                        }
-                    })?;
+                let spec = tx.get::<Node>(&id).and_then(|node| node.spec.as_ref());
+                if spec.is_some_and(|spec| spec.desired_role() == role) {
+                    tx.modify::<Node>(&id, |node| give_role(node, role))?;
                 }
                 Ok::<(), StoreError>(())
             })
@@ -189,9 +180,22 @@ impl RoleManager {
     }
 }
 
+/// Sets the role of a node. A manager loses the label of an earlier demotion.
+fn give_role(node: &mut Node, role: NodeRole) {
+    node.role = role.into();
+    if role == NodeRole::Manager
+        && let Some(annotations) = node.spec.as_mut().and_then(|spec| spec.annotations.as_mut())
+    {
+        annotations.labels.remove(DEMOTED_LABEL);
+    }
+}
+
 /// The node's id, if its role is not the desired one.
 fn differing(node: &Arc<Node>) -> Option<NodeId> {
-    (node.role() != desired_role(node)).then(|| node.id.parse().ok()).flatten()
+    if node.role() == desired_role(node) {
+        return None;
+    }
+    node.id.parse().ok()
 }
 
 /// The next step for a node. `removable` tells whether the group would keep its quorum without a
@@ -205,6 +209,7 @@ fn next_step(
     match (node.role(), desired_role(node), member) {
         (NodeRole::Worker, NodeRole::Manager, _) => Step::Promote,
         (NodeRole::Manager, NodeRole::Worker, None) => Step::Demote,
+        // A worker can be a member too, if its join was underway when it was demoted.
         (_, NodeRole::Worker, Some(member)) => {
             if !removable(member.raft_id) {
                 Step::Wait
@@ -229,10 +234,8 @@ fn demoted_members(members: &[MemberState], tables: &Tables) -> Vec<NodeId> {
 
 /// Members without a node object. This manager is left out: others have to remove it.
 fn orphans(members: &[MemberState], own_raft_id: u64, tables: &Tables) -> Vec<MemberState> {
-    let orphan = |m: &&MemberState| {
-        m.raft_id != own_raft_id && tables.get_text::<Node>(&m.node_id).is_none()
-    };
-    members.iter().filter(orphan).cloned().collect()
+    let others = members.iter().filter(|member| member.raft_id != own_raft_id);
+    others.filter(|member| tables.get_text::<Node>(&member.node_id).is_none()).cloned().collect()
 }
 
 #[cfg(test)]

@@ -131,7 +131,7 @@ impl Core {
         }
         while self.changes.current.is_none() {
             let Some(change) = self.changes.waiting.pop_front() else { return };
-            // The rules count on the members that are reachable.
+            // The rules count the reachable members, and one with a stalled disk must not count.
             if self.has_unchecked_disks() {
                 self.wake();
                 return self.changes.waiting.push_front(change);
@@ -154,7 +154,8 @@ impl Core {
                 ChangeKind::Promote => {}
                 ChangeKind::Remove { raft_id, committed } => {
                     match check_removal(&view::status(self), raft_id) {
-                        // They catch up, or turn out to be stalled.
+                        // The removal waits until a quorum of the remaining voters has all that was
+                        // committed. They catch up, or turn out to be stalled.
                         Ok(()) if !self.quorum_has(committed, raft_id) => {
                             return self.changes.waiting.push_front(change);
                         }
@@ -176,20 +177,24 @@ impl Core {
         others().filter(has_entry).count() >= quorum(others().count())
     }
 
+    /// Decides about a joiner that has passed its health check.
     fn admit(&mut self, change: Change, node_id: String, addr: String, learns: bool) {
         let present = self.membership.by_node(&node_id).cloned();
         match present {
-            // It runs a program now that must vote at once.
+            // A learner joins again, now with a program that does not know learners. It gets its
+            // vote at once.
             Some(member) if !learns && self.membership.is_learner(member.raft_id) => {
                 let member = Member { addr, ..member };
                 let raft_id = member.raft_id;
                 self.propose_change(change, ConfChange::Add(member), raft_id);
             }
+            // A member repeats its join, which changes nothing.
             Some(member) if member.addr == addr => {
                 let members = self.membership.members().cloned().collect();
                 let joined = Joined { raft_id: member.raft_id, members };
                 self.answer(&change, Answer::Join(Ok(joined)));
             }
+            // A member has a new address.
             Some(member) => {
                 let member = Member { addr, ..member };
                 let raft_id = member.raft_id;
@@ -214,7 +219,8 @@ impl Core {
         }
     }
 
-    /// The joiner has just passed its health check, so it counts as reachable.
+    /// Checks that the group has a quorum with one more voter. The joiner has just passed its
+    /// health check, so it counts as reachable.
     fn check_join(&self) -> Result<(), MembershipError> {
         let status = view::status(self);
         check_join(status.members.voters().count(), status.reachable_voters().count())
@@ -250,11 +256,11 @@ impl Core {
         at_term: u64,
         outcome: Result<(), MembershipRuleError>,
     ) {
-        let ours = |(_, phase): &mut (Change, Phase)| matches!(phase, Phase::Proposed { index, term, .. } if (*index, *term) == (at, at_term));
-        let Some((change, Phase::Proposed { raft_id, .. })) = self.changes.current.take_if(ours)
-        else {
-            return;
-        };
+        let applied = self.changes.current.take_if(|(_, phase)| match phase {
+            Phase::Proposed { index, term, .. } => (*index, *term) == (at, at_term),
+            Phase::Probing => false,
+        });
+        let Some((change, Phase::Proposed { raft_id, .. })) = applied else { return };
         if let Err(error) = outcome {
             return self.refuse(&change, error.into());
         }

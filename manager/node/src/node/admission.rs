@@ -53,9 +53,11 @@ impl Admission {
 
     /// Refuses an engine that would crash at the first cluster volume in the log.
     async fn check_volumes(&self, node_id: &str, addr: &str) -> Result<(), Status> {
-        if self.store.view().count::<Volume>() == 0
-            || !matches!(manager_kind(&self.pool, addr).await, Ok(ManagerKind::Stock))
-        {
+        if self.store.view().count::<Volume>() == 0 {
+            return Ok(());
+        }
+        // Only a stock manager is at risk. The raft node refuses one that cannot be reached.
+        if !matches!(manager_kind(&self.pool, addr).await, Ok(ManagerKind::Stock)) {
             return Ok(());
         }
         // It reports its version in a session, which it opens while it joins.
@@ -84,6 +86,8 @@ impl Admission {
                 .flat_map(|cluster| cluster.blacklisted_certificates.values());
             (is_fast(&view), blacklist.any(|entry| entry.expiry == Some(cluster::NEVER)))
         };
+        // Only two things need a preparation: fast timing, and old log entries in which the
+        // blacklist had an entry without an expiry. A stock manager supports neither.
         if !is_fast && !had_undated {
             return Ok(());
         }
@@ -149,6 +153,10 @@ impl Admission {
     }
 }
 
+fn is_voter(members: &Membership, node_id: &str) -> bool {
+    members.by_node(node_id).is_some_and(|member| members.is_voter(member.raft_id))
+}
+
 impl RaftPort for Admission {
     fn group(&self) -> (RaftId, Arc<Membership>) {
         self.raft.group()
@@ -174,11 +182,8 @@ impl RaftPort for Admission {
         let this = self.clone();
         async move {
             this.prepare_group(&addr).await?;
-            let votes = |members: &Membership| {
-                members.by_node(&node_id).is_some_and(|member| members.is_voter(member.raft_id))
-            };
             // A voter only reports its address.
-            if votes(&this.raft.status().members) {
+            if is_voter(&this.raft.status().members, &node_id) {
                 return this.raft.join(node_id, addr).await;
             }
             if this.can_learn(&addr).await {

@@ -16,7 +16,7 @@ use skep_store::{Tables, Tx};
 
 /// Each manager has the variables of all stacks in its memory.
 const VARIABLES_BYTES_MAX: usize = 256 << 10;
-/// That of a deployment.
+/// The longest name of a stack. It equals the limit that deployments enforce.
 const STACK_NAME_MAX: usize = 63;
 
 /// Why variables were not stored.

@@ -46,7 +46,7 @@ pub struct ComposeOptions {
     pub renamed: Vec<PathBuf>,
     pub pull: Option<PullPolicy>,
     pub memory: Memory,
-    /// That of the project's folder, if the project is named after it.
+    /// The ID of the project's folder, if the project is named after it.
     pub folder_id: Option<String>,
     /// `None` in an edit and an upload.
     pub checkout: Option<Checkout>,
@@ -174,10 +174,12 @@ impl ComposeOptions {
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         let nobody = Requester::User { local_registries: Vec::new() };
         images.requester = Requester::of(connection).await?.unwrap_or(nobody);
-        images.renews_latest = self.checkout.is_some();
+        // Only a deployment from the project's folder has a checkout. Edits and uploads have none.
+        let is_from_folder = self.checkout.is_some();
+        images.renews_latest = is_from_folder;
         images.look_up(&context).await;
         let is_new = context.running.is_empty() && self.memory.record().is_none();
-        if self.checkout.is_some() && is_new || self.adoption.is_some() {
+        if (is_from_folder && is_new) || self.adoption.is_some() {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }

@@ -91,14 +91,19 @@ async fn scheduled_files(
     paths.iter().map(|path| fs::read(path).unwrap()).collect()
 }
 
+/// Says of each of the [`scheduled_files`] whether it is the old one, or was written in the test.
+fn ages(files: &[Vec<u8>]) -> String {
+    let ages = files.iter().map(|file| if file.is_empty() { "old" } else { "new" });
+    ages.collect::<Vec<_>>().join(" ")
+}
+
 #[tokio::test]
 async fn the_leader_replaces_a_file_when_it_is_due_but_not_after_a_long_gap() {
     for (minutes, leads, expected) in
         [(30, true, "old"), (70, false, "old"), (70, true, "new"), (200, true, "old new")]
     {
         let files = scheduled_files(minutes, leads, None, None).await;
-        let ages = files.iter().map(|file| if file.is_empty() { "old" } else { "new" });
-        assert_eq!(Vec::from_iter(ages).join(" "), expected, "{minutes} minutes");
+        assert_eq!(ages(&files), expected, "{minutes} minutes");
     }
 }
 
@@ -134,5 +139,8 @@ async fn a_manager_that_may_lack_writes_gives_no_backup() {
 
 #[tokio::test]
 async fn a_clock_that_jumps_does_not_replace_files_more_often() {
-    assert_eq!(scheduled_files(70, true, Some(Instant::now()), None).await, [[0_u8; 0]]);
+    // By the date, the file is 70 minutes old and so due. But this leader has just written one.
+    let last_written_at = Some(Instant::now());
+    let files = scheduled_files(70, true, last_written_at, None).await;
+    assert_eq!(ages(&files), "old");
 }

@@ -63,7 +63,11 @@ fn unchanged(files: &Files, context: &Context) -> Option<skep_stack::Objects> {
 fn an_edit_does_not_send_an_empty_file_in_place_of_a_key() {
     let files = project("./a.key:/a:ro", &[("a.key", "a")]);
     let objects = unchanged(&files, &files.up().deployed()).unwrap();
-    assert!(objects.secrets[0].data.is_empty() && objects.secrets[0].templating.is_none());
+    // An empty file would be sent as a template. No data and no template mean that the swarm reuses
+    // the stored key.
+    let key = &objects.secrets[0];
+    assert!(key.data.is_empty(), "the key is sent with data");
+    assert!(key.templating.is_none(), "the key is sent as an empty file");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use skep_objects::node::{GOSSIP_PORT, is_ours};
+use skep_objects::node::{GOSSIP_PORT, has_no_engine};
 use skep_proto::{
     ids::NodeId,
     pairing::{ENGINE_LABEL, label},
@@ -84,5 +84,5 @@ fn has_manager_to_dial(leadership: &Leadership, tables: &Tables, newcomer: NodeI
 }
 
 fn engine_ip(node: &Node) -> Option<IpAddr> {
-    node.status.as_ref().filter(|_| !is_ours(node.description.as_ref()))?.addr.parse().ok()
+    node.status.as_ref().filter(|_| !has_no_engine(node.description.as_ref()))?.addr.parse().ok()
 }

@@ -14,7 +14,7 @@ use rand::{SeedableRng, rngs::StdRng};
 use skep_ca::Clock;
 use skep_objects::{
     cluster,
-    node::{is_ours, runs_tasks},
+    node::{has_no_engine, runs_tasks},
 };
 use skep_proto::{
     ids::{NodeId, SessionId},
@@ -163,7 +163,7 @@ impl Leadership {
                 let described = description.as_ref();
                 let members = self.group.members();
                 let new = is_new_local_engine(node, described, &addr, &members);
-                (new, runs_tasks(node, described), !is_ours(described))
+                (new, runs_tasks(node, described), !has_no_engine(described))
             }
             None => {
                 let hostname =
@@ -231,7 +231,7 @@ impl Leadership {
             now + overdue_after(period),
             UNKNOWN_GRACE_PERIODS * self.first_period,
         );
-        let has_engine = !is_ours(stored.description.as_ref());
+        let has_engine = !has_no_engine(stored.description.as_ref());
         let session = Session::new(node, id, heartbeat.clone(), has_engine);
         // The last leader had the first one.
         session.port.heartbeat();

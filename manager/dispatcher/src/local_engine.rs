@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::swarmkit::{Node, NodeDescription};
 use skep_raft_group::MemberState;
 
@@ -17,5 +17,5 @@ pub fn is_new_local_engine(
     let before = known.status.as_ref().map_or("", |status| &status.addr);
     let addr = addr.parse::<IpAddr>().ok().map(|addr| addr.to_canonical());
     let is_managers = || members.iter().any(|member| addr.is_some() && member.ip() == addr);
-    before.parse().ok() != addr && !is_ours(description) && is_managers()
+    before.parse().ok() != addr && !has_no_engine(description) && is_managers()
 }

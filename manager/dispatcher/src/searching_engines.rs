@@ -6,7 +6,7 @@
 use std::{collections::HashSet, net::IpAddr, time::Duration};
 
 use futures::{StreamExt as _, stream};
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::{ids::NodeId, swarmkit::Node};
 use tokio::time::sleep;
 
@@ -52,7 +52,7 @@ async fn extend_if_alive(leadership: &Leadership, node: NodeId, addr: IpAddr, gr
 /// the port is its own: the machine has joined again as a new node.
 fn missing_engines(leadership: &Leadership) -> Vec<(NodeId, IpAddr)> {
     let (view, unknown) = (leadership.store.view(), leadership.liveness.lock().still_unknown());
-    let engines = view.all::<Node>().filter(|node| !is_ours(node.description.as_ref()));
+    let engines = view.all::<Node>().filter(|node| !has_no_engine(node.description.as_ref()));
     let (mut missing, mut taken) = (Vec::new(), HashSet::new());
     for (node, addr) in engines.filter_map(|node| id_and_addr(node)) {
         if unknown.binary_search(&node).is_ok() {

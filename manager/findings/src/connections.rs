@@ -1,7 +1,7 @@
 //! The ports of the managers, tried from each to each other one.
 
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Risk, Severity, title};
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::{
     pairing::partner_id,
     skep::{DiagnosisConnection, DiagnosisManager, GossipPort},
@@ -12,9 +12,9 @@ use super::{Facts, addresses, name, objects, pairs::has_stopped_engine};
 
 /// A port that cannot be reached from one manager, while the target answers another.
 pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
-    let has_engines = facts
-        .tables
-        .is_some_and(|tables| tables.all::<Node>().any(|node| !is_ours(node.description.as_ref())));
+    let has_engines = facts.tables.is_some_and(|tables| {
+        tables.all::<Node>().any(|node| !has_no_engine(node.description.as_ref()))
+    });
     let is_stopped = |manager_id: &str| {
         let node = |id: &str| facts.tables?.get_text::<Node>(id);
         let engine = node(manager_id).and_then(|manager| node(partner_id(manager)?));

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::{StreamExt as _, stream};
 use skep_objects::{
     containers::{is_running, tasks_of},
-    node::is_ours,
+    node::has_no_engine,
     readiness::{self, AWAITS_PORT_LABEL, awaited_port, is_ready},
     service::update_config,
     task::{id, is_on_lost_node, is_wanted},
@@ -183,7 +183,7 @@ fn proxy_for<'t>(sites: &Sites<'t>, task: &Task) -> Option<&'t Task> {
     sites.proxy_tasks().find(|proxy| {
         let node = sites.tables.get_text::<Node>(&proxy.node_id);
         is_running(proxy)
-            && node.is_some_and(|node| !is_ours(node.description.as_ref()))
+            && node.is_some_and(|node| !has_no_engine(node.description.as_ref()))
             && networks(proxy).iter().any(|id| of_task.contains(id))
     })
 }

@@ -22,7 +22,7 @@ use std::{
 
 use futures::{FutureExt as _, future::BoxFuture};
 use skep_host::net::Listener;
-use skep_objects::node::{GOSSIP_PORT, is_ours};
+use skep_objects::node::{GOSSIP_PORT, has_no_engine};
 use skep_proto::{skep::GossipPort, swarmkit::Node};
 use skep_raft_group::RaftGroup;
 use skep_store::{Commit, Event, Kind, Selector, Store, View, Watcher};
@@ -132,7 +132,7 @@ async fn engine_moved(watcher: &mut Watcher, machine: &BTreeSet<IpAddr>) {
 
 fn moves_engine(commit: &Commit, machine: &BTreeSet<IpAddr>) -> bool {
     let is_here = |node: &Option<Arc<Node>>| {
-        let engine = node.as_ref().filter(|node| !is_ours(node.description.as_ref()));
+        let engine = node.as_ref().filter(|node| !has_no_engine(node.description.as_ref()));
         let status = engine.and_then(|node| node.status.as_ref());
         let addr = status.and_then(|status| status.addr.parse::<IpAddr>().ok());
         addr.is_some_and(|addr| machine.contains(&addr.to_canonical()))

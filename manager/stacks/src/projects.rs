@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use skep_deployer::release::files;
-use skep_objects::node::{engine_version, is_ours, machines};
+use skep_objects::node::{engine_version, has_no_engine, machines};
 use skep_placement::pins;
 use skep_proto::{
     pairing::{self, DAEMON_LABEL},
@@ -41,7 +41,7 @@ pub fn get(
         all.find(|other| other.folder_id == *folder_id && !other.mounts.is_empty())
     };
     let is_unknown = record.is_none() && !folder_id.is_empty();
-    let workers = || machines(tables).filter(|node| !is_ours(node.description.as_ref()));
+    let workers = || machines(tables).filter(|node| !has_no_engine(node.description.as_ref()));
     let versions = workers().filter_map(|node| Some(engine_version(node)?.0));
     let mut volume_files = volume_files::of_stack(tables, stack)?;
     for list in &mut volume_files {

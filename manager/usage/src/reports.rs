@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use skep_objects::{containers::reporter, node::is_ours};
+use skep_objects::{containers::reporter, node::has_no_engine};
 use skep_proto::{
     pairing::partner_id,
     skep::{ContainerAccess, KeptData, MachineReport, NodeReport, ResourceUsage},
@@ -239,7 +239,7 @@ impl Samples {
 
 /// Why a node has no link to this manager, and what to do.
 pub fn why_unlinked(node: &Node) -> &'static str {
-    if partner_id(node).is_some() || is_ours(node.description.as_ref()) {
+    if partner_id(node).is_some() || has_no_engine(node.description.as_ref()) {
         "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"
     } else {
         "there is no skepd beside the engine; install it, and run the command from 'skep swarm join-token worker' there"

@@ -63,7 +63,7 @@ pub fn has_skepd(tables: &Tables, node_id: &str) -> bool {
 pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
     let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
     is_silent.then(|| {
-        if skep_objects::node::is_ours(node.description.as_ref()) {
+        if skep_objects::node::has_no_engine(node.description.as_ref()) {
             return "it is simulated, or has no Docker Engine";
         }
         samples

@@ -8,15 +8,16 @@ use skep_proto::{
 use skep_store::{By, Tables};
 
 /// Prefix of the engine version that our own nodes report; they run no engine.
-const OURS: &str = "skep-";
+const SKEP_VERSION_PREFIX: &str = "skep-";
 
 /// The port of the engines' gossip; they know no other.
 pub const GOSSIP_PORT: u16 = 7946;
 
-/// Whether the node runs Skep instead of a Docker Engine.
-pub fn is_ours(description: Option<&NodeDescription>) -> bool {
+/// Whether the node reports that it runs Skep instead of a Docker Engine. That is false for a node
+/// that has no description yet.
+pub fn has_no_engine(description: Option<&NodeDescription>) -> bool {
     let engine = description.and_then(|description| description.engine.as_ref());
-    engine.is_some_and(|engine| engine.engine_version.starts_with(OURS))
+    engine.is_some_and(|engine| engine.engine_version.starts_with(SKEP_VERSION_PREFIX))
 }
 
 /// The major and minor version of the node's Docker Engine.
@@ -71,22 +72,23 @@ pub fn is_paired_daemon(node: &Node) -> bool {
 /// Whether the node, with this description, can run tasks: our own managers and paired daemons run
 /// none.
 pub fn runs_tasks(node: &Node, description: Option<&NodeDescription>) -> bool {
-    !(is_ours(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
+    !(has_no_engine(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
 }
 
 /// Whether the node is known to run a program that does not know pairs: a Docker Engine, or Skep
 /// 0.1.0.
 pub fn ignores_pairs(node: &Node) -> bool {
     let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
-    engine
-        .is_some_and(|engine| engine.engine_version.strip_prefix(OURS).is_none_or(|v| v == "0.1.0"))
+    engine.is_some_and(|engine| {
+        engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX).is_none_or(|v| v == "0.1.0")
+    })
 }
 
 /// A manager that runs Skep, in a version before this major and minor one.
 pub fn manager_before(tables: &Tables, version: (u32, u32)) -> Option<&Node> {
     let skep_version = |node: &Node| {
         let engine = node.description.as_ref()?.engine.as_ref()?;
-        let mut parts = engine.engine_version.strip_prefix(OURS)?.split('.');
+        let mut parts = engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX)?.split('.');
         Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
     };
     let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);

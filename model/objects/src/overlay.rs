@@ -8,7 +8,7 @@ use std::{
 use skep_proto::swarmkit::{Network, NetworkAttachment, Node, Task};
 use skep_store::Tables;
 
-use crate::{containers::is_running, network::is_ingress, node::is_ours, task::is_wanted};
+use crate::{containers::is_running, network::is_ingress, node::has_no_engine, task::is_wanted};
 
 /// Driver option with the MTU of the path between the machines. Engines subtract their headers.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
@@ -125,6 +125,6 @@ fn is_ready_engine(node: &Node) -> bool {
     let description = node.description.as_ref();
     let platform = description.and_then(|description| description.platform.as_ref());
     node.is_ready()
-        && !is_ours(description)
+        && !has_no_engine(description)
         && platform.is_none_or(|platform| platform.os != "windows")
 }

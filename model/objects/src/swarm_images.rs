@@ -10,7 +10,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{cluster, node::is_ours};
+use crate::{cluster, node::has_no_engine};
 
 /// Where each `skepd` serves the images to its engine. Only root can listen on such a port, so
 /// nobody else gets the tokens while `skepd` is stopped.
@@ -113,7 +113,7 @@ pub fn is_component(text: &str) -> bool {
 
 /// Whether the node gets the images from the managers. Simulated workers pull nothing.
 pub fn can_pull(node: &Node) -> bool {
-    is_ours(node.description.as_ref())
+    has_no_engine(node.description.as_ref())
         || [DAEMON_LABEL, IMAGES_LABEL].iter().all(|key| pairing::label(node, key).is_some())
 }
 

@@ -1,7 +1,7 @@
 //! Whether a task may have the node that the scheduler proposes.
 
 use skep_objects::{
-    node::is_ours,
+    node::has_no_engine,
     settings::ServiceSettings,
     volumes::{Mounted, of_task},
 };
@@ -50,7 +50,7 @@ pub fn admit(
     // A simulated node has every path.
     if !Question::Paths.is_answered(task, node, now)
         && !paths::needed(tables, service, task).is_empty()
-        && tables.get::<Node>(&node).is_some_and(|node| !is_ours(node.description.as_ref()))
+        && tables.get::<Node>(&node).is_some_and(|node| !has_no_engine(node.description.as_ref()))
     {
         let is_asked = Question::Paths.open(task).is_some();
         return Ok(if is_asked { Admission::Asked } else { Admission::Ask(Question::Paths) });

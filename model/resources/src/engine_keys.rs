@@ -3,7 +3,7 @@
 //! An engine without a readable record gets the current keys. That is the safe side: a restart of
 //! the engine then repairs its keys, and old ones would cut off an engine that is up to date.
 
-use skep_objects::{cluster, node::is_ours};
+use skep_objects::{cluster, node::has_no_engine};
 use skep_proto::{
     skep::{EngineKeys, NetworkKeyId},
     swarmkit::{EncryptionKey, Node, node_status::State},
@@ -45,7 +45,7 @@ pub fn id(key: &EncryptionKey) -> NetworkKeyId {
 /// Whether the node is an engine that has had a session, and may have none now.
 pub fn is_away(node: &Node) -> bool {
     node.description.is_some()
-        && !is_ours(node.description.as_ref())
+        && !has_no_engine(node.description.as_ref())
         && node.status.as_ref().is_none_or(|status| status.state() != State::Ready)
 }
 

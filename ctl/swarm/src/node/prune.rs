@@ -13,7 +13,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_diagnosis::finding::counted;
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::{skep::PruneImagesRequest, swarmkit::Node};
 
 /// A node may have thousands of old images.
@@ -52,7 +52,7 @@ impl Prune {
         if nodes.is_empty() {
             let all = Node::list(&session.connection, Selection::default()).await;
             nodes = all.map_err(Failure::call("list nodes"))?;
-            nodes.retain(|node| !is_ours(node.description.as_ref()));
+            nodes.retain(|node| !has_no_engine(node.description.as_ref()));
             if nodes.is_empty() {
                 eprintln!("No node has a Docker Engine.");
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{labels, node::is_ours, task::is_wanted};
+use skep_objects::{labels, node::has_no_engine, task::is_wanted};
 use skep_proto::swarmkit::{Node, Service, Task, service_spec::Mode};
 use skep_store::{Object as _, Tables};
 
@@ -36,7 +36,7 @@ fn share(tables: &Tables, service: &Service) -> Option<usize> {
         .step as usize;
     let tasks = match mode(service)? {
         Mode::Replicated(replicated) => replicated.replicas as usize,
-        _ => tables.all::<Node>().filter(|node| !is_ours(node.description.as_ref())).count(),
+        _ => tables.all::<Node>().filter(|node| !has_no_engine(node.description.as_ref())).count(),
     };
     let text = labels::text(service.spec.as_ref()?, labels::CANARY)?.split(',').nth(step)?;
     Some(match text.strip_suffix('%') {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
-use skep_objects::{labels, names::hostname, node::is_ours};
+use skep_objects::{labels, names::hostname, node::has_no_engine};
 use skep_placement::{pinned_data::is_wrong, pins};
 use skep_proto::{
     skep::{
@@ -38,7 +38,7 @@ pub fn setup(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
 pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Call> {
     let lacks = |name: &str| tables.find_one::<Service>(By::Name(name.into())).is_none();
     let targets = tables.all::<Node>().filter(|node| {
-        !is_ours(node.description.as_ref()) && !pins::is_pinned_on(tables, VOLUME, &node.id)
+        !has_no_engine(node.description.as_ref()) && !pins::is_pinned_on(tables, VOLUME, &node.id)
     });
     Some(match rng.random_range(0..16) {
         0 => Call::new("cancel the operation", Request::CancelVolumeOperations),

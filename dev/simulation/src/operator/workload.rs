@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
-use skep_objects::{names::hostname, node::is_ours};
+use skep_objects::{names::hostname, node::has_no_engine};
 use skep_proto::{
     skep::{DeadlineAction, DeploymentRequest, DrainRequest, deployment_request::Source},
     swarmkit::{Node, Service, node_spec::Availability, service_spec::Mode},
@@ -25,7 +25,7 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
     let service =
         tables.all::<Service>().filter(|service| !specs::is_of_stack(service)).choose(rng);
     let is_worker =
-        |node: &&Arc<Node>| node.description.is_some() && !is_ours(node.description.as_ref());
+        |node: &&Arc<Node>| node.description.is_some() && !has_no_engine(node.description.as_ref());
     let worker = tables.all::<Node>().filter(is_worker).choose(rng);
     Some(match operation {
         Operation::Write => {

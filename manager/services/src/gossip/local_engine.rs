@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::swarmkit::Node;
 use skep_raft_group::MemberState;
 
@@ -26,7 +26,7 @@ pub fn engine<'a>(
     machine: &BTreeSet<IpAddr>,
 ) -> Option<&'a Node> {
     let is_here = |node: &&Node| addr(node, members).is_some_and(|addr| machine.contains(&addr));
-    nodes.filter(|node| !is_ours(node.description.as_ref())).find(is_here)
+    nodes.filter(|node| !has_no_engine(node.description.as_ref())).find(is_here)
 }
 
 /// The node's address. A stock manager may report `0.0.0.0` or a loopback address for its own

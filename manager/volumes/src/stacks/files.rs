@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use skep_folder_copy::merge::{Change, Kind, Merge, Outcome};
-use skep_objects::{node::is_ours, quote::bare, volumes::is_valid_name};
+use skep_objects::{node::has_no_engine, quote::bare, volumes::is_valid_name};
 use skep_placement::{existing, pins};
 use skep_proto::{
     skep::{
@@ -268,7 +268,7 @@ impl Volumes {
         let mut outcomes = Vec::new();
         for host in hosts {
             let node = self.store.view().get_text::<Node>(&host.id).cloned();
-            if node.is_some_and(|node| is_ours(node.description.as_ref())) {
+            if node.is_some_and(|node| has_no_engine(node.description.as_ref())) {
                 outcomes.push(simulated(&merge.changes));
                 continue;
             }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
     labels::{COMPOSE_PROJECT, STACK},
-    node::is_ours,
+    node::has_no_engine,
     task::{is_on_lost_node, is_on_worker},
 };
 use skep_placement::{existing, sticky_slots};
@@ -96,7 +96,7 @@ impl Volumes {
         let facts = match node {
             // A removed or simulated node has only records.
             None => Default::default(),
-            Some(node) if is_ours(node.description.as_ref()) => Default::default(),
+            Some(node) if has_no_engine(node.description.as_ref()) => Default::default(),
             Some(_) => match self.inspect(node_id, name).await {
                 Err(_) if !has_own_name => return Ok(Outcome::Foreign),
                 facts => facts?,

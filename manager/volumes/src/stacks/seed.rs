@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures::TryStreamExt as _;
 use skep_objects::{
     labels::STACK,
-    node::is_ours,
+    node::has_no_engine,
     quote::bare,
     volumes::{is_valid_name, mounts},
 };
@@ -73,7 +73,7 @@ impl Volumes {
             Err(wait) => return refuse(wait.cause()),
         };
         let node = self.store.view().get_text::<Node>(node_id).cloned();
-        if node.is_some_and(|node| is_ours(node.description.as_ref())) {
+        if node.is_some_and(|node| has_no_engine(node.description.as_ref())) {
             // A simulated node has no files.
             let read = archive.try_for_each(|_| async { Ok(()) }).await;
             read.or_else(|status| refuse(status.message()))?;
@@ -130,7 +130,7 @@ impl Volumes {
             let disk = samples.of_node(node).and_then(|report| report.disk.as_ref());
             (!fits, std::cmp::Reverse(disk.map_or(0, |disk| disk.free_bytes)))
         });
-        let is_simulated = |node: &Node| is_ours(node.description.as_ref());
+        let is_simulated = |node: &Node| has_no_engine(node.description.as_ref());
         let first = nodes.iter().map(|candidate| &candidate.node).find(|node| {
             node_accepts_tasks(node)
                 && (is_simulated(node) || check_reachable(&samples, node).is_ok())

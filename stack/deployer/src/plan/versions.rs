@@ -6,7 +6,7 @@
 use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 
 use rand::RngCore;
-use skep_objects::node::is_ours;
+use skep_objects::node::has_no_engine;
 use skep_proto::{
     skep::{ChangeAction, PayloadChange, PayloadSummary},
     swarmkit::{Config, Node, NodeRole, Secret},
@@ -68,7 +68,7 @@ impl Stored {
             by_name.entry(key).or_default().push(stored);
         }
         let is_stock = |manager: &Arc<Node>| {
-            manager.description.is_some() && !is_ours(manager.description.as_ref())
+            manager.description.is_some() && !has_no_engine(manager.description.as_ref())
         };
         let adds_fingerprints = planner == Planner::Client
             || tables.find::<Node>(By::Role(NodeRole::Manager)).any(is_stock);

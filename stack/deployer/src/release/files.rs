@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use prost::Message as _;
 use skep_objects::{
     labels::FILES_DIGEST,
-    node::{is_ours, manager_before},
+    node::{has_no_engine, manager_before},
     settings::ServiceSettings,
     update_phase::UpdatePhase,
     volumes::mounts,
@@ -57,7 +57,8 @@ pub fn label(task: Option<&TaskSpec>) -> Option<&String> {
 
 /// Whether each manager would change files when it leads. If not, clients must do that themselves.
 pub fn all_managers_can(tables: &Tables) -> bool {
-    let is_stock = |node: &Node| node.description.is_some() && !is_ours(node.description.as_ref());
+    let is_stock =
+        |node: &Node| node.description.is_some() && !has_no_engine(node.description.as_ref());
     manager_before(tables, (0, 7)).is_none()
         && !tables.find::<Node>(By::Role(NodeRole::Manager)).any(|node| is_stock(node))
 }

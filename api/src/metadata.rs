@@ -41,7 +41,7 @@ fn is_reserved(name: &HeaderName) -> bool {
         || name.as_str().starts_with(':')
 }
 
-fn is_ours(name: &HeaderName) -> bool {
+fn is_forwarding_header(name: &HeaderName) -> bool {
     [FORWARDED, FORWARDED_CN, FORWARDED_ORG, FORWARDED_OU, REMOTE_ADDR].contains(name)
 }
 
@@ -94,7 +94,7 @@ pub fn strip(headers: &mut HeaderMap) {
 pub fn outgoing(incoming: &HeaderMap, caller: &Caller) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(incoming.len() + 8);
     for (name, value) in incoming {
-        if !is_reserved(name) && !is_ours(name) {
+        if !is_reserved(name) && !is_forwarding_header(name) {
             headers.append(name.clone(), value.clone());
         }
     }

@@ -55,13 +55,13 @@ pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
 
 fn unknown_labels(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
-    let is_ours = |key: &&String| {
+    let has_skep_prefix = |key: &&String| {
         let start = key.trim_start().get(.."skep.".len());
         start.is_some_and(|start| {
-            ["skep.", "skep_", "skep-"].iter().any(|ours| start.eq_ignore_ascii_case(ours))
+            ["skep.", "skep_", "skep-"].iter().any(|prefix| start.eq_ignore_ascii_case(prefix))
         })
     };
-    keys.filter(is_ours).filter(|key| settings::find(key).is_none()).map(|key| {
+    keys.filter(has_skep_prefix).filter(|key| settings::find(key).is_none()).map(|key| {
         if settings::find(key.trim()).is_some() {
             return format!(
                 "label {} has no effect, because its name has a space; write NAME=VALUE without spaces",

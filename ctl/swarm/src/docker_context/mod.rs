@@ -74,7 +74,7 @@ pub fn run(command: Command, control: &Path) -> Result<(), Failure> {
 fn enable(user: &User, host: &str) -> Result<(), Failure> {
     let contexts = Context::list(user)?;
     let existing = contexts.iter().find(|context| context.name == CONTEXT);
-    if existing.is_some_and(|context| !context.is_ours(host)) {
+    if existing.is_some_and(|context| !context.is_for_skep(host)) {
         return Err(Failure::Invalid(format!(
             "{user} has a context {CONTEXT} with another address; remove it with 'docker context rm {CONTEXT}'"
         )));
@@ -93,7 +93,7 @@ fn enable(user: &User, host: &str) -> Result<(), Failure> {
 /// Returns whether the user had the context.
 fn disable(user: &User, host: &str) -> Result<bool, Failure> {
     let contexts = Context::list(user)?;
-    let Some(ours) = contexts.iter().find(|context| context.is_ours(host)) else {
+    let Some(ours) = contexts.iter().find(|context| context.is_for_skep(host)) else {
         return Ok(false);
     };
     if ours.is_current {
@@ -133,7 +133,7 @@ impl Context {
     }
 
     /// Whether `enable` created it, or the user did for the same address.
-    fn is_ours(&self, host: &str) -> bool {
+    fn is_for_skep(&self, host: &str) -> bool {
         self.name == CONTEXT && (self.previous().is_some() || self.host == host)
     }
 }

@@ -97,13 +97,13 @@ pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&st
 
 /// Node ids are random: who knows a manager by its id is in its swarm.
 fn has_same_managers(daemon: &GetStatusResponse, engine: &EngineSwarm) -> bool {
-    let is_ours = |manager: &RemoteManager| {
+    let is_known_to_daemon = |manager: &RemoteManager| {
         let id = &manager.node_id;
         !id.is_empty()
             && (*id == daemon.node_id
                 || daemon.managers.iter().any(|manager| manager.node_id == *id))
     };
-    engine.remote_managers.iter().flatten().any(is_ours)
+    engine.remote_managers.iter().flatten().any(is_known_to_daemon)
 }
 
 #[cfg(test)]

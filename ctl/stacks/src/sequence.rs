@@ -100,7 +100,7 @@ impl Sequence {
                 project.files(),
                 options.ignored.clone(),
                 Some(record),
-                options.memory.record().cloned(),
+                options.stored_project.record().cloned(),
             ),
         };
         let seeds = std::mem::take(&mut objects.seeds);
@@ -146,7 +146,7 @@ impl Sequence {
                 // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
                 let deployed = async {
-                    merges.send(session, options.memory.leader_changes_files()).await?;
+                    merges.send(session, options.stored_project.leader_changes_files()).await?;
                     seed(session, &stack, &seeds, file).await?;
                     self.rollout.run(session, request.clone()).await
                 };

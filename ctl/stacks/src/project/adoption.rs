@@ -25,7 +25,7 @@ use skep_stack::{AdoptedVolume, ComposeProject, service_name};
 
 use super::{
     containers::{Container, Machine, text},
-    memory::Memory,
+    stored_project::StoredProject,
     volumes,
 };
 use crate::stack::{list::services, remove::Removal};
@@ -57,7 +57,7 @@ impl Adoption {
     pub async fn find(
         connection: &Connection,
         project: &ComposeProject,
-        memory: &Memory,
+        stored_project: &StoredProject,
         consent: Consent,
     ) -> Result<Option<Adoption>, Failure> {
         let stack = project.name().to_owned();
@@ -73,7 +73,7 @@ impl Adoption {
         }
         let networks = machine.networks(&stack).await?;
         // Skep 0.5.0 kept no record either, so Compose must also be as step 1 has left it.
-        let was_interrupted = memory.record().is_none()
+        let was_interrupted = stored_project.record().is_none()
             && networks.is_empty()
             && !containers.iter().any(Container::is_running);
         let copies = volumes::copies(connection, &stack).await?;

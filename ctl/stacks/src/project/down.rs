@@ -14,7 +14,9 @@ use skep_input::duration::duration;
 use skep_objects::labels::{self, COMPOSE};
 use skep_stack::{is_anonymous_volume, is_path_volume, project_name, service_name};
 
-use super::{choice::key, files::ProjectOptions, memory::Memory, to_compose::Return, volumes};
+use super::{
+    choice::key, files::ProjectOptions, stored_project::StoredProject, to_compose::Return, volumes,
+};
 use crate::stack::{files::invalid, list::services, remove::Removal};
 
 const HEADING: &str = "Data";
@@ -110,9 +112,9 @@ impl Down {
         if self.keep_folders || names.is_empty() {
             return Ok(names);
         }
-        let memory = Memory::read(connection, stack, "").await?;
+        let stored_project = StoredProject::read(connection, stack, "").await?;
         let shown = |name: &String| {
-            let mounts = memory.record().into_iter().flat_map(|record| &record.mounts);
+            let mounts = stored_project.record().into_iter().flat_map(|record| &record.mounts);
             let own = mounts.filter(|mount| mount.source == *name && !mount.path.is_empty());
             let whole = own.min_by_key(|mount| mount.subpath.len());
             whole.map_or_else(|| format!("volume {name}"), |mount| mount.path.clone())
@@ -131,9 +133,9 @@ impl Down {
 
 /// A plain `docker compose up` would run on the data from before the first `skep up`.
 async fn tell_where_data_is(connection: &Connection, stack: &str) {
-    let Ok(memory) = Memory::read(connection, stack, "").await else { return };
+    let Ok(stored_project) = StoredProject::read(connection, stack, "").await else { return };
     let mut paths = BTreeSet::new();
-    for mount in memory.record().into_iter().flat_map(|record| &record.mounts) {
+    for mount in stored_project.record().into_iter().flat_map(|record| &record.mounts) {
         if mount.is_read_only {
             continue;
         } else if !mount.path.is_empty() {

@@ -17,7 +17,7 @@ use skep_proto::skep::{GetProjectResponse, SetVariablesRequest, SetVariablesResp
 use skep_stack::read_env_file;
 
 use super::{
-    memory::{self, LOCAL_VARIABLES},
+    stored_project::{self, LOCAL_VARIABLES},
     volumes::failed,
 };
 use crate::stack::files::invalid;
@@ -252,7 +252,7 @@ fn overriding_file<'p>(project: &'p GetProjectResponse, name: &str) -> Option<&'
 }
 
 async fn read(connection: &Connection, stack: &str) -> Result<GetProjectResponse, Failure> {
-    memory::get(connection, stack, "")
+    stored_project::get(connection, stack, "")
         .await
         .map_err(failed(format!("read the variables of {stack}")))
 }

@@ -11,17 +11,17 @@ use skep_objects::containers::is_running;
 use skep_proto::{skep::project_record::Folder, swarmkit::list_tasks_request::Filters};
 use skep_stack::ComposeProject;
 
-use super::memory::Memory;
+use super::stored_project::StoredProject;
 use crate::stack::list::{of_stack, services};
 
 /// `option` is the value of `--in-place`. Without it, the project keeps its last choice.
 pub async fn choose(
     connection: &Connection,
     project: &ComposeProject,
-    memory: &Memory,
+    stored_project: &StoredProject,
     option: Option<bool>,
 ) -> Result<Option<Folder>, Failure> {
-    let remembered = memory.in_place();
+    let remembered = stored_project.in_place();
     if remembered.is_none() && option != Some(true) {
         return Ok(None);
     }
@@ -44,7 +44,7 @@ pub async fn choose(
             return Ok(Some(remembered));
         }
     }
-    if !memory.leader_changes_files() {
+    if !stored_project.leader_changes_files() {
         let why = "--in-place needs managers of version 0.7 or newer; upgrade all managers";
         return Err(Failure::Invalid(why.into()));
     }

@@ -30,7 +30,7 @@ use skep_stack::{FileMerge, MergeBase};
 use tonic::Code;
 
 use super::{
-    memory,
+    stored_project,
     volumes::{failed, slow_request},
 };
 use crate::stack::{deployments, list::services};
@@ -138,7 +138,7 @@ impl Merges {
         }
         let has_written =
             records.first().is_some_and(|last| !last.deployment.file_reports.is_empty());
-        let lists = memory::get(connection, stack, "")
+        let lists = stored_project::get(connection, stack, "")
             .await
             .map_err(Failure::call("read the project"))?
             .volume_files;

@@ -1,7 +1,7 @@
 //! `skep up`, `down`, `env` and the daily commands: a Compose project as a stack.
 //!
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
-//! result like any other stack. `memory` reads what the swarm has of earlier deployments.
+//! result like any other stack. `stored_project` reads what the swarm has of earlier deployments.
 //! `adoption` takes a project over from `docker compose`, and `to_compose` gives it back.
 
 mod adoption;
@@ -17,7 +17,6 @@ mod images;
 mod in_place;
 mod lifecycle;
 mod logs;
-pub(crate) mod memory;
 pub(crate) mod merges;
 mod new_images;
 pub(crate) mod orphans;
@@ -26,6 +25,7 @@ pub(crate) mod ps;
 mod restarts;
 pub(crate) mod seed;
 mod steps;
+pub(crate) mod stored_project;
 mod to_compose;
 mod up;
 pub(crate) mod volumes;

@@ -15,12 +15,12 @@ use skep_objects::{
 use skep_proto::{local_data::needs_local_data, swarmkit::Service};
 use skep_stack::ComposeProject;
 
-use super::memory::Memory;
+use super::stored_project::StoredProject;
 use crate::stack::files::invalid;
 
 /// Refuses the first deployment of a folder that was deployed under another name.
-pub fn check_renamed(memory: &Memory, name: &str) -> Result<(), Failure> {
-    let Some(old) = memory.stack_of_folder() else { return Ok(()) };
+pub fn check_renamed(stored_project: &StoredProject, name: &str) -> Result<(), Failure> {
+    let Some(old) = stored_project.stack_of_folder() else { return Ok(()) };
     Err(Failure::Invalid(one_line(&format!(
         "this folder was deployed as {old}, and its new name would make a second stack without that data: write 'name: {old}' into the file, or add -p {old}. For a second stack, add -p {name}"
     ))))

@@ -22,8 +22,9 @@ use super::{
     adoption::Adoption,
     host_names,
     images::{Images, PullPolicy},
-    memory::Memory,
-    new_images, other_stacks, restarts, volumes,
+    new_images, other_stacks, restarts,
+    stored_project::StoredProject,
+    volumes,
 };
 use crate::{
     sequence::Sequence,
@@ -45,7 +46,7 @@ pub struct ComposeOptions {
     pub replace: Vec<PathBuf>,
     pub renamed: Vec<PathBuf>,
     pub pull: Option<PullPolicy>,
-    pub memory: Memory,
+    pub stored_project: StoredProject,
     /// The ID of the project's folder, if the project is named after it.
     pub folder_id: Option<String>,
     /// `None` in an edit and an upload.
@@ -89,7 +90,7 @@ impl ComposeOptions {
             Some(adoption) => adoption.host_names(),
             None => host_names::of_tasks(connection, project.name(), &running).await?,
         };
-        let mut remembered = self.memory.context();
+        let mut remembered = self.stored_project.context();
         if let Some(lists) = remembered.volume_files.as_mut().filter(|_| self.adoption.is_some()) {
             lists.clear();
         }
@@ -178,7 +179,7 @@ impl ComposeOptions {
         let is_from_folder = self.checkout.is_some();
         images.renews_latest = is_from_folder;
         images.look_up(&context).await;
-        let is_new = context.running.is_empty() && self.memory.record().is_none();
+        let is_new = context.running.is_empty() && self.stored_project.record().is_none();
         if (is_from_folder && is_new) || self.adoption.is_some() {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
@@ -209,7 +210,7 @@ impl ComposeOptions {
     /// Names the stored variables that a file has hidden.
     fn overridden(&self, translation: &Translation) -> Option<Note> {
         let files = &translation.record.variables;
-        let mut stored = self.memory.variables();
+        let mut stored = self.stored_project.variables();
         stored.retain(|name, _| files.get(name).is_some_and(|file| !file.is_empty()));
         let (file, names) =
             (&files[stored.keys().next()?], listed(Vec::from_iter(stored.into_keys()), ", "));

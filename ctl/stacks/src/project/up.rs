@@ -20,9 +20,8 @@ use super::{
     checkout,
     files::ProjectOptions,
     images::PullPolicy,
-    in_place,
-    memory::Memory,
-    orphans, other_stacks,
+    in_place, orphans, other_stacks,
+    stored_project::StoredProject,
 };
 use crate::{
     sequence::{Input, Login, Sequence},
@@ -125,7 +124,7 @@ impl Up {
         let rollout = rollout.leaving(project.inactive_services());
         let prune = selection.services.is_empty()
             && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
-        options.in_place = options.memory.in_place();
+        options.in_place = options.stored_project.in_place();
         if options.checkout.is_some() {
             let choice = Choice { adopts: self.adopt, in_place: self.in_place };
             choice.apply(&session, &project, &selection, &rollout, &mut options).await?;
@@ -179,8 +178,9 @@ impl Choice {
             Consent::Missing
         };
         let connection = &session.connection;
-        options.adoption =
-            Adoption::find(connection, project, &options.memory, consent).await?.map(Arc::new);
+        options.adoption = Adoption::find(connection, project, &options.stored_project, consent)
+            .await?
+            .map(Arc::new);
         let is_open = self.in_place.is_none() && options.in_place.is_none();
         if options.adoption.is_some()
             && consent == Consent::Ask
@@ -193,7 +193,7 @@ impl Choice {
             self.in_place = Some(input::confirmed("Keep them in place? [y/N] ")?);
         }
         options.in_place =
-            in_place::choose(connection, project, &options.memory, self.in_place).await?;
+            in_place::choose(connection, project, &options.stored_project, self.in_place).await?;
         Ok(())
     }
 }
@@ -209,15 +209,16 @@ async fn load_folder(
     let folder_id = folder.map(|folder| checkout::folder_id(&folder));
     options.folder_id = folder_id.map(|id| id.map(|id| format!("{id:x}")).unwrap_or_default());
     let folder_id = options.folder_id.as_deref().unwrap_or_default();
-    options.memory = match Memory::read(&session.connection, &name, folder_id).await {
-        Ok(memory) => memory,
+    options.stored_project = match StoredProject::read(&session.connection, &name, folder_id).await
+    {
+        Ok(stored_project) => stored_project,
         // An error of the files comes before that of a daemon which does not run.
         Err(failure) => {
             return load_selection(&search, selection).map_err(invalid).and(Err(failure));
         }
     };
-    other_stacks::check_renamed(&options.memory, &name)?;
-    search.source.stored = options.memory.variables();
+    other_stacks::check_renamed(&options.stored_project, &name)?;
+    search.source.stored = options.stored_project.variables();
     search.name = Some(name);
     let project = load_selection(&search, selection).map_err(invalid)?;
     options.checkout = Some(checkout::read(&project).await);
@@ -232,8 +233,8 @@ async fn load_upload(
     options: &mut ComposeOptions,
 ) -> Result<ComposeProject, Failure> {
     let name = name.unwrap_or_default();
-    options.memory = Memory::read(&session.connection, &name, "").await?;
+    options.stored_project = StoredProject::read(&session.connection, &name, "").await?;
     source.env.clear();
-    source.stored = options.memory.variables();
+    source.stored = options.stored_project.variables();
     load_uploaded_project(&source, &name, files).map_err(invalid)
 }

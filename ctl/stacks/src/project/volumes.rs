@@ -31,7 +31,7 @@ use skep_proto::{
 use skep_stack::{is_anonymous_volume, is_path_volume};
 use tonic::{Code, Request, Status};
 
-use super::memory::Memory;
+use super::stored_project::StoredProject;
 use crate::stack::{deployments::Follower, list, steps::knows_projects};
 
 /// The leader asks nodes, and a node that hangs takes this long to be given up.
@@ -76,8 +76,8 @@ pub async fn remove_copies(
     if !names.iter().any(|name| is_copy(stack, name)) {
         return Ok(());
     }
-    let memory = Memory::read(&session.connection, stack, "").await?;
-    let mounts = memory.record().into_iter().flat_map(|record| &record.mounts);
+    let stored_project = StoredProject::read(&session.connection, stack, "").await?;
+    let mounts = stored_project.record().into_iter().flat_map(|record| &record.mounts);
     let mounted = mounts.filter(|mount| !mount.is_bind).map(|mount| mount.source.clone());
     let spared = names.into_iter().chain(mounted).filter(|name| !is_copy(stack, name));
     remove(session, stack, &[], spared.chain(kept.iter().cloned()).collect(), false).await

@@ -19,7 +19,7 @@ use super::{
     images::ResolveImage,
 };
 use crate::{
-    project::memory,
+    project::stored_project,
     sequence::{Input, Login, Sequence},
 };
 
@@ -86,7 +86,7 @@ impl StackOptions {
         let plain = self.files.load(BTreeMap::new());
         let name = self.stack.as_deref().or(plain.as_ref().ok().and_then(Project::name));
         let stored = match name {
-            Some(name) => memory::variables(connection, name).await,
+            Some(name) => stored_project::variables(connection, name).await,
             None => Ok(BTreeMap::new()),
         };
         let project = match stored {

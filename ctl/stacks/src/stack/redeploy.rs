@@ -8,7 +8,7 @@ use skep_stack::{Edit, Edited};
 
 use super::{RolloutOptions, StackOptions, builds::ProjectBuilds, files::invalid, kept::Kept};
 use crate::{
-    project::{ComposeOptions, memory::Memory, orphans},
+    project::{ComposeOptions, orphans, stored_project::StoredProject},
     sequence::{Input, Login, Sequence},
 };
 
@@ -62,8 +62,8 @@ impl Redeploy {
         let kept = Kept::get(&session.connection, &stack, deployment).await?;
         let images = kept.files.built_images.clone();
         let ignored = kept.files.ignored_fields.clone();
-        let memory = Memory::read(&session.connection, &stack, "").await?;
-        let stored = memory.variables();
+        let stored_project = StoredProject::read(&session.connection, &stack, "").await?;
+        let stored = stored_project.variables();
         let edit = Edit { deployment: kept.number, kept: kept.files, files, variables, stored };
         let input = match edit.load(&stack).map_err(invalid)? {
             Edited::Stack(mut project) => {
@@ -78,8 +78,8 @@ impl Redeploy {
                 Input::Compose(
                     project,
                     Box::new(ComposeOptions {
-                        in_place: memory.in_place(),
-                        memory,
+                        in_place: stored_project.in_place(),
+                        stored_project,
                         ..ComposeOptions::ignoring(&ignored)?
                     }),
                 )

@@ -33,7 +33,7 @@ use self::folders::Part;
 use super::{
     containers::{Container, Machine, items, text},
     files::ProjectOptions,
-    memory::Memory,
+    stored_project::StoredProject,
     volumes,
 };
 use crate::stack::{files::invalid, list::services, remove::Removal};
@@ -43,7 +43,7 @@ const SLOT: &str = "{{.Task.Slot}}";
 pub struct Return {
     machine: Machine,
     project: ComposeProject,
-    memory: Memory,
+    stored_project: StoredProject,
     record: ProjectRecord,
     /// Those that tell Compose where the project is.
     arguments: Vec<OsString>,
@@ -61,9 +61,9 @@ impl Return {
         stack: &str,
     ) -> Result<Return, Failure> {
         let refuse = |text: String| Failure::Invalid(one_line(&text));
-        let memory = Memory::read(connection, stack, "").await?;
+        let stored_project = StoredProject::read(connection, stack, "").await?;
         let mut search = options.search();
-        search.source.stored = memory.variables();
+        search.source.stored = stored_project.variables();
         let project = load_project(&search).map_err(invalid)?;
         let machine = Machine::find(connection).await.ok_or_else(|| {
             refuse("--to-compose needs the Docker of a node; run it as root on the node that has the data, in the project's folder".into())
@@ -75,21 +75,21 @@ impl Return {
                 running.name()
             )));
         }
-        if memory.record().is_none() && !services(connection, stack).await?.is_empty() {
+        if stored_project.record().is_none() && !services(connection, stack).await?.is_empty() {
             return Err(refuse(format!(
                 "the swarm has no record of the paths of {stack}; first run 'skep up' once"
             )));
         }
         // Only for an in-place project; it refuses another folder.
-        super::in_place::choose(connection, &project, &memory, None).await?;
+        super::in_place::choose(connection, &project, &stored_project, None).await?;
         let back = Return {
             arguments: options.arguments_of_compose(stack),
-            record: memory.record().cloned().unwrap_or_default(),
+            record: stored_project.record().cloned().unwrap_or_default(),
             copies: volumes::copies(connection, stack).await?,
             old_containers: containers,
             machine,
             project,
-            memory,
+            stored_project,
         };
         if !back.copies.is_empty() && !rustix::process::geteuid().is_root() {
             return Err(refuse("only root can give files their owners; use sudo".into()));
@@ -195,7 +195,7 @@ impl Return {
 
     /// The paths of the project that have volumes, each before those within it.
     fn parts(&self) -> Vec<Part> {
-        let lists = self.memory.context().volume_files.unwrap_or_default();
+        let lists = self.stored_project.context().volume_files.unwrap_or_default();
         let mut paths = BTreeMap::new();
         for mount in self.record.mounts.iter().filter(|mount| !mount.path.is_empty()) {
             paths.insert(cleaned(&self.project.folder().join(&mount.path)), mount);
@@ -317,7 +317,7 @@ impl Return {
             let why = "this machine has no Docker Compose 2 or newer; install it";
             return Err(Failure::Invalid(why.into()));
         };
-        let mut variables = self.memory.variables();
+        let mut variables = self.stored_project.variables();
         variables.retain(|name, _| self.record.stored_variables.contains(name));
         command.args(&self.arguments).args(words).envs(variables);
         let failed = |why: &str| {

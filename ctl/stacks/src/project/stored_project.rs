@@ -22,21 +22,21 @@ pub const LOCAL_VARIABLES: [&str; 7] = [
 
 /// `None` under a stock or older leader.
 #[derive(Default)]
-pub struct Memory(Option<GetProjectResponse>);
+pub struct StoredProject(Option<GetProjectResponse>);
 
-impl Memory {
+impl StoredProject {
     pub async fn read(
         connection: &Connection,
         stack: &str,
         folder_id: &str,
-    ) -> Result<Memory, Failure> {
+    ) -> Result<StoredProject, Failure> {
         match get(connection, stack, folder_id).await {
-            Ok(found) => Ok(Memory(Some(found))),
+            Ok(found) => Ok(StoredProject(Some(found))),
             // The deployment of a user without rights is refused with a better message.
             Err(status)
                 if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
             {
-                Ok(Memory(None))
+                Ok(StoredProject(None))
             }
             Err(status) => Err(Failure::call(format!("read the project {stack}"))(status)),
         }
@@ -93,7 +93,7 @@ pub async fn variables(
     connection: &Connection,
     stack: &str,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    Ok(Memory::read(connection, stack, "").await?.variables())
+    Ok(StoredProject::read(connection, stack, "").await?.variables())
 }
 
 pub async fn get(

@@ -50,7 +50,7 @@ fn shrunk(backup: &Backup) -> Option<String> {
 }
 
 fn failed_drill(tables: &Tables, backup: &Backup) -> Option<String> {
-    // The drill has failed on another backup, if this one has passed a drill.
+    // A backup that a drill has proven stays proven, also if a later drill fails.
     if backup.is_proven {
         return None;
     }

@@ -124,7 +124,7 @@ impl Schedule<'_> {
             }
         }
         // A new leader does not know the attempts of the last one. The stored updates keep it from
-        // starting a second one in the same window.
+        // starting a second update in the same window.
         if !due.is_empty() {
             for update in updates(&view).iter().filter(|update| update.is_automatic) {
                 let Some(services) = due.get_mut(&(update.start_before - Window::SECONDS)) else {

@@ -129,7 +129,7 @@ impl Evidence<'_> {
     /// The verdict for a service with a problem. A machine that is away is no fault of the image.
     fn blame(&self, service: &Service, health: &ServiceHealth) -> Verdict {
         let why = format!("service {}: {}", names::service(service), health.summary);
-        // A task that has ended before the update says nothing, wherever it was.
+        // A task from before the update counts only if it is still alive.
         let mut recent = tasks_of(self.tables, service)
             .filter(|task| is_alive(task) || created_at(task).0 >= self.update.created_at);
         if recent.any(|task| is_on_lost_node(self.tables, task)) {
@@ -232,7 +232,7 @@ impl Evidence<'_> {
         let Some(service) = self.tables.get_text::<Service>(&updated.id) else {
             return Some(Verdict::Interrupted(format!("service {name} was removed")));
         };
-        let new_tasks = || tasks_of(self.tables, service).filter(|task| self.has_created(task));
+        let new_tasks = || tasks_of(self.tables, service).filter(|task| self.is_new_task(task));
         // A crash of the new image counts whatever image the service has by now.
         let crashed = new_tasks().filter(|task| has_crashed(task));
         if let Some(task) = crashed.max_by_key(|task| created_at(task)) {
@@ -254,7 +254,7 @@ impl Evidence<'_> {
     }
 
     /// Whether the task has the new image, and is not older than the update.
-    fn has_created(&self, task: &Task) -> bool {
+    fn is_new_task(&self, task: &Task) -> bool {
         image_of(task.spec.as_deref()) == self.update.image
             && created_at(task).0 >= self.update.created_at
     }

@@ -150,7 +150,7 @@ fn alerts_fire_when_no_manager_answers() {
         assert!(alerts.contains(expression), "{expression}");
     }
     // The scrape configuration must use the job name of the alerts.
-    assert!(document("docs/operations/monitoring.md").contains("job_name: skep\n"));
+    assert!(document("docs/operations/notifications.md").contains("job_name: skep\n"));
 }
 
 /// A large cluster with small changes takes a snapshot when its log has grown by a part of the last

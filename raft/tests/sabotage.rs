@@ -1,6 +1,5 @@
 //! Checks that the simulation finds bugs: for each of them, the first seed that detects it and the
-//! violated invariant. `cargo test -p skep-raft --test sabotage -- --nocapture` prints the table
-//! for docs/contributing/raft-simulation.md.
+//! violated invariant. `cargo test -p skep-raft --test sabotage -- --nocapture` prints them.
 
 use skep_raft::sim::kv::Kv;
 use skep_raft::sim::{Sabotage, Scenario, runner};

@@ -94,7 +94,7 @@ pub enum Failure {
     IncompleteLogs { name: String, why: String },
     /// What the managers gave out does not agree with itself.
     #[error(
-        "{count} network {} found; see docs/operations/network-problems.md",
+        "{count} network {} found; see docs/operations/troubleshooting.md",
         if *count == 1 { "conflict" } else { "conflicts" }
     )]
     Findings { count: u64 },

@@ -75,8 +75,8 @@ fn the_examples_in_compose_work() {
 }
 
 #[test]
-fn the_examples_in_rollouts_work() {
-    examples_hold("docs/guides/rollouts.md", &Daemon::with_workers(3));
+fn the_examples_in_exec_work() {
+    examples_hold("docs/guides/exec.md", &Daemon::with_workers(3));
 }
 
 #[test]
@@ -95,18 +95,18 @@ fn the_examples_in_networks_work() {
 }
 
 #[test]
-fn the_examples_in_vpn_work() {
-    examples_hold("docs/guides/vpn.md", &Daemon::with_workers(3));
+fn the_examples_in_images_work() {
+    examples_hold("docs/guides/images.md", &Daemon::with_workers(3));
 }
 
 #[test]
 fn the_examples_in_autoscaling_work() {
-    examples_hold("docs/guides/autoscaling.md", &Daemon::with_workers(3));
+    examples_hold("docs/advanced/autoscaling.md", &Daemon::with_workers(3));
 }
 
 #[test]
 fn the_examples_in_stacks_work() {
-    examples_hold("docs/guides/stacks.md", &Daemon::with_workers(3));
+    examples_hold("docs/advanced/stacks.md", &Daemon::with_workers(3));
 }
 
 #[test]
@@ -117,11 +117,6 @@ fn the_examples_in_users_work() {
 #[test]
 fn the_examples_in_maintenance_work() {
     examples_hold("docs/operations/maintenance.md", &Daemon::with_workers(3));
-}
-
-#[test]
-fn the_examples_in_network_problems_work() {
-    examples_hold("docs/operations/network-problems.md", &Daemon::with_workers(3));
 }
 
 #[test]

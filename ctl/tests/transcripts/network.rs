@@ -388,7 +388,7 @@ fn a_check_repeats_what_may_be_a_change_in_progress() {
         vec![found(vec![passing("a"), passing("b")]), found(vec![passing("b"), passing("c")])];
     assert_eq!(
         daemon.skep(&["network", "check"]),
-        "slow: b\n! Error: 1 network conflict found; see docs/operations/network-problems.md\nexit 1\n"
+        "slow: b\n! Error: 1 network conflict found; see docs/operations/troubleshooting.md\nexit 1\n"
     );
 }
 
@@ -404,7 +404,7 @@ fn findings_are_printed_one_per_line_with_exit_code_1() {
         ..NetworkCheckResponse::default()
     }];
     let failure =
-        "! Error: 5 network conflicts found; see docs/operations/network-problems.md\nexit 1\n";
+        "! Error: 5 network conflicts found; see docs/operations/troubleshooting.md\nexit 1\n";
     assert_eq!(
         daemon.skep(&["network", "check"]),
         format!(

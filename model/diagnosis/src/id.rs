@@ -136,19 +136,17 @@ mod tests {
 
     use super::*;
 
-    /// The IDs in the first column of the tables that have the heading `finding`.
+    /// The table of symptoms has each ID as code in bold, and nothing else in that form.
     fn documented() -> BTreeSet<&'static str> {
-        let page = include_str!("../../../docs/reference/findings.md");
-        let tables = page.split("\n\n").filter(|block| block.starts_with("| finding |"));
-        let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
-        cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
+        let page = include_str!("../../../docs/operations/troubleshooting.md");
+        page.split("**`").skip(1).filter_map(|rest| Some(rest.split_once("`**")?.0)).collect()
     }
 
     #[test]
-    fn the_reference_lists_exactly_these_ids() {
+    fn the_manual_lists_exactly_these_ids() {
         let known: BTreeSet<&str> = Id::KNOWN.iter().copied().collect();
         let documented = documented();
         let differing: Vec<_> = known.symmetric_difference(&documented).collect();
-        assert!(differing.is_empty(), "only in Id or in the reference: {differing:?}");
+        assert!(differing.is_empty(), "only in Id or in the manual: {differing:?}");
     }
 }

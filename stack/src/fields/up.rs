@@ -36,7 +36,10 @@ const CPU_LIMIT: &str = "a limit of CPUs";
 const WORDS: &str = "split into words as by Compose";
 
 const TRANSLATED: &[(&str, &str)] = &[
-    ("services.*.build", "built by your Docker, and [sent to the managers](../guides/builds.md)"),
+    (
+        "services.*.build",
+        "built by your Docker, and [sent to the managers](../guides/images.md#build-without-a-registry)",
+    ),
     ("services.*.command", WORDS),
     ("services.*.container_name", "a name that resolves"),
     ("services.*.cpu_period", CPU_LIMIT),

@@ -81,7 +81,7 @@ impl OldMachines {
             let how = if self.has_repository {
                 "When all machines have joined, run 'skep volume restore --all'."
             } else {
-                "This swarm has no repository; see docs/guides/volume-placement.md."
+                "This swarm has no repository; see docs/guides/volumes.md."
             };
             lines.push(format!("Tasks with pinned volumes wait for their data. {how}"));
         }

@@ -11,7 +11,7 @@ use super::{Availability, membership, unlock_key};
 
 /// Engines leave room for an IPv4 header around overlay packets. That of IPv6 is 20 bytes longer.
 const IPV6_MTU: &str = "between IPv6 addresses, overlay networks lose large packets unless their \
-    MTU is 20 bytes below that of the link; before you deploy, follow docs/guides/vpn.md with that \
+    MTU is 20 bytes below that of the link; before you deploy, follow docs/guides/networks.md with that \
     number, which is 1480 on Ethernet";
 
 /// Initialize a swarm

@@ -101,7 +101,7 @@ fn upgrade_one_socket_for_both(guest: &Guest) {
     guest.run("dpkg -i --force-confold skep.deb; docker node ls; systemctl restart skepd");
     guest.wait_for(NODES, "one:Ready:Leader");
 
-    // The set-up that docs/guides/docker-clients.md describes.
+    // The set-up that docs/advanced/docker-clients.md describes.
     guest.run(
         r"cd /etc/systemd/system; rm -r skepd.service.d; mkdir skepd.socket.d
         systemctl stop skepd.socket

@@ -1,4 +1,4 @@
-//! How long it takes until a lost engine counts as down. docs/operations/troubleshooting.md has the
+//! How long it takes until a lost engine counts as down. docs/reference/daemon.md has the
 //! figures.
 
 use std::time::{Duration, Instant};

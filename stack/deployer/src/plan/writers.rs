@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use skep_objects::host_paths::is_compose;
 use skep_objects::writers::{OtherWriter, Writers};
 use skep_proto::{
     skep::StackService,
@@ -23,8 +24,9 @@ pub fn check_left<'s>(
         if let Some(OtherWriter { service, volume }) = writers.first_beside(spec) {
             return Err(Refused(format!(
                 "service {} would write to volume {volume} beside {service}, which is not in the file any more; \
-                 deploy with --prune to remove {service} first, or keep it in the file if both are meant to write",
-                name(Some(spec))
+                 deploy with {} to remove {service} first, or keep it in the file if both are meant to write",
+                name(Some(spec)),
+                removal_option(spec)
             )));
         }
     }
@@ -50,11 +52,17 @@ pub fn check_rollback(
     for spec in of_file {
         if let Some(OtherWriter { service, volume }) = writers.first_beside(spec) {
             return Err(Refused(format!(
-                "deployment {number} was made without --prune, so {service}, which was not in its file, would write \
+                "deployment {number} was made without {}, so {service}, which was not in its file, would write \
                  to volume {volume} beside {}; choose another deployment with --to, or deploy a file",
+                removal_option(spec),
                 name(Some(spec))
             )));
         }
     }
     Ok(())
+}
+
+/// The option that removes other services, in the command that has deployed this spec.
+fn removal_option(spec: &ServiceSpec) -> &'static str {
+    if is_compose(spec) { "--remove-orphans" } else { "--prune" }
 }

@@ -5,7 +5,7 @@ use skep_testkit::requirements::{missing_programs, skipped};
 use super::{block, form_swarm, host_paths, wait_for_reports};
 use crate::docker::machines::machine::{IMAGE, Machine};
 
-const MANUAL: &str = include_str!("../../../../../docs/guides/backup-jobs.md");
+const MANUAL: &str = include_str!("../../../../../docs/advanced/backup-jobs.md");
 
 /// Replaces the images, and the remote repository by a folder that all machines see.
 fn overrides(repository: &std::path::Path) -> String {

@@ -13,6 +13,8 @@ use skep_stack::{Checkout, ComposeProject, cleaned};
 use tokio::process::Command;
 
 const SUBMODULE_MODE: &[u8] = b"160000";
+/// How `git ls-files -t` marks a file that is left out of the working tree.
+const SKIPPED_TAG: &[u8] = b"S ";
 
 /// What stays the same when a folder is renamed; `None` if the file system cannot tell. Without the
 /// time of its creation, a new folder could get the ID of a removed one.
@@ -30,7 +32,13 @@ pub async fn read(project: &ComposeProject) -> Checkout {
 }
 
 async fn tracked(folder: &Path) -> Option<BTreeSet<PathBuf>> {
+    // A sparse checkout lacks tracked files that nobody has deleted, as an export may.
     let absolute = |path: &[u8]| cleaned(&folder.join(OsStr::from_bytes(path)));
+    let tagged = list_files(folder, "-t").await?;
+    let skipped = entries(&tagged).filter_map(|entry| entry.strip_prefix(SKIPPED_TAG));
+    if skipped.map(absolute).any(|path| path.starts_with(folder) && !path.exists()) {
+        return None;
+    }
     let listed = list_files(folder, "--recurse-submodules").await?;
     let mut paths: BTreeSet<_> = entries(&listed).map(absolute).collect();
     if paths.iter().any(|path| path.ends_with(".gitmodules")) {
@@ -60,4 +68,28 @@ async fn list_files(folder: &Path, option: &str) -> Option<Vec<u8>> {
 
 fn entries(listed: &[u8]) -> impl Iterator<Item = &[u8]> {
     listed.split(|byte| *byte == 0).filter(|entry| !entry.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_testkit::requirements::{missing_programs, skipped};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn git_knows_nothing_about_a_project_whose_checkout_is_sparse() {
+        if skipped(missing_programs("sparse checkouts", &["git"])) {
+            return;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        for (line, is_known) in [
+            ("git init -q && touch a b && git add a b", true),
+            ("git update-index --skip-worktree b", true),
+            ("rm b", false),
+        ] {
+            let status = Command::new("sh").args(["-c", line]).current_dir(&folder).status().await;
+            assert!(status.unwrap().success());
+            assert_eq!(tracked(folder.path()).await.is_some(), is_known, "{line}");
+        }
+    }
 }

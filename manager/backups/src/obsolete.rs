@@ -4,12 +4,12 @@
 //!
 //! 1. This swarm has made it, under its present name.
 //! 2. A service of the stack that has made it still backs its volume up. The state needs none.
-//! 3. The last drill on its volume has not failed.
+//! 3. No drill has found its volume unusable, unless a later one has passed or that was accepted.
 //! 4. The `retention` does not keep it.
 //! 5. All other backups of its run expire too.
 //! 6. Its run is neither the last one of a volume, nor the last one that a drill has proven.
 //!
-//! The cleanup itself removes nothing while the repository has damage or foreign backups.
+//! The cleanup removes nothing while the repository has damage or unaccepted foreign backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ pub fn obsolete<'c>(tables: &Tables, catalog: &'c Catalog, now: i64) -> Result<O
         // A stack that takes the name of a removed stack's volume must not delete its backups.
         let mut of_stack = backups.clone();
         of_stack.retain(|backup| catalog.is_of_stack(backup, &rule.stack));
-        expired.extend(retention::expired(&of_stack, rule.keep, now));
+        expired.extend(retention::not_kept(&of_stack, rule.keep, now));
     }
     spare_needed_runs(tables, catalog, &mut expired);
 

@@ -43,15 +43,15 @@ pub fn is_accepted_drop(status: &BackupStatus, from_bytes: u64, to_bytes: u64) -
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
-pub fn expired<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+pub fn not_kept<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
     // While the newest backups are much smaller, they must not take the place of the good ones.
     // So the retention applies to each of the two groups by itself.
     let shrunk = series.iter().take_while(|backup| backup.shrunk_from_bytes > 0).count();
     let (small, earlier) = series.split_at(shrunk);
-    [small, earlier].into_iter().flat_map(|part| expired_among(part, keep, now)).collect()
+    [small, earlier].into_iter().flat_map(|part| not_kept_among(part, keep, now)).collect()
 }
 
-fn expired_among<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
+fn not_kept_among<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
     // A backup with a date in the future is from a wrong clock. It does not expire, and it takes
     // the place of no other backup.
     let mut series = series.to_vec();
@@ -124,7 +124,7 @@ mod tests {
             let created_at = START + day * DAY;
             let shrunk_from_bytes = shrunk.contains(&day).into();
             all.insert(0, Backup { created_at, shrunk_from_bytes, ..Default::default() });
-            let gone = expired(&Vec::from_iter(&all), Retention::parse(keep).unwrap(), created_at);
+            let gone = not_kept(&Vec::from_iter(&all), Retention::parse(keep).unwrap(), created_at);
             let gone = Vec::from_iter(gone.into_iter().cloned());
             all.retain(|backup| !gone.contains(backup));
         }
@@ -155,7 +155,7 @@ mod tests {
         let series =
             [81, 1, 0].map(|day| Backup { created_at: START + day * DAY, ..Default::default() });
         let keep = Retention::parse("daily=2").unwrap();
-        assert!(expired(&Vec::from_iter(&series), keep, START + DAY).is_empty());
+        assert!(not_kept(&Vec::from_iter(&series), keep, START + DAY).is_empty());
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_newest_backup_never_expires() {
-        assert!(expired(&[&Backup::default()], Retention::default(), i64::MAX).is_empty());
+        assert!(not_kept(&[&Backup::default()], Retention::default(), i64::MAX).is_empty());
     }
 
     #[test]

@@ -58,7 +58,7 @@ fn of_several_small_backups_only_the_first_is_kept_with_the_good_one_before_it()
         ..Default::default()
     });
     let keep = Retention::parse("last=1").unwrap();
-    assert_eq!(retention::expired(&series.each_ref(), keep, 0), [&series[1]]);
+    assert_eq!(retention::not_kept(&series.each_ref(), keep, 0), [&series[1]]);
 }
 
 #[test]

@@ -4,6 +4,10 @@
 //! machine's own daemon asks for that before a shutdown. A `round` does the same for one machine
 //! after the other while there are no `obstacles`, and then tells it to reboot. `start` makes a
 //! round from a request or from the windows of nodes.
+//!
+//! Running work, the health of the swarm and the window count only when a machine's turn begins
+//! (`first_obstacle` in `round`). Whether the swarm can do without the machine is asked again until
+//! it gets its command.
 
 mod obstacles;
 mod returns;

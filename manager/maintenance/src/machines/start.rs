@@ -155,6 +155,7 @@ fn turn(node: &Node, samples: &Samples, request: &StartRebootsRequest) -> Option
 /// Whether the node's window is open, and the `last` round has not used up its attempt.
 fn is_due(node: &Node, last: &RebootRound, now: i64) -> bool {
     let Some(opened_at) = window_opened_at(node, now) else { return false };
+    // The last phase of a round is its end.
     let has_ended_in_window = (opened_at..=now).contains(&last.phase_began_at);
     if !has_ended_in_window {
         return true;

@@ -32,7 +32,7 @@ impl Checkout {
     }
 
     /// Whether a deployed file with this origin is missing here because somebody has deleted it.
-    pub(super) fn shows_deletion(&self, path: &Path, origin: u64) -> bool {
+    pub(super) fn absence_is_deletion(&self, path: &Path, origin: u64) -> bool {
         // This checkout has brought the file, so it has had it.
         if origin == self.id {
             return true;

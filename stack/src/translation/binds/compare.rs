@@ -5,7 +5,8 @@
 //!
 //! The result is the next list. A merge then writes the files whose entries have changed, and
 //! deletes those that have left the list. Unless a path is forced, the merge refuses to change a
-//! file that a container has changed too.
+//! file that a container has changed too. A rollback returns to an earlier list, and so deletes the
+//! files that were added since.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,7 +47,7 @@ pub struct Request<'r> {
     pub roots: &'r [&'r str],
     pub has_git: bool,
     /// Whether the absence of this file in the checkout means that somebody has deleted it.
-    pub shows_deletion: &'r dyn Fn(&VolumeFile) -> bool,
+    pub absence_is_deletion: &'r dyn Fn(&VolumeFile) -> bool,
     /// The user's choice, and whether it names exactly that path.
     pub choice: &'r dyn Fn(&str) -> (Option<Side>, bool),
 }
@@ -55,7 +56,7 @@ pub struct Request<'r> {
 enum Fate {
     /// It is deleted, unless a container has changed it.
     Delete,
-    /// It is deleted, whatever the volume has there.
+    /// It is deleted, or emptied if the checkout has an empty file, whatever the volume has there.
     DeleteByForce,
     Keep,
     /// It stays, and later checkouts may lack it too.
@@ -92,7 +93,7 @@ pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Compari
             continue;
         }
         // A folder of code above it is now a database or too large. The entry of that folder
-        // stands for all its content.
+        // stands for all its content, and `volume_files::changes` deletes nothing below it.
         if new.is_none()
             && !is_data(current, path)
             && unmerged.iter().any(|folder| is_below(path, &folder.path))
@@ -167,7 +168,7 @@ impl Comparer<'_> {
             return true;
         }
         // In code, the file was emptied on purpose if its absence would count as a deletion.
-        !(self.request.shows_deletion)(old)
+        !(self.request.absence_is_deletion)(old)
     }
 
     /// Decides about a path that the checkout has. The first rule that applies wins.
@@ -289,7 +290,7 @@ impl Comparer<'_> {
             return Fate::KeepFromNowOn;
         }
         // Somebody has deleted it. A mount without any content is not taken as proof of that.
-        if is_filled && (self.request.shows_deletion)(old) {
+        if is_filled && (self.request.absence_is_deletion)(old) {
             return Fate::Delete;
         }
         // The user is told or asked only about files.

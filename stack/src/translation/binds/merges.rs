@@ -325,9 +325,9 @@ fn update(
     let request = compare::Request {
         roots: &roots,
         has_git: checkout.tracked.is_some(),
-        shows_deletion: &|file| {
+        absence_is_deletion: &|file| {
             let absolute = merge.absolute(&file.path);
-            absolute.is_some_and(|path| checkout.shows_deletion(&path, file.checkout))
+            absolute.is_some_and(|path| checkout.absence_is_deletion(&path, file.checkout))
         },
         choice: &|path| merge.choice(choices, path),
     };

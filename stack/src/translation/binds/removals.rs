@@ -44,7 +44,7 @@ pub fn check(
         if choices.above(&absolute) == Some(Side::Checkout) {
             continue;
         }
-        if context.checkout.shows_deletion(&absolute, origin(source, path, context)) {
+        if context.checkout.absence_is_deletion(&absolute, origin(source, path, context)) {
             continue;
         }
         let mut new_files = content.files.iter().filter(|file| !earlier.contains(&file.path));

@@ -57,7 +57,9 @@ fn outcome(case: &str) -> &'static str {
     let request = Request {
         roots: &[if has("unmounted") { "app/further" } else { "app" }],
         has_git: checkout.tracked.is_some(),
-        shows_deletion: &|file| checkout.shows_deletion(file.path.as_ref(), file.checkout),
+        absence_is_deletion: &|file| {
+            checkout.absence_is_deletion(file.path.as_ref(), file.checkout)
+        },
         choice: &|_| choice,
     };
     let result = compare(&current, &scan, &request);

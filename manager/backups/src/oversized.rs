@@ -12,13 +12,13 @@ use crate::worker::Runner;
 impl Runner {
     /// Fails if the node has room for no part.
     pub(crate) async fn leave_out_oversized(&mut self) -> Result<()> {
+        // The copy of an interrupted attempt must not count against the next one.
+        self.discard().await;
         let mut copies = Vec::new();
         for volume in &self.run.volumes {
             let mut facts = self.backups.volumes.inspect(&self.run.node_id, &volume.name).await?;
-            if self.run.mode() == Mode::Pause && facts.spare_bytes > 0 {
-                // The copy of the last run is on the disk already, and only has to grow.
-                facts.size_bytes = facts.size_bytes.saturating_sub(facts.spare_bytes);
-                facts.files = 0;
+            if self.run.mode() == Mode::Pause {
+                adjust_for_pause(&mut facts);
             }
             copies.push(facts);
         }
@@ -41,6 +41,16 @@ impl Runner {
             run.lack_of_room = lack;
         })
         .await
+    }
+}
+
+fn adjust_for_pause(facts: &mut VolumeFacts) {
+    // An hourly backup must not delete the data with which a restore can be undone.
+    facts.free_bytes = facts.free_bytes.saturating_sub(facts.kept_bytes);
+    // The copy of the last run is on the disk already, and only has to grow.
+    if facts.spare_bytes > 0 {
+        facts.size_bytes = facts.size_bytes.saturating_sub(facts.spare_bytes);
+        facts.files = 0;
     }
 }
 

@@ -203,7 +203,12 @@ pub fn skip(plan: &mut BackupRuns, names: Vec<String>, error: &VolumeError) {
 
 impl Backups {
     /// The groups of the pinned volumes and saved host paths that lack their data or their node.
-    pub(crate) async fn lacking(&self, choice: &Choice, plan: &mut BackupRuns) -> Vec<Group> {
+    pub(crate) async fn lacking(
+        &self,
+        choice: &Choice,
+        may_mix: bool,
+        plan: &mut BackupRuns,
+    ) -> Vec<Group> {
         let mut lacking = lacking_volumes(&self.volumes.store.view(), plan);
         lacking.extend(self.lacking_paths(choice, plan).await);
         let view = self.volumes.store.view();
@@ -232,7 +237,9 @@ impl Backups {
             }
         }
         let mut groups = Vec::from_iter(groups.into_values());
-        groups.retain_mut(|group| drop_mixed(&view, choice, group, plan));
+        if !may_mix {
+            groups.retain_mut(|group| drop_mixed(&view, choice, group, plan));
+        }
         groups
     }
 

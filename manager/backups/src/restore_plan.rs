@@ -62,7 +62,7 @@ impl Backups {
         let catalog = self.catalog_for(rights).await?;
         let choice = Choice::new(&store.view(), catalog)?;
         let groups = if volumes.is_empty() {
-            self.lacking(&choice, &mut plan).await
+            self.lacking(&choice, request.may_mix, &mut plan).await
         } else {
             named(&store.view(), &choice, request, &mut plan)?
         };
@@ -75,7 +75,7 @@ impl Backups {
                     plan.warnings.extend(doubts);
                     plan.warnings.extend(warnings(&store.view(), &run));
                     plan.warnings.extend(lack_of_room);
-                    self.warn_of_present_files(&run, request, &mut plan).await?;
+                    self.check_present_files(&run, request, &mut plan).await?;
                     plan.runs.push(run);
                 }
                 Err(error) if volumes.is_empty() => {
@@ -223,8 +223,9 @@ impl Backups {
         }))
     }
 
-    /// Warns of each host path that has files on the run's node, and of each mount below one.
-    async fn warn_of_present_files(
+    /// Warns of each host path that has files on the run's node. A mount below one keeps data of
+    /// another time, so the operator must accept that.
+    async fn check_present_files(
         &self,
         run: &BackupRun,
         request: &RestoreBackupsRequest,
@@ -243,12 +244,15 @@ impl Backups {
                 plan.has_doubt |= !request.new_name.is_empty();
             }
             for mount in mounts {
-                plan.warnings.push(format!(
+                let effect = format!(
                     "{} on {hostname} is a mount point, and keeps its present files; those of the \
                      backup go to {path}.unrestored-…",
                     bare(&mount)
-                ));
-                plan.has_doubt = true;
+                );
+                if !request.may_mix {
+                    return refuse(format!("{effect}; add --mix to accept that"));
+                }
+                plan.warnings.push(effect);
             }
         }
         Ok(())

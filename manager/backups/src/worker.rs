@@ -181,7 +181,7 @@ impl Runner {
     }
 
     /// Removes the temporary volumes. A node that is away cleans up by itself.
-    async fn discard(&self) {
+    pub async fn discard(&self) {
         let BackupRun { node_id, transfer_id, .. } = &self.run;
         let is_drill = self.run.kind() == Kind::Drill;
         let names = if is_drill { vec![self.drill_name()] } else { self.run.names() };

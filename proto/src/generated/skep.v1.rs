@@ -4069,6 +4069,9 @@ pub struct VolumeFacts {
     /// The size of the copy that the last paused backup has left for the next one.
     #[prost(uint64, tag = "22")]
     pub spare_bytes: u64,
+    /// The part of free_bytes that kept data takes.
+    #[prost(uint64, tag = "23")]
+    pub kept_bytes: u64,
 }
 /// An anonymous volume of a task's container that has files.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -167,8 +167,8 @@ fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
         .map_err(|error| Failure::Invalid(format!("cannot list the data of the backup: {error}")))
 }
 
-/// Prints the list. Fails if some data has no backup, a much smaller one, or one on which a drill
-/// has failed.
+/// Prints the list. Fails if some data has no backup, a much smaller one, one whose run has left
+/// other data out, or one on which a drill has failed.
 pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     if data.is_empty() {
         return Ok(());
@@ -177,7 +177,7 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     output.table(COLUMNS, data.iter().map(|(key, found)| row(key, found)))?;
     let is_gap = |found: &Found| match found {
         Found::Backup(backup, drilled) => {
-            backup.shrunk_from_bytes > 0 || *drilled == Drilled::Failed
+            backup.shrunk_from_bytes > 0 || backup.is_partial || *drilled == Drilled::Failed
         }
         Found::Declined => false,
         Found::Nothing => true,
@@ -196,6 +196,7 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
 fn row((name, slot): &(String, u64), found: &Found) -> Value {
     let (backup, status) = match found {
         Found::Backup(backup, _) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
+        Found::Backup(backup, _) if backup.is_partial => (Some(backup), "partial run"),
         Found::Backup(backup, _) => (Some(backup), backup.kind().word()),
         Found::Declined => (None, "declined"),
         Found::Nothing => (None, "no backup"),

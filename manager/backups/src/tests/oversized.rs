@@ -84,3 +84,25 @@ async fn a_paused_backup_needs_room_only_beyond_its_spare_copy() {
         Some(|facts| (facts.size_bytes, facts.spare_bytes) = (500 << 20, 450 << 20));
     assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_backup_does_not_take_the_room_of_kept_data() {
+    let swarm = Swarm::with_repository(labelled("pause")).await;
+    swarm.nodes.disk("node1").inspection =
+        Some(|facts| (facts.size_bytes, facts.kept_bytes) = (50 << 20, 90 << 20));
+    assert_failed(swarm.finish(Kind::Volumes).await, "has room for 9 MiB");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_takes_a_partial_run_only_on_request() {
+    let swarm = with_media("stop", 100).await;
+    swarm.finish(Kind::Volumes).await;
+    swarm.nodes.disk("node1").prune();
+    pass(30).await;
+    for (may_mix, runs) in [(false, 0), (true, 1)] {
+        let request =
+            RestoreBackupsRequest { may_mix, stop: true, dry_run: true, ..Default::default() };
+        let plan = swarm.backups.restore(&request, None).await.unwrap();
+        assert_eq!(plan.runs.len(), runs, "{plan:?}");
+    }
+}

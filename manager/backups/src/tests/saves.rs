@@ -183,3 +183,18 @@ async fn a_backup_without_room_for_its_copy_stops_nothing() {
     assert_eq!(run.operation_number, 0);
     assert_failed(run, "has room for");
 }
+
+/// `skep doctor` advises `skep backup run VOLUME` for it.
+#[tokio::test(start_paused = true)]
+async fn a_requested_run_ends_an_overdue_backup() {
+    let swarm = Swarm::with_backup().await;
+    let overdue = BackupStatus { overdue_at: 1, ..swarm.status(Kind::Volumes) };
+    swarm.store.update(|tx| skep_resources::save(tx, &overdue)).await.unwrap();
+    let verdict = || {
+        let statuses = swarm.backups.summary().unwrap().statuses;
+        statuses.iter().find(|status| status.volume == "data").unwrap().verdict()
+    };
+    assert_eq!(verdict(), backup_status::Verdict::Overdue);
+    swarm.finish(Kind::Volumes).await;
+    assert_eq!(verdict(), backup_status::Verdict::Ok);
+}

@@ -174,6 +174,7 @@ impl Volumes {
             keeps_data: true,
             kept: self.kept.messages(&kept, Some(name)),
             anonymous_volumes,
+            kept_bytes: kept_size.bytes,
             spare_bytes: self.transfers.lock().spare_bytes(name),
             stopped_containers: stopped.map(|container| container.name().to_owned()).collect(),
             other_containers: others.map(|container| container.name().to_owned()).collect(),
@@ -183,17 +184,11 @@ impl Volumes {
     pub(super) async fn begin(&self, name: &str, id: u64) -> Done {
         let transfer = self.transfers.lock().get_or_begin(name, id);
         let folder = self.create_temporary(name, &transfer).await?;
-        let target = self.open_target(folder).await?;
-        *transfer.incoming.lock().await = Incoming::Open(target.into());
-        Ok(())
-    }
-
-    /// Opens the folder of a copy. The room that an inspection reports includes that of kept data,
-    /// so kept data gives way when the disk is full.
-    pub(super) async fn open_target(&self, folder: PathBuf) -> Result<Target, Status> {
         let target = blocking(move || Target::open(&folder)).await?;
         let (kept, runtime) = (self.kept.clone(), Handle::current());
-        Ok(target.on_full_disk(move || runtime.block_on(kept.make_room())))
+        let target = target.on_full_disk(move || runtime.block_on(kept.make_room()));
+        *transfer.incoming.lock().await = Incoming::Open(target.into());
+        Ok(())
     }
 
     /// Returns the folder of the transfer's temporary volume.
@@ -321,7 +316,7 @@ impl Volumes {
     /// The folder of a volume, or a host path.
     pub(super) async fn folder(&self, name: &str) -> Result<PathBuf, Status> {
         if let Some(path) = data_names::path(name) {
-            return self.host_path(path).await;
+            return self.whole_host_path(path).await;
         }
         let volume = self.docker.volume(name).await?;
         Ok(volume

@@ -51,6 +51,17 @@ impl Volumes {
         })
     }
 
+    /// Like [`Self::host_path`], for a backup. Files of two times must not become the newest one.
+    pub(super) async fn whole_host_path(&self, path: &Path) -> Result<PathBuf, Status> {
+        let found = self.host_path(path).await?;
+        let checked = found.clone();
+        if blocking(move || Ok(mounts::is_incomplete(&checked))).await? {
+            let why = format!("a restore of {} has stopped halfway; repeat it", path.display());
+            return Err(Status::failed_precondition(why));
+        }
+        Ok(found)
+    }
+
     /// The host path with this name, if it is a single file.
     pub(super) async fn single_file(&self, name: &str) -> Result<Option<PathBuf>, Status> {
         let Some(path) = data_names::path(name) else { return Ok(None) };
@@ -135,8 +146,11 @@ impl Staged {
             }
             // Dropping the hidden folder would delete what the backup has for the mounts.
             let unrestored = self.beside("unrestored", transfer_id);
-            fs::rename(data, &unrestored)?;
-            mounts::exchange(&self.path, &unrestored, &replaced, mounts)?;
+            fs::rename(&data, &unrestored)?;
+            if let Err(error) = mounts::exchange(&self.path, &unrestored, &replaced, mounts) {
+                fs::rename(unrestored, data)?;
+                return Err(error);
+            }
             return File::open(parent)?.sync_all();
         }
         // This removes only an empty folder.
@@ -199,7 +213,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 /// Whether a restore that fills this path entry by entry has not ended.
 pub fn has_staged_data(path: &Path) -> bool {
-    if path.join(mounts::INCOMPLETE_FILE).exists() {
+    if mounts::is_incomplete(path) {
         return true;
     }
     let is_mounted = path.parent().is_some_and(|parent| is_mount_point(path, parent));
@@ -236,7 +250,7 @@ fn checked_parent(path: &Path) -> io::Result<&Path> {
 fn is_mount_point(path: &Path, parent: &Path) -> bool {
     let device =
         |path: &Path| path.metadata().ok().filter(|found| found.is_dir()).map(|found| found.dev());
-    device(path).is_some_and(|mounted| Some(mounted) != device(parent))
+    device(path).is_some_and(|mounted| Some(mounted) != device(parent) || mounts::is_mounted(path))
 }
 
 fn is_empty(folder: &Path) -> io::Result<bool> {

@@ -66,10 +66,10 @@ pub struct Restore {
     #[arg(long, help_heading = SOURCE, conflicts_with_all = ["slot", "new_name", "output"])]
     kept: bool,
     /// Also restore the volumes and host paths that were saved at the same moment
-    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["all", "kept", "list", "mix", "new_name"])]
+    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["all", "kept", "list", "new_name"])]
     together: bool,
-    /// Restore a volume without the others that were saved at the same moment
-    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["all", "kept", "list"])]
+    /// Restore a volume although data that belongs to it stays from another time
+    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["kept", "list"])]
     mix: bool,
     /// Slot of the replica, if several have a volume of this name
     #[arg(long, help_heading = SOURCE, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use skep_folder_copy::{Round, Sender, receive};
+use skep_folder_copy::{Round, Sender, Target, receive};
 use skep_host::spawn_blocking;
 use skep_input::duration::duration_text;
 use skep_proto::skep::{ResticProgress, VolumeCommand};
@@ -119,7 +119,8 @@ impl Volumes {
         let transfer = self.transfers.lock().begin_again(name, id);
         let copy = self.create_temporary(name, &transfer).await?;
         if !is_file {
-            let target = self.open_target(copy.clone()).await?;
+            let folder = copy.clone();
+            let target = blocking(move || Target::open(&folder)).await?;
             *transfer.incoming.lock().await = Incoming::Open(target.into());
             *transfer.sender.lock().await = Some(Sender::new(&source, &self.temporary_folder));
         }

@@ -15,18 +15,35 @@ use std::{
 
 use super::copy_metadata;
 
-/// The path has this file while its entries are exchanged. No task starts on it then.
+/// The path has this file while its entries are exchanged. No task starts on it then, and no
+/// backup saves it.
 pub const INCOMPLETE_FILE: &str = ".skep-incomplete-restore";
 
 /// The mount points below a path, without those that lie in another of them.
 pub fn below(path: &Path) -> io::Result<Vec<PathBuf>> {
-    Ok(listed_below(&fs::read("/proc/self/mountinfo")?, path))
+    Ok(outermost_below(all()?, path))
 }
 
-fn listed_below(mountinfo: &[u8], path: &Path) -> Vec<PathBuf> {
+/// Also finds a bind mount from the same file system, which has the device of its parent.
+pub fn is_mounted(path: &Path) -> bool {
+    all().is_ok_and(|all| all.contains(path))
+}
+
+/// Whether a restore has stopped halfway in this path, or in a folder above it.
+pub fn is_incomplete(path: &Path) -> bool {
+    path.ancestors().any(|folder| folder.join(INCOMPLETE_FILE).exists())
+}
+
+fn all() -> io::Result<BTreeSet<PathBuf>> {
+    Ok(listed(&fs::read("/proc/self/mountinfo")?))
+}
+
+fn listed(mountinfo: &[u8]) -> BTreeSet<PathBuf> {
     let lines = mountinfo.split(|byte| *byte == b'\n');
-    let all: BTreeSet<PathBuf> =
-        lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4)).map(unescaped).collect();
+    lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4)).map(unescaped).collect()
+}
+
+fn outermost_below(all: BTreeSet<PathBuf>, path: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = Vec::new();
     for mount in all {
         let is_in_another = found.iter().any(|outer| mount.starts_with(outer));
@@ -50,58 +67,76 @@ fn unescaped(field: &[u8]) -> PathBuf {
 }
 
 /// Gives `path` the entries of `restored`, and moves its own to `replaced`. What the backup has in
-/// place of the mounts stays in `restored`.
+/// place of the mounts stays in `restored`. After an error, all entries move back.
 pub fn exchange(
     path: &Path,
     restored: &Path,
     replaced: &Path,
     mounts: &[PathBuf],
 ) -> io::Result<()> {
-    File::create_new(path.join(INCOMPLETE_FILE)).map(drop).or_else(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => Ok(()),
-        _ => Err(error),
-    })?;
-    File::open(path)?.sync_all()?;
-    exchange_entries(path, restored, replaced, mounts)?;
-    fs::remove_file(path.join(INCOMPLETE_FILE))?;
-    File::open(path)?.sync_all()
+    let marker = path.join(INCOMPLETE_FILE);
+    // A power cut during an earlier restore may have left it. Then only a success removes it.
+    let was_incomplete = marker.symlink_metadata().is_ok();
+    if !was_incomplete {
+        File::create_new(&marker)?;
+        File::open(path)?.sync_all()?;
+    }
+    let mut exchange = Exchange { mounts, moved: Vec::new() };
+    let result = exchange.entries(path, restored, replaced);
+    if result.is_err() {
+        for (from, to) in exchange.moved.iter().rev() {
+            fs::rename(to, from)?;
+        }
+    }
+    // The renames must be on the disk before the marker is gone.
+    rustix::fs::syncfs(File::open(path)?)?;
+    if result.is_ok() || !was_incomplete {
+        fs::remove_file(marker)?;
+        File::open(path)?.sync_all()?;
+    }
+    result
 }
 
-fn exchange_entries(
-    live: &Path,
-    restored: &Path,
-    replaced: &Path,
-    mounts: &[PathBuf],
-) -> io::Result<()> {
-    fs::create_dir(replaced)?;
-    copy_metadata(live, replaced)?;
-    // The backup may have nothing or a link in place of this folder. A link must not be followed.
-    let is_saved = restored.symlink_metadata().is_ok_and(|found| found.is_dir());
-    let saved_names = if is_saved { names(restored)? } else { BTreeSet::new() };
-    let live_names = names(live)?;
-    for name in live_names.union(&saved_names) {
-        let entry = live.join(name);
-        if name == INCOMPLETE_FILE || mounts.contains(&entry) {
-            continue;
+struct Exchange<'m> {
+    mounts: &'m [PathBuf],
+    /// The former and the present path of each entry that was renamed.
+    moved: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Exchange<'_> {
+    fn entries(&mut self, live: &Path, restored: &Path, replaced: &Path) -> io::Result<()> {
+        fs::create_dir(replaced)?;
+        copy_metadata(live, replaced)?;
+        // The backup may have nothing or a link in place of this folder. No link is followed.
+        let is_saved = restored.symlink_metadata().is_ok_and(|found| found.is_dir());
+        let saved_names = if is_saved { names(restored)? } else { BTreeSet::new() };
+        let live_names = names(live)?;
+        for name in live_names.union(&saved_names) {
+            let entry = live.join(name);
+            if name == INCOMPLETE_FILE || self.mounts.contains(&entry) {
+                continue;
+            }
+            if self.mounts.iter().any(|mount| mount.starts_with(&entry)) {
+                // An empty path names no folder, so nothing below a link is looked at.
+                let saved = if is_saved { restored.join(name) } else { PathBuf::new() };
+                self.entries(&entry, &saved, &replaced.join(name))?;
+                continue;
+            }
+            if live_names.contains(name) {
+                self.rename(entry.clone(), replaced.join(name))?;
+            }
+            if saved_names.contains(name) {
+                self.rename(restored.join(name), entry)?;
+            }
         }
-        if mounts.iter().any(|mount| mount.starts_with(&entry)) {
-            // An empty path names no folder, so nothing below a link is looked at.
-            let saved = if is_saved { restored.join(name) } else { PathBuf::new() };
-            exchange_entries(&entry, &saved, &replaced.join(name), mounts)?;
-            continue;
-        }
-        if live_names.contains(name) {
-            fs::rename(&entry, replaced.join(name))?;
-        }
-        if saved_names.contains(name) {
-            fs::rename(restored.join(name), &entry)?;
-        }
+        if is_saved { copy_metadata(restored, live) } else { Ok(()) }
     }
-    if is_saved {
-        copy_metadata(restored, live)?;
+
+    fn rename(&mut self, from: PathBuf, to: PathBuf) -> io::Result<()> {
+        fs::rename(&from, &to)?;
+        self.moved.push((from, to));
+        Ok(())
     }
-    File::open(replaced)?.sync_all()?;
-    File::open(live)?.sync_all()
 }
 
 fn names(folder: &Path) -> io::Result<BTreeSet<OsString>> {
@@ -116,7 +151,7 @@ mod tests {
     fn only_the_outermost_mounts_below_the_path_count() {
         let points = ["/", "/srv/a", "/srv/a/b/c", "/srv/a/b", "/srv/ab", r"/srv/a/x\040y\134"];
         let mountinfo = points.map(|point| format!("1 2 0:3 / {point} rw - tmpfs none rw\n"));
-        let found = listed_below(mountinfo.concat().as_bytes(), Path::new("/srv/a"));
+        let found = outermost_below(listed(mountinfo.concat().as_bytes()), Path::new("/srv/a"));
         assert_eq!(found, ["/srv/a/b", r"/srv/a/x y\"].map(PathBuf::from));
     }
 }

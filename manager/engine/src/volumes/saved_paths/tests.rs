@@ -154,14 +154,25 @@ fn a_saved_link_on_the_way_to_a_mount_is_not_followed() {
 }
 
 #[test]
-fn a_path_whose_exchange_has_failed_counts_as_incomplete_until_the_next_restore() {
-    let (root, path) = empty_folder();
-    write_all(&path, &["disk/photo"], "present");
-    write_all(root.path(), &["media.replaced-00000000"], "in the way");
-    for (id, is_complete) in [(0, false), (1 << 32, true)] {
+fn a_failed_exchange_is_undone() {
+    let (_root, path) = empty_folder();
+    write_all(&path, &["a", "z"], "present");
+    let mut staged = Staged::new(path.clone()).unwrap();
+    write_all(staged.data.insert(staged.folder.join("_data")), &["a", "b"], "saved");
+    // The last entry cannot be opened as the folder that leads to a mount.
+    staged.commit(0, &[path.join("z/disk")]).unwrap_err();
+    assert_eq!(names(&path), ["a", "z"]);
+    assert_eq!(fs::read_to_string(path.join("a")).unwrap(), "present");
+}
+
+#[test]
+fn a_path_stays_incomplete_after_a_power_cut_until_a_restore_succeeds() {
+    let (_root, path) = empty_folder();
+    write_all(&path, &["disk/photo", "z", mounts::INCOMPLETE_FILE], "");
+    for (id, mount, is_complete) in [(0, "z/disk", false), (1 << 32, "disk", true)] {
         let mut staged = Staged::new(path.clone()).unwrap();
         write_all(staged.data.insert(staged.folder.join("_data")), &["file"], "saved");
-        assert_eq!(staged.commit(id, &[path.join("disk")]).is_ok(), is_complete);
-        assert_eq!(has_staged_data(&path), !is_complete);
+        assert_eq!(staged.commit(id, &[path.join(mount)]).is_ok(), is_complete);
+        assert_eq!(has_staged_data(&path.join("disk")), !is_complete);
     }
 }

@@ -101,11 +101,16 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
     machine
         .sh(&format!("echo saved | skep exec -i app tee {files} && skep backup run --quiet app"));
     machine.sh(&format!("echo newer | skep exec -i app tee {files}"));
-    let said = machine.sh("skep volume restore --quiet --stop --together data");
+    machine.refuses("skep volume restore --stop --together data", 1, "add --mix");
+    let said = machine.sh("skep volume restore --quiet --stop --together --mix data");
     assert!(said.contains("is a mount point, and keeps its present files"), "{said}");
     assert_eq!(machine.sh(&format!("skep exec app cat {files}")), "saved\nsaved\nnewer");
     assert_eq!(machine.sh("mountpoint -q 'app/a disk' && ls app.replaced-*"), "page");
     assert_eq!(machine.sh("cat app.unrestored-*/'a disk'/photo"), "saved");
+
+    machine.sh("touch app/.skep-incomplete-restore");
+    machine.refuses("skep backup run --quiet app", 1, "has stopped halfway");
+    machine.sh("rm app/.skep-incomplete-restore");
 
     // The volumes move to a disk that is too small for a copy of the host path.
     machine.sh(
@@ -116,6 +121,9 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
     assert!(said.0 == 1 && said.1.contains("left out app:/var/lib/app, because"), "{said:?}");
     assert!(said.1.contains("data (") && said.1.contains("backed up as"), "{said:?}");
     machine.refuses("skep volume restore --stop data", 1, "was saved without app:/var/lib/app");
+    let url = storage.restic_url(BUCKET);
+    let rehearse = format!("skep backup restore --rehearse --repository {url} {ACCESS}");
+    machine.refuses(&format!("skep backup run --quiet --swarm; {rehearse}"), 1, "partial run");
     machine.sh("skep service update --quiet --label-add skep.volume-backup.only=/data app");
     machine.sh("skep backup run --quiet app");
     machine.sh_until("skep doctor | grep -c backup-failed", "0");

@@ -139,7 +139,25 @@ impl Backups {
             ));
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
-        self.start_now(plans, rights).await
+        // Such a run could only fail, and would turn the last good dump into a problem.
+        let mut warnings = Vec::new();
+        let view = self.volumes.store.view();
+        for Plan { run, .. } in
+            plans.extract_if(.., |plan| is_dump_of_stopped_service(&view, &plan.run))
+        {
+            check_run(&view, rights, &run)?;
+            let why = format!(
+                "{} is not saved, because {} is stopped, and so cannot make its dump; start it first",
+                run.names().join(", "),
+                run.service_name
+            );
+            if !volumes.is_empty() {
+                return refuse(why);
+            }
+            warnings.push(why);
+        }
+        drop(view);
+        Ok(BackupRuns { warnings, ..self.start_now(plans, rights).await? })
     }
 
     /// Starts the backups that have the data of these services.

@@ -272,7 +272,7 @@ impl ServiceSettings<'_> {
         }
         Err(self.volume_backup.invalid(
             "it is missing, so the other skep.volume-backup labels have no effect; set it to \
-             files, stop or off",
+             pause, to another way of saving, or to off",
         ))
     }
 

@@ -11,7 +11,9 @@ use skep_objects::{
     volumes::{mounts_any, name as volume_name},
 };
 use skep_proto::{
-    skep::{Backup, DrillCommand, DrillFile, DrillOptions, RunVolume, backup::Kind},
+    skep::{
+        Backup, DrillCommand, DrillFile, DrillOptions, RunVolume, backup::Kind, backup_run::Mode,
+    },
     swarmkit::{
         Config, ContainerSpec, FileTarget, Mount, Secret, Service, config_reference,
         mount::{Type, VolumeOptions},
@@ -32,9 +34,17 @@ const HARMLESS_PATHS: [&str; 4] = ["/etc/group", "/etc/localtime", "/etc/passwd"
 /// A shorter secret would hide ordinary words.
 const SECRET_CHARS_MIN: usize = 4;
 
-/// The newest backups of the task's data. Those of its own source come first.
-pub fn backups(choice: &Choice, source: &Source, user: &User) -> Result<Vec<Backup>> {
-    let is_mounted = |name: &String| mounts_any(&user.task, std::slice::from_ref(name));
+/// The newest backups of the task's data, apart from `left_out`. Those of its own source come
+/// first.
+pub fn backups(
+    choice: &Choice,
+    source: &Source,
+    user: &User,
+    left_out: &[String],
+) -> Result<Vec<Backup>> {
+    let is_mounted = |name: &String| {
+        mounts_any(&user.task, std::slice::from_ref(name)) && !left_out.contains(name)
+    };
     let stack = &source.run.stack;
     let mut backups: Vec<Backup> = Vec::new();
 
@@ -64,6 +74,27 @@ pub fn backups(choice: &Choice, source: &Source, user: &User) -> Result<Vec<Back
         }
     }
     Ok(backups)
+}
+
+/// The data of a source that is too large for a drill, and so gets an empty mount.
+pub fn oversized(choice: &Choice, source: &Source, free_bytes: u64) -> Vec<String> {
+    let newest = |volume: &RunVolume| choice.newest(&volume.name, volume.slot);
+    let partial = source.files().iter().filter_map(newest).find(|backup| backup.is_partial);
+    let has_dump = source.run.mode() == Mode::Command;
+    let mut names = Vec::new();
+    for volume in source.files() {
+        let is_too_large = match (newest(volume), partial) {
+            // The newest run had no room for a copy of it.
+            (backup, Some(partial)) => !backup.is_some_and(|it| it.is_of_same_run(partial)),
+            // A dump does not depend on the files beside it, and needs room for its database.
+            (Some(backup), None) => has_dump && backup.size_bytes > free_bytes / 2,
+            (None, None) => false,
+        };
+        if is_too_large {
+            names.push(volume.name.clone());
+        }
+    }
+    names
 }
 
 /// The newest backup of a volume, unless another stack has made it. A deployer must not read the

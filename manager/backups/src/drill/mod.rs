@@ -12,7 +12,7 @@ use skep_objects::{backups::BackupPolicy, containers::service, quote::bare};
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, Drill, DrillOptions, ResticCommand,
     StartDrillsRequest, backup,
-    backup_run::{Kind, Phase},
+    backup_run::{Kind, Mode, Phase},
     volume_command::Action,
 };
 use skep_resources::{backups::status_key, get_readable, repair};
@@ -33,9 +33,10 @@ pub fn plans(tables: &Tables, sources: &[Source]) -> Vec<Plan> {
 }
 
 fn has_backup(tables: &Tables, source: &Source) -> bool {
-    let first = &source.run.volumes[0];
-    let key = status_key(Kind::Volumes, &first.name, first.slot);
-    get_readable::<BackupStatus>(tables, &key).is_some_and(|status| status.last.is_some())
+    source.run.volumes.iter().any(|volume| {
+        let key = status_key(Kind::Volumes, &volume.name, volume.slot);
+        get_readable::<BackupStatus>(tables, &key).is_some_and(|status| status.last.is_some())
+    })
 }
 
 fn plans_of(source: &Source) -> impl Iterator<Item = Plan> {
@@ -113,10 +114,11 @@ impl Runner {
     pub(crate) async fn drill(&mut self) -> Result<()> {
         self.backups.volumes.check_node(&self.run.node_id)?;
         let catalog = self.backups.catalog().await?;
-        let view = self.store().view();
-        let choice = Choice::new(&view, catalog)?;
+        let choice = Choice::new(&self.store().view(), catalog)?;
         let (source, user) = subject(&choice.sources, &self.run)?;
-        let backups = container::backups(&choice, source, user)?;
+        let left_out = container::oversized(&choice, source, self.room_beside_dump(source).await?);
+        let view = self.store().view();
+        let backups = container::backups(&choice, source, user, &left_out)?;
         let options = self.run.drill.as_ref().and_then(|drill| drill.options.clone());
         let command =
             container::command(&view, user, backups.clone(), options.unwrap_or_default())?;
@@ -148,13 +150,32 @@ impl Runner {
         for text in [&mut result.failure, &mut result.proof] {
             container::hide_secrets(text, &files);
         }
+        let without = format!("without {}, for which the node has no room", left_out.join(", "));
+        if !left_out.is_empty() {
+            result.proof = format!("{}; it has run {without}", result.proof);
+        }
         let failure = result.failure.clone();
         self.set(|run| run.drill.get_or_insert_default().result = Some(result)).await?;
         if failure.is_empty() {
             return Ok(());
         }
+        // What the container lacks is no fault of the backup.
+        if !left_out.is_empty() {
+            return refuse(format!("{without}, {failure}; free some space there"));
+        }
         let id = tried(&self.run).next().map_or("", Backup::short_id);
         Err(VolumeError::Backup(BackupFailure::Unusable, format!("on backup {id}, {failure}")))
+    }
+
+    /// The free bytes of the node. It is asked only if the source has files beside a dump.
+    async fn room_beside_dump(&self, source: &Source) -> Result<u64> {
+        match source.files().first() {
+            Some(files) if source.run.mode() == Mode::Command => {
+                let disk = self.backups.volumes.inspect(&self.run.node_id, &files.name).await?;
+                Ok(disk.free_bytes.saturating_sub(disk.kept_bytes))
+            }
+            _ => Ok(u64::MAX),
+        }
     }
 
     /// The name of its transfer on the node. It must not end that of a backup or a move.

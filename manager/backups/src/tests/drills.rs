@@ -5,7 +5,7 @@ use skep_proto::{skep::backup_status::Verdict, swarmkit::mount::Type};
 use super::*;
 
 impl Swarm {
-    async fn drill(&self, failure: &str) -> BackupRun {
+    pub(super) async fn drill(&self, failure: &str) -> BackupRun {
         failure.clone_into(&mut self.nodes.drill.lock().1);
         let request = StartDrillsRequest { names: vec!["db".into()], options: None };
         self.end_of(self.backups.start_drills(&request).await.unwrap().runs[0].number).await

@@ -106,3 +106,27 @@ async fn a_rebuild_takes_a_partial_run_only_on_request() {
         assert_eq!(plan.runs.len(), runs, "{plan:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drill_runs_without_what_was_left_out_and_then_blames_no_backup() {
+    let swarm = with_media("pause", 100).await;
+    swarm.finish(Kind::Volumes).await;
+    let proof = swarm.drill("").await.drill.unwrap().result.unwrap().proof;
+    assert!(proof.contains("without media"), "{proof}");
+    let failed = swarm.drill("no rows").await;
+    assert_eq!((failed.phase(), failed.failure()), (RunPhase::Failed, BackupFailure::Other));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_drill_of_a_dump_leaves_out_files_that_need_half_of_the_room() {
+    // In these nodes, each backup has a MiB for each write.
+    for (writes, parts) in [(49, 2), (50, 1)] {
+        let swarm = with_media("files", 1).await;
+        let dumped = service("db").label("skep.volume-backup.command=dump").volume("media");
+        swarm.create(dumped.label("skep.volume-backup.dump-of=/mnt/data")).await;
+        swarm.nodes.disk("node1").writes = Some(writes);
+        swarm.finish(Kind::Volumes).await;
+        swarm.drill("").await;
+        assert_eq!(swarm.nodes.drill.lock().0.backups.len(), parts);
+    }
+}

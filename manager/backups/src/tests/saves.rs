@@ -6,6 +6,16 @@ fn dumped() -> Spec {
     service("db").label("skep.volume-backup.command=dump")
 }
 
+impl Swarm {
+    /// The run of a dump whose service has been stopped since the request.
+    async fn dump_without_task(&self) -> BackupRun {
+        self.create(dumped().replicas(0)).await;
+        let mut run = crate::sources::all(&self.store.view()).remove(0).run;
+        self.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
+        self.end_of(run.number).await
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_run_fails_with_each_of_its_calls_to_the_repository() {
     for (kind, call) in [
@@ -61,8 +71,7 @@ async fn data_that_the_node_has_not_identified_is_not_saved() {
 async fn a_dump_runs_only_in_a_running_task_of_its_service() {
     let swarm = Swarm::with_repository(dumped()).await;
     swarm.create(service("web")).await;
-    swarm.create(dumped().replicas(0)).await;
-    assert_failed(swarm.finish(Kind::Volumes).await, "db has no running task");
+    assert_failed(swarm.dump_without_task().await, "db has no running task");
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,8 +91,7 @@ async fn deployers_read_no_error_of_the_repository_or_of_a_task_outside_their_st
         let swarm = Swarm::with_repository(dumped()).await;
         *swarm.nodes.fault.lock() = Some((action, Some(Status::internal("secret"))));
         assert!(!swarm.finish(Kind::Volumes).await.is_message_for_deployers);
-        swarm.create(dumped().replicas(0)).await;
-        assert!(swarm.finish(Kind::Volumes).await.is_message_for_deployers);
+        assert!(swarm.dump_without_task().await.is_message_for_deployers);
     }
 }
 
@@ -197,4 +205,17 @@ async fn a_requested_run_ends_an_overdue_backup() {
     assert_eq!(verdict(), backup_status::Verdict::Overdue);
     swarm.finish(Kind::Volumes).await;
     assert_eq!(verdict(), backup_status::Verdict::Ok);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_leaves_out_the_dump_of_a_stopped_service_and_says_so() {
+    let swarm = Swarm::with_repository(dumped()).await;
+    swarm.finish(Kind::Volumes).await;
+    swarm.create(dumped().replicas(0)).await;
+    let named = StartBackupRunsRequest { volumes: vec!["data".into()], ..Default::default() };
+    assert_refused(swarm.backups.start(&named, None).await, "db is stopped");
+    let all = swarm.backups.start(&StartBackupRunsRequest::default(), None).await.unwrap();
+    assert_eq!((all.runs.len(), all.warnings.len()), (1, 1), "{all:?}");
+    pass(600).await;
+    assert_eq!(swarm.status(Kind::Volumes).failures, 0);
 }

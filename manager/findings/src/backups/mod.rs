@@ -6,7 +6,10 @@ pub mod restores;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Title, finding::shortened, title,
@@ -189,10 +192,7 @@ impl Results<'_> {
             let what = format!("the backup has failed for volume {}", self.with_ages(&failed));
             let finding =
                 Finding::problem(Id::BackupFailed, title, what).quote(&retry_advice(failed[0]));
-            self.with_objects(
-                finding.actions([show_backups()]).actions(run_again(&failed)),
-                &failed,
-            )
+            self.with_objects(finding.actions([show_backups(), run_again(&failed)]), &failed)
         };
         by_cause.into_values().map(finding).collect()
     }
@@ -206,7 +206,7 @@ impl Results<'_> {
         let what = format!("the backup is overdue for volume {}", self.with_ages(&overdue));
         let finding =
             Finding::problem(Id::VolumeBackup, title, what).advice(Risk::None, OVERDUE_ADVICE);
-        let finding = finding.actions([show_backups()]).actions(run_again(&overdue));
+        let finding = finding.actions([show_backups(), run_again(&overdue)]);
         Some(self.with_objects(finding, &overdue))
     }
 
@@ -341,11 +341,15 @@ fn add_repository(options: &[&str]) -> Action {
     Action::skep(Risk::None, ActionKind::Run, words.into_iter().chain(options.iter().copied()))
 }
 
-/// The command for a single volume.
-fn run_again(statuses: &[&BackupStatus]) -> Option<Action> {
-    let [status] = statuses else { return None };
-    let action = Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "run", &status.volume]);
-    Some(action.on(Object::named(ObjectKind::Volume, &status.volume)))
+/// The command that saves these volumes now.
+fn run_again(statuses: &[&BackupStatus]) -> Action {
+    let names: BTreeSet<&str> = statuses.iter().map(|status| status.volume.as_str()).collect();
+    let words = ["backup", "run"].into_iter().chain(names.iter().copied().take(LISTED_MAX));
+    let action = Action::skep(Risk::None, ActionKind::RunBackup, words);
+    match statuses {
+        [only] => action.on(Object::named(ObjectKind::Volume, &only.volume)),
+        _ => action,
+    }
 }
 
 /// The volumes of replicas can have the same name.

@@ -79,7 +79,7 @@ pub fn lack_of_room(sources: &[VolumeFacts], target: &VolumeFacts) -> Option<Str
     let bytes = total_bytes(sources);
     if bytes > target.free_bytes {
         let free = target.free_bytes / MIB;
-        return Some(format!("{free} MiB, and the copy needs {}", bytes.div_ceil(MIB)));
+        return Some(format!("{free} MiB, and the copy needs {} MiB", bytes.div_ceil(MIB)));
     }
     let files = sources.iter().fold(0_u64, |sum, volume| sum.saturating_add(volume.files));
     if files > target.free_files {

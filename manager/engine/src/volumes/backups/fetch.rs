@@ -8,7 +8,7 @@ use skep_restic::{Progress, Restic};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Done, OpenFolder, details, unreadable};
+use super::{Done, OpenFolder, details, unreadable, until_reserve_is_reached};
 use crate::volumes::{
     Volumes,
     streams::blocking,
@@ -35,7 +35,9 @@ impl Volumes {
         let path = self.create_temporary(&command.name, &transfer).await?;
         let folder = OpenFolder::open(path.clone()).await?;
         // The download reports why the size is unknown.
-        self.check_fits(restic.stored_size(id).await.unwrap_or(0), &path).await?;
+        let stored_bytes = restic.stored_size(id).await.unwrap_or(0);
+        let kept = self.kept.measure(&self.kept.list().await?).await;
+        check_fits(stored_bytes, &path, kept.bytes).await?;
         let restored = tokio::select! {
             restored = restic.restore(id, &path, progress) => restored.map_err(unreadable),
             status = self.until_disk_is_full(&path) => Err(status),
@@ -66,31 +68,32 @@ impl Volumes {
     ) -> Done<ResticProgress> {
         let mut staged = self.stage(path).await?;
         let folder = staged.folder.clone();
+        // The path may be on another disk than the kept data of volumes, so none of that gives way.
+        check_fits(restic.stored_size(id).await.unwrap_or(0), &folder, 0).await?;
         staged.data = Some(tokio::select! {
             restored = restic.restore_into(id, &folder, progress) => restored.map_err(unreadable)?,
-            status = self.until_disk_is_full(&folder) => return Err(status),
+            status = until_reserve_is_reached(&folder) => return Err(status),
             never = keep_measuring(&folder, progress) => never,
         });
         blocking(move || Ok(rustix::fs::syncfs(std::fs::File::open(folder)?)?)).await?;
         *transfer.incoming.lock().await = Incoming::Staged(staged.into());
         Ok(completed(progress))
     }
+}
 
-    /// Refuses a snapshot that cannot fit even if it is compressed, for which kept data would be
-    /// deleted in vain.
-    async fn check_fits(&self, bytes: u64, folder: &Path) -> Done {
-        let folder = folder.to_owned();
-        let kept = self.kept.measure(&self.kept.list().await?).await;
-        let free = blocking(move || room(&folder)).await?.bytes.saturating_add(kept.bytes);
-        if bytes <= free {
-            return Ok(());
-        }
-        Err(Status::resource_exhausted(format!(
-            "its disk has room for {} MiB, and the backup needs at least {} MiB; free some space, or restore onto another node",
-            free >> 20,
-            bytes.div_ceil(1 << 20)
-        )))
+/// Refuses a snapshot that cannot fit even if it is compressed, for which kept data would be
+/// deleted in vain.
+async fn check_fits(bytes: u64, folder: &Path, kept_bytes: u64) -> Done {
+    let folder = folder.to_owned();
+    let free = blocking(move || room(&folder)).await?.bytes.saturating_add(kept_bytes);
+    if bytes <= free {
+        return Ok(());
     }
+    Err(Status::resource_exhausted(format!(
+        "its disk has room for {} MiB, and the backup needs at least {} MiB; free some space, or restore onto another node",
+        free >> 20,
+        bytes.div_ceil(1 << 20)
+    )))
 }
 
 fn completed(progress: &Progress) -> ResticProgress {

@@ -71,13 +71,11 @@ impl Volumes {
     /// Returns when the disk has reached its reserve, and has no kept data left to delete.
     async fn until_disk_is_full(&self, folder: &Path) -> Status {
         loop {
-            if check_room(folder).await.is_err() {
-                self.kept.make_room().await;
-                if let Err(status) = check_room(folder).await {
-                    return status;
-                }
+            until_reserve_is_reached(folder).await;
+            self.kept.make_room().await;
+            if let Err(status) = check_room(folder).await {
+                return status;
             }
-            sleep(ROOM_INTERVAL).await;
         }
     }
 
@@ -126,6 +124,15 @@ async fn keep_reporting<T>(output: &FrameSender, progress: &Progress) -> T {
         let message = progress.borrow().encode_length_delimited_to_vec();
         output.send_data(message.into()).await;
         sleep(REPORT_INTERVAL).await;
+    }
+}
+
+async fn until_reserve_is_reached(folder: &Path) -> Status {
+    loop {
+        if let Err(status) = check_room(folder).await {
+            return status;
+        }
+        sleep(ROOM_INTERVAL).await;
     }
 }
 

@@ -45,7 +45,7 @@ impl Operator<'_> {
         self.0.sh(&format!(
             "echo secret > password; mkdir {ELSEWHERE}; mount -t tmpfs none {ELSEWHERE}
              skep service create --quiet --no-resolve-image --name db --stop-signal KILL \
-             --mount src=data,dst=/data --volume-backup pause {IMAGE} sleep 9999
+             --mount src=data,dst=/data --mount src=logs,dst=/logs --volume-backup pause {IMAGE} sleep 9999
              skep exec db sh -c 'head -c 2000000 /dev/urandom > /data/table'"
         ));
         self.follow("backup-repository", &["add"], "/var/lib/backups");

@@ -121,10 +121,33 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
     assert!(said.0 == 1 && said.1.contains("left out app:/var/lib/app, because"), "{said:?}");
     assert!(said.1.contains("data (") && said.1.contains("backed up as"), "{said:?}");
     machine.refuses("skep volume restore --stop data", 1, "was saved without app:/var/lib/app");
+    let said = machine.sh("skep backup drill --quiet --command 'cat /data/row' app");
+    assert!(said.contains("saved; it has run without app:/var/lib/app"), "{said}");
     let url = storage.restic_url(BUCKET);
     let rehearse = format!("skep backup restore --rehearse --repository {url} {ACCESS}");
     machine.refuses(&format!("skep backup run --quiet --swarm; {rehearse}"), 1, "partial run");
     machine.sh("skep service update --quiet --label-add skep.volume-backup.only=/data app");
     machine.sh("skep backup run --quiet app");
     machine.sh_until("skep doctor | grep -c backup-failed", "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_path_that_cannot_fit_is_refused_before_its_download() {
+    if is_skipped() {
+        return;
+    }
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    let storage = start_storage(machine);
+    add_repository(machine, &storage);
+    machine.sh(&format!(
+        "set -e; mkdir disk; mount -t tmpfs -o size=32m none disk; mkdir disk/media
+         head -c 20M /dev/urandom > disk/media/film
+         skep service create --quiet --no-resolve-image --name app --stop-signal KILL \
+         --mount type=bind,src=/var/lib/disk/media,dst=/media --volume-backup files {IMAGE} sleep 9999
+         skep backup run --quiet app"
+    ));
+    let restore = "skep volume restore --quiet --stop app:/var/lib/disk/media";
+    machine.refuses(restore, 1, "the backup needs at least");
 }

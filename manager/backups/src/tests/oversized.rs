@@ -119,14 +119,25 @@ async fn a_drill_runs_without_what_was_left_out_and_then_blames_no_backup() {
 
 #[tokio::test(start_paused = true)]
 async fn the_drill_of_a_dump_leaves_out_files_that_need_half_of_the_room() {
-    // In these nodes, each backup has a MiB for each write.
-    for (writes, parts) in [(49, 2), (50, 1)] {
+    for (mebibytes, parts) in [(49, 2), (50, 1)] {
         let swarm = with_media("files", 1).await;
         let dumped = service("db").label("skep.volume-backup.command=dump").volume("media");
+        let dumped = dumped.label("skep.volume-backup.drill-load=load");
         swarm.create(dumped.label("skep.volume-backup.dump-of=/mnt/data")).await;
-        swarm.nodes.disk("node1").writes = Some(writes);
-        swarm.finish(Kind::Volumes).await;
-        swarm.drill("").await;
+        for (volume, kind, attempt) in
+            [("data", backup::Kind::Dump, 1), ("media", backup::Kind::Files, 2)]
+        {
+            let backup = Backup {
+                swarm: "cluster".into(),
+                volume: volume.into(),
+                slot: 1,
+                kind: kind.into(),
+                size_bytes: mebibytes << 20,
+                ..Default::default()
+            };
+            swarm.add_backup(&backup, "", attempt);
+        }
+        assert_eq!(swarm.drill("").await.message, "");
         assert_eq!(swarm.nodes.drill.lock().0.backups.len(), parts);
     }
 }

@@ -83,7 +83,7 @@ impl Scene<'_> {
     restart: always
     configs: [query]
     healthcheck: {{ test: [CMD, sh, /query, select 1], interval: 1s }}
-    labels: {{ skep.volume-backup: {mode} }}
+    labels: {{ skep.volume-backup: {mode}, skep.volume-backup.schedule: '@yearly' }}
 volumes: {{ data: {{}} }}
 configs: {{ query: {{ file: query }} }}
 secrets: {{ root: {{ file: root.txt }} }}",

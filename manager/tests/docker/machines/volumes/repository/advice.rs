@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skep_testkit::requirements::{missing_programs, skipped};
 
+use super::PAUSED;
 use crate::docker::machines::{
     machine::{IMAGE, Machine, eventually},
     volumes::{form_swarm, wait_for_reports},
@@ -45,7 +46,7 @@ impl Operator<'_> {
         self.0.sh(&format!(
             "echo secret > password; mkdir {ELSEWHERE}; mount -t tmpfs none {ELSEWHERE}
              skep service create --quiet --no-resolve-image --name db --stop-signal KILL \
-             --mount src=data,dst=/data --mount src=logs,dst=/logs --volume-backup pause {IMAGE} sleep 9999
+             --mount src=data,dst=/data --mount src=logs,dst=/logs {PAUSED} {IMAGE} sleep 9999
              skep exec db sh -c 'head -c 2000000 /dev/urandom > /data/table'"
         ));
         self.follow("backup-repository", &["add"], "/var/lib/backups");
@@ -105,7 +106,7 @@ impl Operator<'_> {
     /// This advice is a label, which the user writes into the project.
     fn set_label_again(&self) {
         self.0.sh("skep service update --quiet --label-rm skep.volume-backup \
-                   --label-rm skep.volume-backup.drill-command db");
+                   --label-rm skep.volume-backup.schedule --label-rm skep.volume-backup.drill-command db");
         let finding = eventually("the finding", || self.finding("backup-missing").ok_or("none"));
         assert!(finding["Advice"].as_str().unwrap().contains("with the value off"), "{finding}");
         self.0.sh("skep service update --quiet --label-add skep.volume-backup=off db");

@@ -1,6 +1,8 @@
 //! A project with host paths and two volumes comes back on a new machine, with every file.
 
-use super::{ACCESS, BUCKET, add_repository, is_skipped, start_storage, write, write_access};
+use super::{
+    ACCESS, BUCKET, PAUSED, add_repository, is_skipped, start_storage, write, write_access,
+};
 use crate::docker::machines::{
     machine::{IMAGE, Machine},
     volumes::{form_swarm, wait_for_reports},
@@ -95,7 +97,7 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
         "set -e; mkdir -p 'app/a disk'; mount -t tmpfs none 'app/a disk'
          skep service create --quiet --no-resolve-image --name app --stop-signal KILL \
          --mount src=data,dst=/data --mount type=bind,src=/var/lib/app,dst=/app \
-         --volume-backup pause {IMAGE} sleep 9999"
+         {PAUSED} {IMAGE} sleep 9999"
     ));
     let files = "/data/row /app/page '/app/a disk/photo'";
     machine
@@ -114,8 +116,8 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
 
     // The volumes move to a disk that is too small for a copy of the host path.
     machine.sh(
-        "set -e; mkdir small; mount -t tmpfs -o size=64m none small; cp -a docker/volumes/. small
-         mount --bind small docker/volumes; head -c 80M /dev/zero > 'app/a disk/film'",
+        "set -e; mkdir small; mount -t tmpfs -o size=128m none small; cp -a docker/volumes/. small
+         mount --bind small docker/volumes; head -c 150M /dev/zero > 'app/a disk/film'",
     );
     let said = machine.try_sh("skep backup run --quiet app");
     assert!(said.0 == 1 && said.1.contains("left out app:/var/lib/app, because"), "{said:?}");

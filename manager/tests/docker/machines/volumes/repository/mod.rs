@@ -18,6 +18,8 @@ use tokio::task::block_in_place;
 use crate::docker::machines::machine::{IMAGE, Machine};
 
 const ACCESS: &str = "--password-file password --env-file s3.env";
+/// With the default schedule, a run at the full hour would get into the way of a test.
+const PAUSED: &str = "--volume-backup pause --label skep.volume-backup.schedule=@yearly";
 pub const BUCKET: &str = "backups";
 const DATA: &str = "/var/lib/postgresql/data";
 /// PostgreSQL starts only if a restore has kept the owner and the mode of the volume's folder.

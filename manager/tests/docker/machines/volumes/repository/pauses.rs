@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use skep_testkit::requirements::{missing_programs, skipped};
 
-use super::write;
+use super::{PAUSED, write};
 use crate::docker::machines::{
     machine::{IMAGE, Machine, wait_for_output},
     volumes::{form_swarm, wait_for_reports},
@@ -46,7 +46,7 @@ impl Scene<'_> {
         leader.sh(&format!(
             "skep service create --quiet --no-resolve-image --name db --stop-signal KILL \
              --mount src=data,dst=/data --mount type=bind,src=/var/lib/table,dst=/table \
-             --constraint node.hostname=={} --volume-backup pause {IMAGE} sleep 9999",
+             --constraint node.hostname=={} {PAUSED} {IMAGE} sleep 9999",
             node.host().name()
         ));
         let container = node.engine_docker(&["ps", "--quiet"]).unwrap();

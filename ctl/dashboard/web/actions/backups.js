@@ -55,11 +55,11 @@ async function chooseBackup(volume) {
   const all = jsonLines(out);
   const options = all.filter((backup) => backup.Kind === 'files');
   if (!options.length) {
-    const restore = line(['volume', 'restore', '--stop', volume]);
+    const command = line(['volume', 'restore', '--stop', volume]);
     const load = may('administer') ? 'Load' : 'Ask an administrator to load';
     throw new Error(
       all.length
-        ? `Its backups are dumps. ${load} one with '${restore}'.`
+        ? `Its backups are dumps. ${load} one with '${command}'.`
         : 'The repository has no backup of this volume.',
     );
   }

@@ -17,7 +17,7 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum ConnectError {
     /// No manager is known.
     #[error(
-        "no manager is known: none runs in this process, and none was given; join the cluster \
+        "no manager is known: none runs in this process, and none was given; join the swarm \
          with the address of a manager"
     )]
     NoManager,

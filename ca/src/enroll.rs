@@ -94,7 +94,7 @@ pub enum DownloadError {
     /// The digest does not match the token: another cluster, or a man in the middle.
     #[error(
         "remote CA does not match fingerprint: the join token expects {expected}, the manager serves {found}. \
-         Check that address and token belong to the same cluster, and that the token has not been rotated away"
+         Check that address and token belong to the same swarm, and that the token has not been rotated away"
     )]
     Fingerprint {
         /// The digest in the token.
@@ -103,7 +103,7 @@ pub enum DownloadError {
         found: RootDigest,
     },
     /// The digest matches, but the root is invalid.
-    #[error("the cluster's root CA cannot be used")]
+    #[error("the swarm's root CA cannot be used")]
     Root(#[from] RootError),
 }
 
@@ -163,10 +163,10 @@ pub enum EnrollError {
     #[error("certificate request refused: {}", .0.message())]
     Refused(#[source] Box<Status>),
     /// The CA failed to sign.
-    #[error("the cluster's CA could not issue a certificate: {0}")]
+    #[error("the swarm's CA could not issue a certificate: {0}")]
     Failed(String),
     /// The node was removed from the cluster.
-    #[error("node {0} was removed from the cluster while it waited for its certificate")]
+    #[error("node {0} was removed from the swarm while it waited for its certificate")]
     Removed(String),
     /// The issued certificate is invalid.
     #[error("the issued certificate cannot be used")]

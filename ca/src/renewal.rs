@@ -166,10 +166,10 @@ pub async fn renew(
 #[derive(Debug, thiserror::Error)]
 pub enum AdoptRootError {
     /// It is not a valid root.
-    #[error("the cluster's new root CA cannot be used")]
+    #[error("the swarm's new root CA cannot be used")]
     Root(#[from] RootError),
     /// This node's certificate is not valid under it.
-    #[error("the cluster's new root CA does not cover this node's certificate")]
+    #[error("the swarm's new root CA does not cover this node's certificate")]
     Security(#[from] SecurityError),
     /// Storing it failed.
     #[error(transparent)]

@@ -42,7 +42,7 @@ pub struct Options {
 /// Subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a cluster on loopback, with real managers and simulated workers, in a temporary folder.
+    /// Run a swarm on loopback, with real managers and simulated workers, in a temporary folder.
     Dev(DevOptions),
     /// Replace the socket in a container. The daemon runs this itself.
     #[command(name = helper::SUBCOMMAND, hide = true)]
@@ -99,7 +99,7 @@ pub struct DaemonOptions {
     /// Log level: error, warn, info, debug or trace, also per module as in `info,skep_raft=debug`.
     #[arg(long, env = "SKEP_LOG_LEVEL", value_name = "LEVEL", default_value = "info")]
     pub log_level: String,
-    /// Initialize a new cluster, unless the state folder already has one.
+    /// Initialize a new swarm, unless the state folder already has one.
     #[arg(long, env = "SKEP_INIT", value_parser = BoolishValueParser::new(), conflicts_with = "join")]
     pub init: bool,
     /// With --init: address pools that networks get their subnets from, in CIDR form [default:
@@ -124,7 +124,7 @@ pub struct DaemonOptions {
     /// With --init: UDP port of the traffic between nodes in overlay networks [default: 4789].
     #[arg(long, env = "SKEP_DATA_PATH_PORT", value_name = "PORT", requires = "init")]
     pub data_path_port: Option<u32>,
-    /// Join the cluster of the manager at this address, unless the state folder already has one.
+    /// Join the swarm of the manager at this address, unless the state folder already has one.
     #[arg(long, env = "SKEP_JOIN", value_name = "ADDR", requires = "token")]
     pub join: Option<String>,
     /// Join token for a worker or a manager.
@@ -133,7 +133,7 @@ pub struct DaemonOptions {
     /// File with the unlock key, for an unattended start of a locked manager.
     #[arg(long, env = "SKEP_UNLOCK_KEY_FILE", value_name = "F")]
     pub unlock_key_file: Option<PathBuf>,
-    /// Make this manager the only one of its cluster and keep the cluster's objects. For a
+    /// Make this manager the only one of its swarm and keep the swarm's objects. For a
     /// permanently lost quorum; use it for one start only.
     #[arg(long, env = "SKEP_FORCE_NEW_CLUSTER", value_parser = BoolishValueParser::new(), conflicts_with_all = ["init", "join"])]
     pub force_new_cluster: bool,

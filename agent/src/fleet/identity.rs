@@ -40,7 +40,7 @@ impl IdentityEvents for InMemory {
             .map_err(|e| e.to_string())
             .and_then(|root| self.security.replace_root(root).map_err(|e| e.to_string()));
         if let Err(error) = taken {
-            tracing::warn!(error, "cannot adopt the cluster's new root CA");
+            tracing::warn!(error, "cannot adopt the swarm's new root CA");
         }
     }
 

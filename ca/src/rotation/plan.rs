@@ -40,7 +40,7 @@ pub enum RotationRefusal {
     SameKey,
     /// The root's key is not in the cluster, and no external CA is configured for it.
     #[error(
-        "there is no external CA for the {0} root CA certificate, whose key is not in the cluster; name one"
+        "there is no external CA for the {0} root CA certificate, whose key is not in the swarm; name one"
     )]
     NoExternalCa(WhichRoot),
     /// Neither root's key is in the cluster, so the new root cannot be cross-signed.
@@ -57,7 +57,7 @@ pub enum RotationRefusal {
         source: CertificateError,
     },
     /// The cluster's current root is invalid.
-    #[error("the cluster's present root CA cannot be used: {0}")]
+    #[error("the swarm's present root CA cannot be used: {0}")]
     Current(String),
 }
 

@@ -34,7 +34,7 @@ pub struct Init {
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
     /// Validity period of node certificates [default: 2160h]
-    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
+    #[arg(long, help_heading = "Swarm settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     cert_expiry: Option<Duration>,
     /// Address or interface of the Docker Engine for overlay traffic [default: the advertised
     /// address]
@@ -50,16 +50,16 @@ pub struct Init {
     #[arg(long, help_heading = "Networks", value_name = "BITS")]
     default_addr_pool_mask_length: Option<u32>,
     /// Heartbeat interval of nodes [default: 5s]
-    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
+    #[arg(long, help_heading = "Swarm settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     dispatcher_heartbeat: Option<Duration>,
     /// Recover from a lost quorum: keep the state and remove all other managers
     #[arg(long, help_heading = "Disaster recovery")]
     force_new_cluster: bool,
     /// Minimum number of log entries between snapshots [default: 10000]
-    #[arg(long, help_heading = "Cluster settings", value_name = "ENTRIES")]
+    #[arg(long, help_heading = "Swarm settings", value_name = "ENTRIES")]
     snapshot_interval: Option<u64>,
     /// Allow stock SwarmKit managers as members, with slower failover
-    #[arg(long, help_heading = "Cluster settings")]
+    #[arg(long, help_heading = "Swarm settings")]
     swarmkit_compatible_raft: bool,
 }
 

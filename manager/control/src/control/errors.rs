@@ -61,7 +61,7 @@ pub enum ControlError {
     )]
     Unknown,
     /// The raft group did not confirm that this manager is up to date.
-    #[error("this manager cannot read the cluster's state now: {0}")]
+    #[error("this manager cannot read the swarm's state now: {0}")]
     Unreadable(String),
     /// Something that the cluster cannot be without is missing.
     #[error("{0}")]
@@ -233,7 +233,7 @@ mod tests {
             (
                 RaftGroupError::NotLeader.into(),
                 Code::Unavailable,
-                "this manager cannot read the cluster's state now: this manager is not the leader of the raft group",
+                "this manager cannot read the swarm's state now: this manager is not the leader of the raft group",
             ),
         ] {
             let status = Status::from(error);

@@ -68,10 +68,10 @@ impl IdentityEvents for IdentityHooks {
         let (security, folder) = (self.security.clone(), self.folder.clone());
         let _detached = skep_host::spawn_blocking(move || {
             match renewal::adopt_root(&security, &folder, &root_pem) {
-                Ok(true) => info!("new root CA of the cluster installed"),
+                Ok(true) => info!("new root CA of the swarm installed"),
                 Ok(false) => {}
                 Err(error) => {
-                    warn!(error = %chain(&error), "installing the cluster's root CA failed")
+                    warn!(error = %chain(&error), "installing the swarm's root CA failed")
                 }
             }
         });

@@ -93,7 +93,7 @@ pub enum NodeError {
     #[error("{0}")]
     NoQuorum(String),
     /// The cluster's objects are not here yet.
-    #[error("this manager has not yet received the cluster's state: try again")]
+    #[error("this manager has not yet received the swarm's state: try again")]
     NotReady,
 }
 

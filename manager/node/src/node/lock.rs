@@ -78,7 +78,7 @@ async fn apply(tables: &Tables, raft: &NodeHandle, key_file: &KeyFile) {
         let file = key_file.clone();
         let sealed = wanted.key.is_some();
         match blocking(move || file.rotate_kek(wanted)).await {
-            Ok(Ok(true)) => info!(sealed, "node key re-encrypted with the cluster's unlock key"),
+            Ok(Ok(true)) => info!(sealed, "node key re-encrypted with the swarm's unlock key"),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => {
                 let error = chain(&error);

@@ -231,11 +231,11 @@ impl Manager {
     /// Waits until the cluster's objects are here, and on this manager's disk.
     pub async fn ready(&self, founder: bool) -> Result<(), NodeError> {
         let (limit, what, hint) = if founder {
-            (INIT_TIMEOUT, "the first write of the new cluster", "see the daemon's log")
+            (INIT_TIMEOUT, "the first write of the new swarm", "see the daemon's log")
         } else {
             (
                 CATCH_UP_TIMEOUT,
-                "receiving the cluster's state from the leader",
+                "receiving the swarm's state from the leader",
                 "check that the other managers can reach this one at the address it advertises",
             )
         };

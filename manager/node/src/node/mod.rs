@@ -208,7 +208,7 @@ impl JoinPlan {
             .map_err(|error| InvalidValue::new(error.to_string()))?;
         if token.requires_fips() {
             return Err(InvalidValue::new(
-                "this is the token of a FIPS cluster, which skepd cannot join",
+                "this is the token of a FIPS swarm, which skepd cannot join",
             ));
         }
         Ok(JoinPlan { remotes, token })

@@ -142,7 +142,7 @@ impl NodeStarter<'_> {
         let advertise = self.advertise(advertise_ip, remote.addr);
         let kek = Kek { key: unlock_key, version: 0 };
         let key_file = self.write(&root, credentials, kek).await?;
-        info!(cluster = %identity.cluster_id, node = %identity.node_id, "initializing a new cluster");
+        info!(cluster = %identity.cluster_id, node = %identity.node_id, "initializing a new swarm");
         let first =
             FirstManager { start: ManagerStart::Found(Box::new(seed)), remote: Some(remote) };
         self.run(security, key_file, Vec::new(), advertise, Some(first)).await
@@ -184,7 +184,7 @@ impl NodeStarter<'_> {
             SecurityConfig::new(root.clone(), enrolled.credentials.clone(), self.clock.clone())
                 .map_err(|error| NodeError::Identity(error.to_string()))?;
         let identity = security.identity();
-        info!(node = %identity.node_id, role = identity.role.organizational_unit(), "the cluster issued a certificate");
+        info!(node = %identity.node_id, role = identity.role.organizational_unit(), "the swarm issued a certificate");
         let undo = Undo { security: security.clone(), remotes: remotes.clone() };
         let entered = self.enter_joined(root, enrolled, security, remotes).await;
         if entered.is_err() && identity.role == Role::Manager {
@@ -270,14 +270,14 @@ impl NodeStarter<'_> {
         let (root, key_file) = opened;
         let root = root.ok_or_else(|| NodeError::Files {
             path: self.files.certificates().root().display().to_string(),
-            reason: "the cluster's root CA is missing: restore it from another node".to_owned(),
+            reason: "the swarm's root CA is missing: restore it from another node".to_owned(),
         })?;
         let security = SecurityConfig::new(root, key_file.credentials(), self.clock.clone())
             .map_err(|error| NodeError::Identity(error.to_string()))?;
         let identity = security.identity();
         let known = self.known_managers(identity.role)?;
         info!(cluster = %identity.cluster_id, node = %identity.node_id,
-            role = identity.role.organizational_unit(), "resuming as a node of the cluster");
+            role = identity.role.organizational_unit(), "resuming as a node of the swarm");
         let (first, advertise) = if identity.role == Role::Manager {
             let own = known.iter().find(|known| known.node_id == identity.node_id.as_str());
             let own = own

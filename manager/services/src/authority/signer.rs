@@ -150,7 +150,7 @@ impl Signer {
         self.signers = match signers {
             Some(Ok(signers)) => Some(Arc::new(signers)),
             Some(Err(error)) => {
-                tracing::error!(failing = Activity::CertificateSigning.id(), error = %with_source(&error), "the cluster's root CA cannot be used: nothing is signed");
+                tracing::error!(failing = Activity::CertificateSigning.id(), error = %with_source(&error), "the swarm's root CA cannot be used: nothing is signed");
                 None
             }
             None => None,

@@ -179,7 +179,7 @@ async fn nothing_is_read_from_a_manager_that_may_be_behind() {
     h.group.set_leads(false);
     let behind = says(
         Code::Unavailable,
-        "this manager cannot read the cluster's state now: this manager is not the leader of the raft group",
+        "this manager cannot read the swarm's state now: this manager is not the leader of the raft group",
     );
     assert_eq!(refused!(h, get_cluster, GetClusterRequest { cluster_id: "c".into() }), behind);
     assert_eq!(refused!(h, list_nodes, ListNodesRequest::default()), behind);

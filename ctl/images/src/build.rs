@@ -115,7 +115,7 @@ impl Builds<'_> {
 
     async fn build(&self, platform: &str, services: &[(&Service, String)]) -> Result<(), Failure> {
         let Compose { mut command, reads_documents } = Compose::find().await.ok_or_else(|| {
-            Failure::Invalid("the file has 'build', which needs Docker with Compose 2 or newer on this machine; install it, or use images of a registry with --no-build".into())
+            Failure::Invalid("the file has 'build', which needs Docker with Compose 2 or newer on this machine; install it, or use images of a registry, as 'skep up --no-build' does".into())
         })?;
         let texts = [self.file.clone(), self.override_file(platform, services)];
         let mut files = Vec::new();

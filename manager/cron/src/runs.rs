@@ -54,7 +54,9 @@ pub enum StartError {
     )]
     NotScheduled,
     /// Runs must not overlap.
-    #[error("it is still running; wait for the run to end, or set --cron-overlap replace")]
+    #[error(
+        "it is still running; wait for the run to end, or set the label skep.cron.overlap=replace"
+    )]
     Running,
     /// The job's record cannot be read or written.
     #[error(transparent)]

@@ -71,8 +71,9 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
         Err(_) => return Vec::new(),
     };
     let state = &container["State"];
-    let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true)
-        .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());
+    let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true).then(|| {
+        "a process was killed for lack of memory (OOM); raise the service's memory limit".to_owned()
+    });
     oom.into_iter().chain(failed_check(&container)).collect()
 }
 

@@ -357,7 +357,10 @@ fn layout(command: &VolumeCommand) -> Layout {
 
 fn cannot_keep(status: Status) -> Status {
     let why = status.message();
-    Status::new(status.code(), format!("cannot keep the data ({why}); --purge deletes it at once"))
+    Status::new(
+        status.code(),
+        format!("cannot keep the data ({why}); 'skep volume rm --purge' deletes it at once"),
+    )
 }
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ enum Command {
     /// Manage users, their roles and their credentials
     #[command(subcommand)]
     User(user::Command),
-    /// Choose among the swarms that you have logged in to
+    /// Choose among the swarms that you have signed in to
     #[command(subcommand)]
     Context(remote::commands::Command),
     Login(remote::login::Login),

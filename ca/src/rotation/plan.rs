@@ -57,7 +57,7 @@ pub enum RotationRefusal {
         source: CertificateError,
     },
     /// The cluster's current root is invalid.
-    #[error("the swarm's present root CA cannot be used: {0}")]
+    #[error("the swarm's current root CA cannot be used: {0}")]
     Current(String),
 }
 

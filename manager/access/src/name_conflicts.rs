@@ -72,7 +72,7 @@ fn describe(tables: &Tables, specs: &[&ServiceSpec], conflict: &Conflict<'_>) ->
     if specs.iter().any(|spec| spec_name(spec) == spec_name(conflict.other)) {
         return format!(
             "another stack on network {network} has a service with the name {name}, and could \
-             connect to {} in place of it; choose another name, alias or hostname",
+             connect to {} in place of it; choose another name, alias or host name",
             bare(spec_name(conflict.other))
         );
     }

@@ -188,7 +188,7 @@ fn bind(value: &str) -> Result<Exception, InvalidValue> {
         Ok(Exception::Bind { path: path.to_owned(), is_read_only })
     } else {
         Err(InvalidValue::new(
-            "write one path of the host, as in bind=/srv/shop or bind=/etc/localtime:ro",
+            "write one host path, as in bind=/srv/shop or bind=/etc/localtime:ro",
         ))
     }
 }

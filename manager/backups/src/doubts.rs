@@ -71,7 +71,7 @@ fn other_line(choice: &Choice, backup: &Backup) -> Option<String> {
     let rivals = choice.catalog.backups.iter().filter(|other| may_be_better(choice, other, backup));
     let other = rivals.max_by_key(|other| other.created_at)?;
     Some(format!(
-        "another line of this swarm, with the machines {}, has saved {} at {}; '--id {}' restores that",
+        "another copy of this swarm, with the machines {}, has saved {} at {}; '--id {}' restores that",
         shortened(&Vec::from_iter(choice.catalog.machines(other))),
         other.volume,
         jiff::Timestamp::from_second(other.created_at).unwrap_or_default(),

@@ -237,7 +237,7 @@ impl Backups {
             let (path, hostname) = (path.display(), &run.hostname);
             if state == State::Filled {
                 plan.warnings.push(format!(
-                    "the present data of {path} on {hostname} is renamed to {path}.replaced-…; \
+                    "the current data of {path} on {hostname} is renamed to {path}.replaced-…; \
                      delete that when you no longer need it"
                 ));
                 // Another path may have files that have nothing to do with the backup.

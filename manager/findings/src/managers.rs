@@ -136,7 +136,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     });
     let names: Vec<&str> = other.iter().map(|manager| name(manager)).collect();
     let what = format!(
-        "{} cannot report about itself, because it is a stock manager or of an older release: {}",
+        "{} cannot report about itself, because it is a stock or older manager: {}",
         counted(names.len(), "manager"),
         shortened(&names)
     );

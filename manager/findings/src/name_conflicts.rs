@@ -31,7 +31,7 @@ fn finding(tables: &Tables, conflict: &Conflict<'_>) -> Finding {
          both have the name {} (on network {network})",
         bare(&conflict.name)
     );
-    let advice = "Rename one of the two services, or change its alias or hostname. Then change \
+    let advice = "Rename one of the two services, or change its alias or host name. Then change \
         the passwords that may have reached the wrong one.";
     let services = [client, other].into_iter().filter_map(|name| service(tables, name));
     let title = title!("a name can lead to another stack");

@@ -137,7 +137,7 @@ impl Login {
         let token = token.expose().to_owned();
         make_current(&name, Context { addresses, managers: identity.managers, user, token, ca })?;
         Output::stdout().line(format!(
-            "Logged in as {} ({}). The current context is {name}.",
+            "Signed in as {} ({}). The current context is {name}.",
             identity.name,
             grants_text(&identity.grants)
         ))

@@ -17,7 +17,7 @@ import { serviceActions } from './services.js';
  */
 
 const REPLACES =
-  'The present data is replaced, and the tasks that use it restart. The node keeps that data for up to 7 days.';
+  'The current data is replaced, and the tasks that use it restart. The node keeps that data for up to 7 days.';
 const TOGETHER = ' Volumes that were saved at the same moment, with their tasks stopped, are restored too.';
 
 export const hasRepository = () => Boolean(swarm.tables.protection.get('all')?.has_repository);

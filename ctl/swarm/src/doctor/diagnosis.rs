@@ -86,7 +86,7 @@ async fn diagnose_daemon(
 fn undiagnosed(refusal: &Status) -> Finding {
     const ID: Id = Id::Diagnosis;
     if refusal.code() == Code::Unimplemented {
-        let what = "this skepd cannot diagnose its swarm: it is of an older release than skep";
+        let what = "this skepd cannot diagnose its swarm: it is older than skep";
         let title = title!("skepd is too old for a diagnosis");
         return Finding::new(ID, Severity::Unchecked, title, what)
             .advice(Risk::None, "Upgrade it.");

@@ -228,7 +228,7 @@ fn a_login_is_a_context() {
             ("echo nonsense | skep login $(cat host)", "a token begins with SKEPTKN-1-"),
             (
                 "printf '\\357\\273\\277%s\\r\\n' $(cat viewer) | skep login --name shop $(cat host)",
-                "Logged in as viewer (viewer of shop)",
+                "Signed in as viewer (viewer of shop)",
             ),
             ("stat -c %a .config/skep/contexts.json", "600"),
             ("skep whoami", "root"),

@@ -106,7 +106,7 @@ impl Checker<'_> {
             };
             if !self.has(Feature::Aliases) {
                 self.lacks(
-                    format!("{why} (rename the service, its alias or its hostname)"),
+                    format!("{why} (rename the service, its alias or its host name)"),
                     Exception::Feature(Feature::Aliases),
                 )?;
             }

@@ -36,7 +36,7 @@ pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
             &["volume", "pin", "--force", "--node", "NODE", name],
         ),
         _ => (
-            "Its tasks wait. Restore all such volumes onto the present nodes:",
+            "Its tasks wait. Restore all such volumes onto the current nodes:",
             &["volume", "restore", "--all"],
         ),
     };

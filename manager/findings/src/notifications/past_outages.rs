@@ -87,7 +87,7 @@ pub fn without_leader(facts: &Facts<'_>, tables: &Tables) -> Option<Item> {
     if gap.has_rebooted && kept.is_empty() && (are_all_managers || !lost.is_empty()) {
         let period = period(gap.began_at, gap.ended_at);
         let what = if are_all_managers {
-            format!("all machines were off or restarting {period}")
+            format!("all machines were off or rebooting {period}")
         } else {
             format!("the managers were off {period}, and no task kept running")
         };

@@ -32,7 +32,7 @@ pub enum Obstacle {
     #[error("node {0} is not ready")]
     NodeAway(String),
     #[error(
-        "the swarm is locked, so a manager would wait for its key after each restart; restart one \
+        "the swarm is locked, so a manager would wait for its key after each reboot; reboot one \
          machine at a time by hand, and run 'skep swarm unlock' there"
     )]
     Locked,

@@ -204,7 +204,7 @@ impl Step<'_> {
                         format!("skepd or Docker has restarted on {name}, but not the machine");
                     return self.enter(Phase::Failed, why).await;
                 }
-                info!(node = name, "a machine is back from its restart");
+                info!(node = name, "a machine is back from its reboot");
                 self.end_turn().await
             }
             // The machine sends no report, or does not take tasks yet.

@@ -12,7 +12,7 @@ use crate::{Refused, swarm::of_stack};
 
 const TO_COMPOSE: &str = "relative bind mounts become volumes or configs, and no longer show what \
     the nodes have at those paths; named volumes keep their data, and their services stay with it";
-const TO_SWARM: &str = "relative bind mounts become paths of the nodes, and no longer show the \
+const TO_SWARM: &str = "relative bind mounts become host paths, and no longer show the \
     volumes and files that 'skep up' has made of them; services without a pinned volume or the \
     label skep.sticky may start on another node than their data";
 

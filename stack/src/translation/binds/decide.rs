@@ -113,7 +113,7 @@ fn refusal(source: &Source, is_seeded: bool, cause: &Unreadable) -> String {
     }
     let advice = match cause {
         Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
-            "remove or replace that, or mount an absolute path of the nodes".to_owned()
+            "remove or replace that, or mount an absolute host path".to_owned()
         }
         Unreadable::Name(_) => "rename it".to_owned(),
         Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {

@@ -33,7 +33,7 @@ pub async fn find(connection: &Connection, options: &Restore) -> Result<Option<B
     {
         let Backup { hostname, .. } = other;
         crate::volume::warn(&format!(
-            "another line of this swarm has saved {volume} later, on {hostname}; '--id {}' writes that",
+            "another copy of this swarm has saved {volume} later, on {hostname}; '--id {}' writes that",
             other.short_id()
         ));
     }

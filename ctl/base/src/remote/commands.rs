@@ -107,7 +107,7 @@ impl Logout {
         let mut all = Contexts::read()?;
         all.contexts.entry(name.clone()).or_default().token.clear();
         all.write()?;
-        Output::stdout().line(format!("Logged out of {name}."))
+        Output::stdout().line(format!("Signed out of {name}."))
     }
 }
 

@@ -104,7 +104,7 @@ impl Contexts {
             return Ok(Target::Ssh(host));
         }
         let token = context.token.parse().map_err(|_| {
-            Failure::Invalid(format!("context {name} is logged out; run 'skep login {addresses}', or 'skep context use {LOCAL}'"))
+            Failure::Invalid(format!("context {name} is signed out; run 'skep login {addresses}', or 'skep context use {LOCAL}'"))
         })?;
         let remote = Remote::new(&addresses, Credential::Token(token))?;
         remote.managers.add(&context.managers);

@@ -242,7 +242,7 @@ fn a_login_is_a_context() {
             ("skep --context shop service ls", "was revoked"),
             (
                 "skep --context shop logout && skep --context shop whoami",
-                "context shop is logged out",
+                "context shop is signed out",
             ),
             ("skep context rm shop && skep context ls -q", "local\nexit 0"),
             ("SKEP_TOKEN=$(cat operator) skep whoami", "operator of shop"),

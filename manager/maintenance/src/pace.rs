@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_ca::{Clock, DateWatch};
 use skep_resources::Typed;
 use skep_store::{Selector, Store, Watcher};
 use skep_work::{Activity, Attempts, Failure};
@@ -21,16 +22,21 @@ const SETTLE_DELAY: Duration = Duration::from_secs(60);
 pub struct Pace {
     attempts: Attempts,
     started_at: Instant,
+    date: DateWatch,
 }
 
 impl Pace {
-    pub fn new(activity: Activity, subject: &str) -> Pace {
-        Pace { attempts: Attempts::new(activity, subject.to_owned()), started_at: Instant::now() }
+    pub fn new(clock: &Clock, activity: Activity, subject: &str) -> Pace {
+        Pace {
+            attempts: Attempts::new(activity, subject.to_owned()),
+            started_at: Instant::now(),
+            date: DateWatch::new(clock.clone()),
+        }
     }
 
-    /// Whether this leader may conclude anything from a timeout, or from a missing report.
-    pub fn is_settled(&self) -> bool {
-        self.started_at.elapsed() >= SETTLE_DELAY
+    /// Whether this leader may conclude anything from a window, a timeout or a missing report.
+    pub fn is_settled(&mut self) -> bool {
+        !self.date.has_just_jumped() && self.started_at.elapsed() >= SETTLE_DELAY
     }
 
     /// Records the result of a pass, which is the time until the next one. A change ends the wait.
@@ -52,4 +58,25 @@ impl Pace {
 /// Watches the records of one kind.
 pub fn watch<T: Typed>(store: &Store) -> Watcher {
     store.watch(Selector::any([skep_resources::select::<T>(&[""; 0])])).1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn no_window_opens_in_the_ten_minutes_after_a_jump_of_the_date() {
+        let clock = Clock::shifted(Duration::ZERO);
+        let mut pace = Pace::new(&clock, Activity::Reboots, "the round");
+        assert!(!pace.is_settled());
+        sleep(SETTLE_DELAY).await;
+        assert!(pace.is_settled());
+
+        clock.advance(Duration::from_secs(12 * 3600));
+        assert!(!pace.is_settled());
+        sleep(Duration::from_secs(599)).await;
+        assert!(!pace.is_settled());
+        sleep(Duration::from_secs(1)).await;
+        assert!(pace.is_settled());
+    }
 }

@@ -6,11 +6,11 @@ use skep_diagnosis::{Id, finding::shortened};
 use skep_proto::skep::{NotificationItem as Item, NotificationReceiver as Receiver};
 
 use crate::{
+    before,
     compose::{TEXT_BYTES_MAX, WARNING_DELAY, findings, narrowed},
     history::{END_DELAY, History},
     key::{Aspect, Key, keys, kind, lasting_aspects},
     news::has_begun_again,
-    steady_clock::before,
     text::cut,
 };
 

@@ -14,7 +14,7 @@ use futures::FutureExt as _;
 use skep_proto::skep::LeaderGap;
 use tokio::time::{Instant, sleep};
 
-use crate::{Notifier, receivers, steady_clock::before};
+use crate::{Notifier, before, receivers};
 
 const FILE_NAME: &str = "last-seen";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

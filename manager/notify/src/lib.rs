@@ -24,7 +24,6 @@ mod past_outages;
 mod receivers;
 mod reporting;
 mod service;
-mod steady_clock;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -32,12 +31,11 @@ mod text;
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use skep_ca::Clock;
+use skep_ca::{Clock, date_watch::SteadyClock};
 use skep_proto::skep::LeaderGap;
 use skep_raft_group::RaftGroup;
 use skep_store::Store;
 
-use self::steady_clock::SteadyClock;
 pub use self::{
     history::{Check, END_DELAY},
     key::IMAGE_UPDATED,
@@ -82,4 +80,9 @@ impl Notifier {
     fn now(&self) -> i64 {
         self.clock.now()
     }
+}
+
+/// The Unix seconds of a moment that was this long before `now`.
+fn before(now: i64, time: std::time::Duration) -> i64 {
+    now.saturating_sub(time.as_secs().cast_signed())
 }

@@ -6,11 +6,11 @@ use skep_diagnosis::Id;
 use skep_proto::skep::{NotificationItem as Item, NotificationReceiver as Receiver};
 
 use crate::{
+    before,
     compose::{TEXT_BYTES_MAX, findings},
     history::History,
     key::{Aspect, Key, Topic, aspects, aspects_of, keys, kind, lasting_aspects, select},
     past_outages::{is_past_outage, is_same_outage},
-    steady_clock::before,
     text::cut,
 };
 

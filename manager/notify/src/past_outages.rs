@@ -9,10 +9,10 @@ use skep_proto::skep::NotificationItem as Item;
 use tokio::time::Instant;
 
 use crate::{
+    before,
     history::{Check, END_DELAY, beginning},
     key::{Key, Topic, keys, topic},
     reporting::CHECK_INTERVAL,
-    steady_clock::before,
 };
 
 /// The kind of an item about a time in which the whole swarm was down.

@@ -81,18 +81,14 @@ pub fn writers(tables: &Tables, swarm: &str) -> Result<BackupWriters, ReadError>
     Ok(get(tables, &[swarm])?.unwrap_or_else(none))
 }
 
-/// The readable runs, the oldest first. No leader works on a run that it cannot read.
+/// The readable runs, the oldest first.
 pub fn runs(tables: &Tables) -> Vec<BackupRun> {
-    let mut all: Vec<BackupRun> = list_readable(tables, &[]).collect();
-    all.sort_by_key(|run| run.number);
-    all
+    crate::runs::all(tables)
 }
 
 /// The readable runs that have not ended, the oldest first.
 pub fn open_runs(tables: &Tables) -> Vec<BackupRun> {
-    let mut all = runs(tables);
-    all.retain(|run| !run.has_ended());
-    all
+    crate::runs::open(tables)
 }
 
 /// The readable statuses.

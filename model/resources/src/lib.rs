@@ -28,6 +28,7 @@ mod read;
 pub mod reboots;
 pub mod revision;
 pub mod routed_addresses;
+pub mod runs;
 pub mod settings;
 pub mod swarm_images;
 #[cfg(any(test, feature = "testing"))]

@@ -7,7 +7,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::{Typed, list_readable};
+use crate::Typed;
 
 impl Typed for StickySlot {
     const KIND: &'static str = "skep.sticky-slot";
@@ -56,9 +56,7 @@ impl Typed for VolumeOperation {
 
 /// The readable operations, the oldest first.
 pub fn operations(tables: &Tables) -> Vec<VolumeOperation> {
-    let mut all: Vec<VolumeOperation> = list_readable(tables, &[]).collect();
-    all.sort_by_key(|operation| operation.number);
-    all
+    crate::runs::all(tables)
 }
 
 /// The operation on a volume that has not ended.

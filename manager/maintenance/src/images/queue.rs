@@ -14,16 +14,16 @@ use skep_proto::{
 };
 use skep_resources::{
     Typed as _, delete,
-    image_updates::{Applications, available, has_ended, image_of, tagged_image, updates},
-    numbers, save,
+    image_updates::{Applications, available, image_of, tagged_image},
+    runs::{self, beyond_history, next_number},
+    save,
 };
 use skep_store::{Tables, Tx};
 use tonic::Status;
 
 use crate::Maintenance;
 
-/// The ended updates that are kept, beside those that a command may still be following.
-const KEPT_MAX: usize = 50;
+/// For this long after its end, a command may still be following an update, so it is kept.
 const FOLLOWED_SECONDS: i64 = 3 * 3600;
 /// The records that one transaction removes.
 const REMOVALS_MAX: usize = 100;
@@ -75,7 +75,7 @@ fn create(
     template: &ImageUpdate,
 ) -> Result<Option<ImageUpdate>, ControlError> {
     // A service has only one open update at a time.
-    for open in updates(tx).into_iter().filter(|update| !has_ended(update)) {
+    for open in runs::open::<ImageUpdate>(tx) {
         if open.services.iter().any(|updated| service_ids.contains(&&*updated.id)) {
             return Ok(Some(open));
         }
@@ -97,7 +97,7 @@ fn create(
     if update.services.is_empty() {
         return Ok(None);
     }
-    update.number = numbers::<ImageUpdate>(tx, &[]).last().map_or(1, |last| last + 1);
+    update.number = next_number::<ImageUpdate>(tx);
     (update.created_at, update.phase_began_at) = (tx.now().seconds, tx.now().seconds);
     save(tx, &update)?;
     Ok(Some(update))
@@ -106,7 +106,7 @@ fn create(
 /// Removes old updates, and the records of removed services.
 pub fn remove_obsolete(tx: &mut Tx) -> Result<(), ControlError> {
     let now = tx.now().seconds;
-    let old = updates(tx).into_iter().rev().filter(has_ended).skip(KEPT_MAX);
+    let old = beyond_history::<ImageUpdate>(tx);
     let old = old.filter(|update| now - update.phase_began_at > FOLLOWED_SECONDS);
     let old: Vec<_> = old.filter(|update| !is_needed(tx, update)).take(REMOVALS_MAX).collect();
     for update in old {

@@ -57,7 +57,7 @@ struct Schedule<'m> {
 
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
-    let mut pace = Pace::new(Activity::ImageUpdates, "the schedule");
+    let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the schedule");
     let check_at = Instant::now() + FIRST_CHECK_DELAY;
     let mut schedule = Schedule { maintenance, check_at, attempts: BTreeMap::new() };
     loop {

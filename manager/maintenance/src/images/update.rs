@@ -11,7 +11,7 @@ use skep_proto::{
 };
 use skep_resources::{
     Typed as _,
-    image_updates::{has_backups, has_ended, image_of, service_names, updates},
+    image_updates::{has_backups, has_ended, image_of, service_names},
     save,
 };
 use skep_store::{Tables, Tx};
@@ -36,7 +36,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
-    let mut pace = Pace::new(Activity::ImageUpdates, "the updates");
+    let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the updates");
     loop {
         let changes = pace::watch::<ImageUpdate>(&maintenance.store);
         let result = pass(maintenance, pace.is_settled()).await;
@@ -46,8 +46,7 @@ pub async fn run(maintenance: &Maintenance) {
 
 /// Takes the next step of each open update. An error of one update holds no other back.
 async fn pass(maintenance: &Maintenance, is_settled: bool) -> Result<Duration, Status> {
-    let mut open = updates(&maintenance.store.view());
-    open.retain(|update| !has_ended(update));
+    let open = skep_resources::runs::open::<ImageUpdate>(&maintenance.store.view());
     if open.is_empty() {
         return Ok(IDLE_INTERVAL);
     }

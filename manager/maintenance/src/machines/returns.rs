@@ -29,7 +29,7 @@ type EnginesAlone = BTreeMap<String, Instant>;
 
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
-    let mut pace = Pace::new(Activity::Reboots, "stopped machines");
+    let mut pace = Pace::new(&maintenance.clock, Activity::Reboots, "stopped machines");
     let mut alone = EnginesAlone::new();
     loop {
         let changes = pace::watch::<MachineStop>(&maintenance.store);

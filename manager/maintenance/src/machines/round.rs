@@ -48,7 +48,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
-    let mut pace = Pace::new(Activity::Reboots, "the round");
+    let mut pace = Pace::new(&maintenance.clock, Activity::Reboots, "the round");
     // The last leader may just have sent a command, so this one begins as if it had sent one.
     let commanded_at = Mutex::new(Instant::now());
     loop {

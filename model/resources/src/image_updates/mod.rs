@@ -47,9 +47,7 @@ impl Typed for ImageUpdate {
 
 /// The readable updates, the oldest first.
 pub fn updates(tables: &Tables) -> Vec<ImageUpdate> {
-    let mut all = Vec::from_iter(crate::list_readable::<ImageUpdate>(tables, &[]));
-    all.sort_by_key(|update| update.number);
-    all
+    crate::runs::all(tables)
 }
 
 /// Whether nothing more happens in the update.

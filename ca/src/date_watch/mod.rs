@@ -1,13 +1,22 @@
-//! The rule for a date that may be wrong for a while.
+//! Whether the date can be trusted.
 //!
-//! A machine can start with a wrong date, or get one later, until NTP corrects it. So whatever
-//! deletes by date waits until the date has settled. Whatever sleeps until a stored time starts
-//! again after a jump.
+//! A machine can start with a wrong date, or get one later, until NTP corrects it. A jump is a
+//! difference between the date and the time that has passed. What follows depends on the work:
+//!
+//! - Whatever deletes by date waits until the date [has settled](DateWatch::is_settled).
+//! - Whatever restarts by date waits while it [has just jumped](DateWatch::has_just_jumped).
+//! - Whatever sleeps until a stored time starts again when it [has jumped](DateWatch::jumped).
+//! - Whatever cannot wait reads a [`SteadyClock`], which ignores a jump until the new date lasts.
 
-use std::time::{Duration, SystemTime};
+mod series;
+mod steady_clock;
 
-use tokio::time::{Instant, sleep};
+use std::time::Duration;
 
+use tokio::time::sleep;
+
+use self::series::Series;
+pub use self::steady_clock::SteadyClock;
 use crate::Clock;
 
 /// Clocks that differ by less are both taken to be right, as for certificates. A stored time that
@@ -25,20 +34,25 @@ pub fn is_from_future(stored: i64, now: i64) -> bool {
 /// Compares a clock with the time that passes.
 pub struct DateWatch {
     clock: Clock,
-    /// The date at the start or after the last jump, and when it was read.
-    date: SystemTime,
-    read_at: Instant,
+    /// The readings since the start or the last jump.
+    series: Series,
+    has_ever_jumped: bool,
 }
 
 impl DateWatch {
     /// Starts with a date that has not settled.
     pub fn new(clock: Clock) -> DateWatch {
-        DateWatch { date: clock.now(), read_at: Instant::now(), clock }
+        DateWatch { series: Series::begin(&clock), clock, has_ever_jumped: false }
     }
 
     /// Whether the date has run without a jump for [`SETTLE_DELAY`].
     pub fn is_settled(&mut self) -> bool {
-        !self.has_jumped() && self.elapsed() >= SETTLE_DELAY
+        !self.has_jumped() && self.series.length >= SETTLE_DELAY
+    }
+
+    /// Whether the date has jumped, and has not settled since. The start counts as no jump.
+    pub fn has_just_jumped(&mut self) -> bool {
+        !self.is_settled() && self.has_ever_jumped
     }
 
     /// Resolves within a minute of the next jump. Safe to drop.
@@ -48,24 +62,21 @@ impl DateWatch {
         }
     }
 
+    /// Reads the clock, and returns whether it has jumped since the last reading.
     fn has_jumped(&mut self) -> bool {
-        let (expected, now) = (self.date + self.elapsed(), self.clock.now());
-        let difference = now.duration_since(expected).unwrap_or_else(|behind| behind.duration());
-        let has_jumped = difference.as_secs() > TOLERANCE_SECONDS.unsigned_abs();
-        if has_jumped {
-            (self.date, self.read_at) = (now, Instant::now());
-        }
-        has_jumped
-    }
-
-    fn elapsed(&self) -> Duration {
-        self.clock.elapsed(self.date, self.read_at)
+        let tolerance = Duration::from_secs(TOLERANCE_SECONDS.unsigned_abs());
+        let continued = self.series.continued(&self.clock, tolerance);
+        self.series = continued.unwrap_or_else(|| Series::begin(&self.clock));
+        self.has_ever_jumped |= continued.is_none();
+        continued.is_none()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::UNIX_EPOCH;
+
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -89,6 +100,15 @@ mod tests {
             sleep(Duration::from_secs(60)).await;
         }
         assert_eq!(settled, [10, 11, 12, 13, 14, 26, 27]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_date_has_just_jumped_for_ten_minutes_after_a_jump_but_not_after_the_start() {
+        let mut date = DateWatch::new(clock());
+        for minute in 0..28 {
+            assert_eq!(date.has_just_jumped(), (15..26).contains(&minute), "minute {minute}");
+            sleep(Duration::from_secs(60)).await;
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,8 +9,10 @@ use skep_proto::skep::{
 };
 use skep_resources::{
     Typed as _,
-    backups::{lineage, open_runs, runs, status_key},
-    delete, get_readable, numbers, save,
+    backups::{lineage, open_runs, status_key},
+    delete, get_readable,
+    runs::{KEPT_MAX, beyond_history, next_number},
+    save,
 };
 use skep_store::Tx;
 use skep_volumes::{Result, VolumeError, refuse};
@@ -24,8 +26,7 @@ use crate::{
     schedule::{overdue_after, status_keys},
 };
 
-/// Ended runs that are kept beside those that a command may still be following.
-const KEPT_MAX: usize = 50;
+/// For this long after its end, a command may still be following a run, so it is kept.
 const FOLLOWED_SECONDS: i64 = 600;
 /// How long a run may take. That is enough for a terabyte at 50 Mbit/s.
 const TIMEOUT_SECONDS: i64 = 48 * 3600;
@@ -68,9 +69,8 @@ pub fn busy_with<T>(run: &BackupRun, other: &BackupRun) -> Result<T> {
 /// Stores a new run. Its number is at least the time, so that the numbers in the repository also
 /// grow after a manager was started from an old copy of its state.
 pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {
-    let last = numbers::<BackupRun>(tx, &[]).last().copied().unwrap_or(0);
     run.created_at = tx.now().seconds;
-    run.number = last.saturating_add(1).max(run.created_at.try_into().unwrap_or(0));
+    run.number = next_number::<BackupRun>(tx).max(run.created_at.try_into().unwrap_or(0));
     Ok(save(tx, run)?)
 }
 
@@ -120,7 +120,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     if (run.kind(), run.phase()) == (Kind::Restore, Phase::Done) {
         run.volumes.iter().try_for_each(|volume| record_restore(tx, volume))?;
     }
-    let ended = runs(tx).into_iter().rev().filter(BackupRun::has_ended).skip(KEPT_MAX);
+    let ended = beyond_history::<BackupRun>(tx);
     for old in ended.filter(|old| now - old.ended_at >= FOLLOWED_SECONDS).take(KEPT_MAX) {
         delete::<BackupRun>(tx, &old.key())?;
     }

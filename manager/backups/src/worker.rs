@@ -19,7 +19,11 @@ use skep_proto::skep::{
 };
 use skep_resources::{Typed as _, backups::open_runs, get, get_readable, save, select};
 use skep_store::{Selector, Store, Tx};
-use skep_volumes::{Result, VolumeError, no_input, refuse};
+use skep_volumes::{
+    Result, VolumeError,
+    interruptions::{Interruptions, RETRY_TIMEOUT},
+    no_input, refuse,
+};
 use skep_work::{Activity, Attempts, Failure, Next, Policy, Worker, Workers};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
@@ -27,8 +31,6 @@ use tracing::{debug, info, warn};
 use crate::{Backups, queue, runs};
 
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
-/// How long a node may be away before the run fails. That is enough for a reboot.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often a run begins its copy or its download.
 const ATTEMPTS_MAX: u32 = 3;
 /// A node reports its progress every 10 s at least.
@@ -66,7 +68,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
                         run,
                         rng,
                         writer,
-                        interrupted_at: None,
+                        interruptions: Interruptions::default(),
                         error_for_deployers: None,
                     }
                 });
@@ -87,8 +89,7 @@ pub struct Runner {
     pub rng: StdRng,
     /// Identifies this leader in the history of backups.
     pub writer: u32,
-    /// The first of the interruptions in a row.
-    pub interrupted_at: Option<Instant>,
+    pub interruptions: Interruptions,
     /// The last error that deployers may read. Others may quote the URL of the repository.
     pub error_for_deployers: Option<VolumeError>,
 }
@@ -106,11 +107,12 @@ impl Worker for Runner {
         }
         let began = Instant::now();
         let result = self.attempt().await;
+        // An attempt lasts that long only if the node was there for it.
         if began.elapsed() >= RETRY_TIMEOUT {
-            self.interrupted_at = None;
+            self.interruptions.reset();
         }
         let next = match result {
-            Err(VolumeError::Interrupted(why)) if self.may_retry() => {
+            Err(VolumeError::Interrupted(why)) if self.interruptions.may_retry() => {
                 let shown = self.set(|run| run.message = format!("retrying: {why}")).await;
                 shown.map(|()| Next::AfterBackoff)
             }
@@ -123,10 +125,6 @@ impl Worker for Runner {
 impl Runner {
     pub fn store(&self) -> &Store {
         &self.backups.volumes.store
-    }
-
-    fn may_retry(&mut self) -> bool {
-        self.interrupted_at.get_or_insert_with(Instant::now).elapsed() < RETRY_TIMEOUT
     }
 
     async fn attempt(&mut self) -> Result<()> {
@@ -223,7 +221,7 @@ impl Runner {
             change(tx, run)
         })
         .await?;
-        self.interrupted_at = None;
+        self.interruptions.reset();
         Ok(())
     }
 

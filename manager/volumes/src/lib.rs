@@ -16,6 +16,7 @@ mod archives;
 mod error;
 mod groups;
 mod identity;
+pub mod interruptions;
 mod inventory;
 pub mod kept;
 pub mod listing;

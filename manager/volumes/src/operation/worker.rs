@@ -1,17 +1,15 @@
 //! Repeats an interrupted operation, and stores its result.
 
-use std::time::Duration;
-
 use skep_proto::skep::VolumeOperation;
 use skep_resources::{Typed as _, get};
 use skep_work::{Failure, Next, Worker};
-use tokio::time::Instant;
 
 use super::runner::Runner;
-use crate::error::{self, VolumeError, refuse};
+use crate::{
+    error::{self, VolumeError, refuse},
+    interruptions::Interruptions,
+};
 
-/// How long a node may be away before the operation fails. That is enough for a reboot.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often one leader begins the copy.
 const COPIES_MAX: u32 = 3;
 
@@ -20,8 +18,8 @@ pub struct OperationWorker {
     /// The result of the last attempt, until it is stored. A pass after a refused write repeats
     /// only that write.
     unstored: Option<error::Result<()>>,
-    /// The first interruption since the copy last began.
-    interrupted_at: Option<Instant>,
+    /// The interruptions since the copy last began.
+    interruptions: Interruptions,
 }
 
 impl Worker for OperationWorker {
@@ -47,7 +45,7 @@ impl Worker for OperationWorker {
 
 impl OperationWorker {
     pub fn new(runner: Runner) -> OperationWorker {
-        OperationWorker { runner, unstored: None, interrupted_at: None }
+        OperationWorker { runner, unstored: None, interruptions: Interruptions::default() }
     }
 
     /// Returns whether the operation is still open. A write that has failed may be committed later.
@@ -63,7 +61,7 @@ impl OperationWorker {
         let copies = self.runner.copies;
         let result = self.runner.attempt().await;
         if self.runner.copies > copies {
-            self.interrupted_at = None;
+            self.interruptions.reset();
         }
         result
     }
@@ -86,8 +84,7 @@ impl OperationWorker {
     }
 
     fn may_retry(&mut self) -> bool {
-        let interrupted_at = self.interrupted_at.get_or_insert_with(Instant::now);
-        self.runner.copies < COPIES_MAX && interrupted_at.elapsed() < RETRY_TIMEOUT
+        self.interruptions.may_retry() && self.runner.copies < COPIES_MAX
     }
 
     /// Lets the tasks run during the backoff, and tells the operator the reason.

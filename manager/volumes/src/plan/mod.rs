@@ -14,7 +14,9 @@ use skep_proto::skep::{
     volume_operation::Kind,
 };
 use skep_resources::{
-    Typed as _, delete, numbers, save,
+    Typed as _, delete,
+    runs::{KEPT_MAX, beyond_history, next_number},
+    save,
     volumes::{hostname, operations},
 };
 use skep_store::{Tables, Tx};
@@ -27,9 +29,6 @@ use crate::{
     pins::{add_own_pin, check_idle},
     users::{self, requested_node, service_names},
 };
-
-/// Operations that are kept after their end. One request creates no more than these.
-const KEPT_MAX: usize = 50;
 
 impl Volumes {
     /// Starts a consistent copy of a volume on its own node.
@@ -88,6 +87,7 @@ impl Volumes {
         mut operations: Vec<VolumeOperation>,
         dry_run: bool,
     ) -> Result<VolumeOperations> {
+        // The command follows all of them, so none may leave the history before the last has ended.
         if operations.len() > KEPT_MAX {
             return refuse(format!(
                 "more than {KEPT_MAX} moves are too many at once; move some volumes first"
@@ -138,10 +138,9 @@ pub fn create(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
         }
     }
     update_waiting_tasks(tx, &operation.volumes)?;
-    operation.number =
-        numbers::<VolumeOperation>(tx, &[]).last().map_or(1, |last| last.saturating_add(1));
+    operation.number = next_number::<VolumeOperation>(tx);
     operation.created_at = Some(tx.now());
-    for old in operations(tx).iter().rev().filter(|one| one.has_ended()).skip(KEPT_MAX) {
+    for old in beyond_history::<VolumeOperation>(tx) {
         delete::<VolumeOperation>(tx, &old.key())?;
     }
     Ok(save(tx, operation)?)

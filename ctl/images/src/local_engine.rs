@@ -1,7 +1,10 @@
 //! Calls the user's engine through its socket, if it runs on this machine. A call takes a few
 //! milliseconds, and a start of `docker` ten times as long.
 
-use reqwest::{Client, Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
+use std::path::PathBuf;
+
+use http::{Method, Request, StatusCode, header::CONTENT_TYPE};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 use skep_ctl_base::errors::{Failure, one_line};
 use tokio::sync::OnceCell;
@@ -10,9 +13,13 @@ use crate::docker::{self, LocalImage};
 
 /// `{}` in Base64. Old engines refuse a push without a login.
 const NO_LOGIN: &str = "e30=";
+/// The progress of a push is the largest response.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The characters of a filter in JSON that a URL must not contain.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>');
 
-/// The names that its methods take are our own, and need no escaping.
-pub struct LocalEngine(Client);
+/// The socket of the engine. The names that its methods take are our own, and have no `&` or `?`.
+pub struct LocalEngine(PathBuf);
 
 impl LocalEngine {
     /// The engine of Docker's context, unless it is on another machine. Docker is asked only once.
@@ -24,8 +31,7 @@ impl LocalEngine {
     async fn find() -> Option<LocalEngine> {
         let arguments = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
         let host = docker::output(&arguments).await.ok()?;
-        let client = Client::builder().unix_socket(host.strip_prefix("unix://")?);
-        let engine = LocalEngine(client.no_proxy().tls_certs_only([]).build().ok()?);
+        let engine = LocalEngine(host.strip_prefix("unix://")?.into());
         // A socket may lead to a virtual machine, or through a tunnel.
         let info = engine.call(Method::GET, "info").await.ok()?;
         let info: Value = serde_json::from_str(&info).ok()?;
@@ -68,11 +74,7 @@ impl LocalEngine {
 
     /// Creates or changes an object. With `Value::Null`, the request has no body.
     pub async fn post(&self, path: &str, body: &Value) -> Result<(), Failure> {
-        let mut request = self.request(Method::POST, path);
-        if !body.is_null() {
-            request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
-        }
-        LocalEngine::send(request).await.map(drop)
+        self.send(Method::POST, path, body).await.map(drop)
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), Failure> {
@@ -80,31 +82,29 @@ impl LocalEngine {
     }
 
     async fn call(&self, method: Method, path: &str) -> Result<String, Failure> {
-        LocalEngine::send(self.request(method, path)).await
+        self.send(method, path, &Value::Null).await
     }
 
-    fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.0.request(method, format!("http://docker/{path}"))
-    }
-
-    async fn send(request: RequestBuilder) -> Result<String, Failure> {
+    async fn send(&self, method: Method, path: &str, body: &Value) -> Result<String, Failure> {
         let failed = |why: &str| {
             Failure::Invalid(format!(
                 "a request to the Docker Engine has failed: {}",
                 one_line(why)
             ))
         };
-        let unanswered = |_| failed("it does not answer; check that Docker runs");
-        let response =
-            request.header("x-registry-auth", NO_LOGIN).send().await.map_err(unanswered)?;
-        let status = response.status();
-        let text = response.text().await.map_err(unanswered)?;
+        let uri = format!("/{}", utf8_percent_encode(path, ESCAPED));
+        let head = Request::builder().method(method).uri(uri).header("x-registry-auth", NO_LOGIN);
+        let (head, body) = match body {
+            Value::Null => (head, String::new()),
+            object => (head.header(CONTENT_TYPE, "application/json"), object.to_string()),
+        };
+        let reply = skep_unix_http::call(&self.0, head, body.into(), RESPONSE_BYTES_MAX).await;
+        let reply = reply.map_err(|_| failed("it does not answer; check that Docker runs"))?;
         // The second status is that of a container which is started or stopped already.
-        if status.is_success() || status == StatusCode::NOT_MODIFIED {
-            return Ok(text);
+        if reply.status.is_success() || reply.status == StatusCode::NOT_MODIFIED {
+            return Ok(String::from_utf8_lossy(&reply.body).into_owned());
         }
-        let error: Value = serde_json::from_str(&text).unwrap_or_default();
-        Err(failed(error["message"].as_str().unwrap_or(status.as_str())))
+        Err(failed(reply.text_field("message").as_deref().unwrap_or(reply.status.as_str())))
     }
 }
 

@@ -11,19 +11,15 @@ use std::{
 
 use axum::{body::Body, extract::Request, response::Response};
 use http::{
-    HeaderMap, HeaderValue, Method, StatusCode, Uri, Version,
-    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, UPGRADE},
+    HeaderMap, HeaderValue, Method, StatusCode, Version,
+    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, UPGRADE},
 };
-use http_body_util::{BodyExt as _, Limited};
-use hyper::{
-    body::Bytes,
-    client::conn::{http1, http2},
-};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::body::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use skep_client::identity::Identity;
-use tokio::{net::UnixStream, time::timeout};
+use skep_unix_http::Reply;
+use tokio::time::timeout;
 
 use super::{
     attachments::{Attachments, Call},
@@ -34,8 +30,6 @@ use super::{
     version::ApiVersion,
 };
 
-/// The engine is on this machine, so it accepts connections quickly.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a response that the server reads instead of forwarding it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for the version if the last one is known. Traefik asks for it in each poll, and a slow
@@ -148,15 +142,12 @@ impl Engine {
     /// Like [`ask`](Self::ask), for answers without an object.
     pub async fn call(&self, request: Request, limit: Duration) -> Result<Bytes, ApiError> {
         let answer = async {
-            let response = self.pass(request).await?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-            let body = body.map_err(|error| self.failed(&error.to_string()))?.to_bytes();
-            if status.is_success() {
-                return Ok(body);
+            let reply = Reply::read(self.pass(request).await?, ANSWER_BYTES_MAX).await;
+            let reply = reply.map_err(|error| self.failed(&error.to_string()))?;
+            if reply.status.is_success() {
+                return Ok(reply.body);
             }
-            let error: Value = serde_json::from_slice(&body).unwrap_or_default();
-            Err(ApiError::new(status, error["message"].as_str().unwrap_or_default()))
+            Err(ApiError::new(reply.status, reply.text_field("message").unwrap_or_default()))
         };
         let answer = timeout(limit, answer).await;
         answer.map_err(|_| self.failed("the request timed out"))?
@@ -186,10 +177,10 @@ impl Engine {
     }
 
     async fn send(&self, request: Request) -> Result<Response, ApiError> {
-        let stream = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.socket)).await;
-        let stream = stream.map_err(|_| self.failed("the connection timed out"))?;
-        let stream = stream.map_err(|error| self.failed(&error.to_string()))?;
-        exchange(stream, request).await.map_err(|error| self.failed(&error.to_string()))
+        match skep_unix_http::send(&self.socket, request).await {
+            Ok(response) => Ok(response.map(Body::new)),
+            Err(error) => Err(self.failed(&error.to_string())),
+        }
     }
 
     /// The error for an engine that cannot be reached.
@@ -200,25 +191,6 @@ impl Engine {
         );
         ApiError::unavailable(text)
     }
-}
-
-/// Sends one request. BuildKit's gRPC needs HTTP/2; everything else uses HTTP/1.1, which every
-/// engine has.
-async fn exchange(stream: UnixStream, mut request: Request) -> hyper::Result<Response> {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    let is_grpc = content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc"));
-    if is_grpc && request.version() == Version::HTTP_2 {
-        let (mut sender, connection) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        return Ok(sender.send_request(request).await?.map(Body::new));
-    }
-    *request.version_mut() = Version::HTTP_11;
-    *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
-    request.headers_mut().entry(HOST).or_insert(HeaderValue::from_static("docker"));
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection.with_upgrades());
-    Ok(sender.send_request(request).await?.map(Body::new))
 }
 
 /// Whether the engine hijacks the connection of this request even without an `Upgrade` header.

@@ -6,16 +6,13 @@ use std::{
 };
 
 use async_trait::async_trait;
-use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use http::header;
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::plugins::is_same;
 use skep_plugins::{Plugin, PluginKind, PluginSource};
 use skep_proto::codec::call_encoded;
-use tokio::net::UnixStream;
 use tonic::{Status, client::Grpc, transport::Channel};
 
 /// Engines use this folder, whatever their exec root is.
@@ -87,24 +84,16 @@ struct JsonPlugin(PathBuf);
 #[async_trait]
 impl Plugin for JsonPlugin {
     async fn call(&self, path: &'static str, request: Bytes) -> Result<Bytes, Status> {
-        let exchange = async {
-            let stream = TokioIo::new(UnixStream::connect(&self.0).await?);
-            let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-            tokio::spawn(connection);
-            let head = http::Request::post(path)
-                .header(header::HOST, "localhost")
-                .header(header::ACCEPT, JSON_TYPE);
-            let response = sender.send_request(head.body(Body::from(request))?).await?;
-            let (head, body) = response.into_parts();
-            anyhow::Ok((head.status, to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await?))
-        };
-        let (status, body) = exchange.await.map_err(unavailable)?;
-        if status.is_success() {
-            return Ok(body);
+        let head = http::Request::post(path)
+            .header(header::HOST, "localhost")
+            .header(header::ACCEPT, JSON_TYPE);
+        let reply = skep_unix_http::call(&self.0, head, request, RESPONSE_BYTES_MAX).await;
+        let reply = reply.map_err(unavailable)?;
+        if reply.status.is_success() {
+            return Ok(reply.body);
         }
         // Other parts of the body may be secret.
-        let fields: Value = serde_json::from_slice(&body).unwrap_or_default();
-        Err(Status::unknown(fields["Err"].as_str().map_or(status.to_string(), str::to_owned)))
+        Err(Status::unknown(reply.text_field("Err").unwrap_or_else(|| reply.status.to_string())))
     }
 }
 

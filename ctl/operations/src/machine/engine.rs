@@ -2,12 +2,9 @@
 
 use std::{error::Error, path::Path, time::Duration};
 
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::{Method, Request, body::Bytes, client::conn::http1, header::HOST};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Request, body::Bytes};
 use serde::Deserialize;
-use serde_json::Value;
-use tokio::{net::UnixStream, time::timeout};
+use tokio::time::timeout;
 
 /// An answer is a few KiB; it grows with the engine's labels and plugins.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
@@ -62,24 +59,14 @@ pub async fn ask(socket: &Path, limit: Duration) -> Result<Engine, EngineError> 
 
 /// Sends a request to the engine at `socket`, and returns the body of a successful response.
 pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, EngineError> {
-    let exchange = async {
-        let stream = UnixStream::connect(socket).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends when the sender is dropped, and what went wrong with it is seen in the exchange.
-        tokio::spawn(connection);
-        let request = Request::builder().method(method).uri(path).header(HOST, "docker");
-        let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        Ok((status, body))
-    };
-    let (status, body) = exchange.await.map_err(EngineError::Connection)?;
-    if status.is_success() {
-        return Ok(body);
+    let head = Request::builder().method(method).uri(path);
+    let reply = skep_unix_http::call(socket, head, Bytes::new(), ANSWER_BYTES_MAX).await;
+    let reply = reply.map_err(|error| EngineError::Connection(error.into()))?;
+    if reply.status.is_success() {
+        return Ok(reply.body);
     }
-    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let message = response["message"].as_str().unwrap_or(status.as_str());
-    Err(EngineError::Refused { message: message.to_owned() })
+    let message = reply.text_field("message").unwrap_or_else(|| reply.status.as_str().to_owned());
+    Err(EngineError::Refused { message })
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ fn call(repository: &FakeRepository, name: &str) -> Done<()> {
 #[async_trait::async_trait]
 impl Repositories for FakeRepository {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
+        // Other requests can run meanwhile.
+        tokio::task::yield_now().await;
         let key_id = format!("nodes under {}", access.password);
         let node_access = ResticAccess { password: "of nodes".into(), key_id, ..access.clone() };
         let is_new = self.open()?.snapshots.is_empty();

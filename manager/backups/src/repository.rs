@@ -57,13 +57,14 @@ impl Backups {
     pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
         let store = &self.volumes.store;
         let lock_owner = swarm_name(&store.view())?;
+        let before = replaced(&store.view(), request.replace)?;
         let access = match request.access {
             None if request.replace => ResticAccess { key_id: String::new(), ..self.access()? },
             given => given.unwrap_or_default(),
         };
         let access = ResticAccess { lock_owner, ..access };
         validate(&access).or_else(|error| refuse(error.to_string()))?;
-        let old = replaced(&store.view(), request.replace)?.and_then(|old| old.settings);
+        let old = before.as_ref().and_then(|before| before.settings.clone());
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
         let mut prepared = self.repositories.prepare(access).await?;
         for access in [&mut prepared.access, &mut prepared.node_access] {
@@ -71,6 +72,10 @@ impl Backups {
         }
         let add = |tx: &mut Tx| -> Result<_> {
             let old = replaced(tx, request.replace)?;
+            // The new record has parts of the one that was read before the storage was opened.
+            if old.as_ref().map(chosen_by_operator) != before.as_ref().map(chosen_by_operator) {
+                return refuse("the repository was changed meanwhile; repeat the command");
+            }
             let new = BackupRepository {
                 id: prepared.id,
                 key_holders: keys::holders_after(old.as_ref(), &prepared.access),
@@ -183,13 +188,12 @@ impl Backups {
         writers::mark_foreign(&view, &mut catalog)?;
         let (drills, others): (Vec<_>, Vec<_>) =
             statuses(&view).into_iter().partition(|status| status.kind() == Kind::Drill);
-        let proven = BTreeSet::from_iter(drills.iter().flat_map(|all| &all.last).map(Backup::run));
         let last = others.iter().flat_map(|status| &status.last);
         let accepted = BTreeSet::from_iter(
             last.filter(|last| last.shrunk_from_bytes == 0).map(|last| &last.id),
         );
         for backup in &mut catalog.backups {
-            backup.is_proven = proven.contains(&backup.run());
+            backup.is_proven = drills.iter().any(|drill| has_proven(drill, backup));
             if accepted.contains(&backup.id) {
                 backup.shrunk_from_bytes = 0;
             }
@@ -246,6 +250,18 @@ pub fn find<'c>(catalog: &'c Catalog, id: &str) -> Result<&'c Backup> {
         Some(backup) => Ok(backup),
         None => refuse(format!("no backup has the ID {}; see 'skep backup ls'", bare(id))),
     }
+}
+
+/// A drill proves only the backups that it has restored. It may have left out others of their run.
+fn has_proven(drill: &BackupStatus, backup: &Backup) -> bool {
+    let is_of_proven_run = drill.last.as_ref().is_some_and(|last| last.run() == backup.run());
+    is_of_proven_run && drill.drilled_volumes.contains(&backup.volume)
+}
+
+fn chosen_by_operator(
+    repository: &BackupRepository,
+) -> (&Option<ResticAccess>, &Option<RepositorySettings>) {
+    (&repository.access, &repository.settings)
 }
 
 fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepository>> {

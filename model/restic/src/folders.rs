@@ -65,8 +65,16 @@ impl Restic {
 
     /// The size of the snapshot's data in the repository. No restore takes less space.
     pub async fn stored_size(&self, snapshot_id: &str) -> Done<u64> {
-        let arguments =
-            ["stats", "--json", "--no-lock", "--mode=raw-data", checked_id(snapshot_id)?];
+        self.size(snapshot_id, "--mode=raw-data").await
+    }
+
+    /// The sum of the sizes of the snapshot's files. Only sparse files take less space.
+    pub async fn full_size(&self, snapshot_id: &str) -> Done<u64> {
+        self.size(snapshot_id, "--mode=restore-size").await
+    }
+
+    async fn size(&self, snapshot_id: &str, mode: &str) -> Done<u64> {
+        let arguments = ["stats", "--json", "--no-lock", mode, checked_id(snapshot_id)?];
         let output = self.run(&Call::new(&arguments, NO_TIMEOUT)).await?;
         // Version 0.19.0 first prints a line of progress.
         let last_line = output.trim_ascii().rsplit(|byte| *byte == b'\n').next();

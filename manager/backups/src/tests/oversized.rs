@@ -139,5 +139,7 @@ async fn the_drill_of_a_dump_leaves_out_files_that_need_half_of_the_room() {
         }
         assert_eq!(swarm.drill("").await.message, "");
         assert_eq!(swarm.nodes.drill.lock().0.backups.len(), parts);
+        let catalog = swarm.backups.catalog().await.unwrap();
+        assert_eq!(catalog.backups.iter().filter(|backup| backup.is_proven).count(), parts);
     }
 }

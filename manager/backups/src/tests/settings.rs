@@ -35,6 +35,20 @@ async fn new_keys_leave_the_retention_as_it_is() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_of_settings_does_not_undo_a_replacement_that_runs_beside_it() {
+    let swarm = Swarm::with_backup().await;
+    let only_settings = AddRepositoryRequest { replace: true, ..Default::default() };
+    let (replaced, changed) = tokio::join!(
+        biased;
+        swarm.backups.add(replacement("/another", "new")),
+        swarm.backups.add(only_settings)
+    );
+    replaced.unwrap();
+    assert_refused(changed, "changed meanwhile");
+    assert_eq!(swarm.backups.summary().unwrap().url, "/another");
+}
+
+#[tokio::test(start_paused = true)]
 async fn results_and_old_keys_count_only_in_their_repository() {
     for (url, is_same) in [("/backups", true), ("/another", false)] {
         let swarm = Swarm::with_backup().await;

@@ -101,6 +101,7 @@ async fn a_folder_comes_back_unless_the_repository_is_damaged() {
     assert_eq!((saved.snapshot_id.len(), saved.files, saved.total_bytes), (64, 1, 7));
 
     assert!(restic.stored_size(&saved.snapshot_id).await.unwrap() > 0);
+    assert_eq!(restic.full_size(&saved.snapshot_id).await.unwrap(), 7);
     restic.restore(&saved.snapshot_id, &copy, &progress).await.unwrap();
     assert_eq!(fs::read_to_string(copy.join("file")).unwrap(), "content");
     assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o710);

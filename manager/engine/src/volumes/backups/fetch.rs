@@ -1,6 +1,6 @@
 //! Restores a snapshot into a temporary volume, or beside a host path.
 
-use std::{future::pending, path::Path, time::Duration};
+use std::{fs, future::pending, path::Path, time::Duration};
 
 use skep_folder_copy::{Target, measure, room};
 use skep_proto::skep::{ResticProgress, VolumeCommand};
@@ -34,15 +34,25 @@ impl Volumes {
         }
         let path = self.create_temporary(&command.name, &transfer).await?;
         let folder = OpenFolder::open(path.clone()).await?;
-        // The download reports why the size is unknown.
-        let stored_bytes = restic.stored_size(id).await.unwrap_or(0);
-        let kept = self.kept.measure(&self.kept.list().await?).await;
-        check_fits(stored_bytes, &path, kept.bytes).await?;
+        let kept_bytes = self.kept.measure(&self.kept.list().await?).await.bytes;
+        let room_bytes = free_bytes(&path).await?.saturating_add(kept_bytes);
+        check_fits(&restic, id, room_bytes).await?;
+        // Kept data is deleted only for a download that is sure to fit then. A larger one is still
+        // tried in the free space, because its files may be sparse.
+        let may_delete_kept =
+            kept_bytes == 0 || restic.full_size(id).await.is_ok_and(|bytes| bytes <= room_bytes);
+        let protection = if may_delete_kept { None } else { Some(self.kept.protect().await) };
         let restored = tokio::select! {
             restored = restic.restore(id, &path, progress) => restored.map_err(unreadable),
-            status = self.until_disk_is_full(&path) => Err(status),
+            status = self.until_disk_is_full(&path), if may_delete_kept => Err(status),
+            status = until_reserve_is_reached(&path), if !may_delete_kept => Err(status),
             never = keep_measuring(&path, progress) => never,
         };
+        // The disk must have room again before the protection ends.
+        if restored.is_err() && protection.is_some() {
+            remove_entries(&path).await;
+        }
+        drop(protection);
         // If the volume was pruned meanwhile, restic has put the remaining files into a new folder.
         if !self.still_has(&transfer.temporary_name, &folder).await? {
             return Err(lost());
@@ -69,23 +79,39 @@ impl Volumes {
         let mut staged = self.stage(path).await?;
         let folder = staged.folder.clone();
         // The path may be on another disk than the kept data of volumes, so none of that gives way.
-        check_fits(restic.stored_size(id).await.unwrap_or(0), &folder, 0).await?;
+        check_fits(restic, id, free_bytes(&folder).await?).await?;
         staged.data = Some(tokio::select! {
             restored = restic.restore_into(id, &folder, progress) => restored.map_err(unreadable)?,
             status = until_reserve_is_reached(&folder) => return Err(status),
             never = keep_measuring(&folder, progress) => never,
         });
-        blocking(move || Ok(rustix::fs::syncfs(std::fs::File::open(folder)?)?)).await?;
+        blocking(move || Ok(rustix::fs::syncfs(fs::File::open(folder)?)?)).await?;
         *transfer.incoming.lock().await = Incoming::Staged(staged.into());
         Ok(completed(progress))
     }
 }
 
-/// Refuses a snapshot that cannot fit even if it is compressed, for which kept data would be
-/// deleted in vain.
-async fn check_fits(bytes: u64, folder: &Path, kept_bytes: u64) -> Done {
+async fn free_bytes(folder: &Path) -> Done<u64> {
     let folder = folder.to_owned();
-    let free = blocking(move || room(&folder)).await?.bytes.saturating_add(kept_bytes);
+    Ok(blocking(move || room(&folder)).await?.bytes)
+}
+
+/// Empties a temporary volume. What this leaves is removed with the volume.
+async fn remove_entries(folder: &Path) {
+    let folder = folder.to_owned();
+    let remove = move || {
+        for entry in folder.read_dir()?.flatten() {
+            let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path()));
+        }
+        Ok(())
+    };
+    let _ = blocking(remove).await;
+}
+
+/// Refuses a snapshot that cannot fit even if it is compressed.
+async fn check_fits(restic: &Restic, id: &str, free: u64) -> Done {
+    // The download reports why the size is unknown.
+    let bytes = restic.stored_size(id).await.unwrap_or(0);
     if bytes <= free {
         return Ok(());
     }

@@ -220,6 +220,27 @@ async fn a_snapshot_that_cannot_fit_is_not_downloaded() {
 }
 
 #[tokio::test]
+async fn a_snapshot_that_fits_only_compressed_deletes_no_kept_data() {
+    let Some(node) = Node::with_data("data") else { return };
+    let small = node.save(LIVE).await.unwrap();
+    // The repository stores equal files once.
+    for number in 0..50 {
+        fs::write(node.folder().join(number.to_string()), "data".repeat(2500)).unwrap();
+    }
+    let large = node.save(LIVE).await.unwrap();
+    let Some(_disk) = SmallDisk::mount(&node.root.path().join("volumes")) else { return };
+    write(&node.folder(), "replaced");
+    marks::before_commit(&node.folder(), Some(&mark(2))).unwrap();
+    node.fetch(&small).await.unwrap();
+    node.commit().await.unwrap();
+
+    node.fetch(&large).await.unwrap_err();
+    // The daemon does this each second.
+    node.volumes.kept.make_room().await;
+    assert_eq!(node.volumes.kept.list().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn a_download_fails_if_it_does_not_reach_the_disk() {
     let Some(node) = Node::with_data(&"data".repeat(10_000)) else { return };
     let id = node.save(LIVE).await.unwrap();

@@ -68,6 +68,11 @@ impl KeptVolumes {
         self.delete_oldest_while(is_full_after_sync).await;
     }
 
+    /// While the result is held, nothing is deleted for lack of room.
+    pub async fn protect(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.making_room.lock().await
+    }
+
     pub(super) async fn delete_oldest_while(&self, lacks_room: fn(&Path) -> io::Result<bool>) {
         let _turn = self.making_room.lock().await;
         for kept in self.list().await.unwrap_or_default() {

@@ -149,7 +149,7 @@ secrets: {{ root: {{ file: root.txt }} }}",
         let rows = self.query("select count(*) from orders");
         self.machine.sh("skep backup run --quiet shop_data");
         let said = self.machine.sh("skep backup drill --quiet shop_db");
-        assert!(said.contains(&format!("it has all {rows} rows of the dump's 1 tables")), "{said}");
+        assert!(said.contains(&format!("it has all {rows} rows of the dump's 1 table")), "{said}");
         self.query("delete from orders");
         self.machine.sh("skep volume restore --quiet --stop shop_data");
         assert_eq!(self.query("select count(*) from orders"), rows);

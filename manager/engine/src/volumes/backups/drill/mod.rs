@@ -25,6 +25,7 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_diagnosis::finding::counted;
 use skep_docker::server::engine::get;
 use skep_folder_copy::{Target, room};
 use skep_input::duration::duration_text;
@@ -455,7 +456,8 @@ async fn compare_rows(container: &Container, database: Database, dump: PathBuf) 
         }
     }
     let count: u64 = tables.iter().map(|table| table.rows).sum();
-    Ok(Outcome::Passed(format!("it has all {count} rows of the dump's {} tables", tables.len())))
+    let tables = counted(tables.len(), "table");
+    Ok(Outcome::Passed(format!("it has all {count} rows of the dump's {tables}")))
 }
 
 /// Whether the command restores a dump into a volume, and so keeps the data that it has loaded.

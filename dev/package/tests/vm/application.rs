@@ -1,4 +1,4 @@
-//! One machine under the units: the upgrade from 0.5.0, and the life of an application.
+//! One machine under the units: upgrades from 0.5.0 and 0.6.0, and the life of an application.
 
 use std::path::Path;
 
@@ -14,7 +14,8 @@ use crate::{
     prepare, upload_packages,
 };
 
-const RELEASE: &str = "77de5bd";
+const RELEASE_0_5: &str = "77de5bd";
+const RELEASE_0_6: &str = "1cac41c7";
 const READY: &str = "one:Ready:Leader";
 const CONTAINERS: &str = "docker --context default ps -q | sort";
 const SHOP: &str = "curl -s -m 5 192.0.2.1:8080";
@@ -27,20 +28,52 @@ fn an_application_is_built_saved_and_restored() {
     let lab = Lab::new("application");
     let guest = lab.start("one", 1);
     prepare(&guest);
-    upload_packages(&guest, RELEASE);
+    upload_packages(&guest, RELEASE_0_5);
 
     lab.step("upgrade");
     upgrade(&guest);
     lab.step("build");
-    build(&guest);
+    upload_project(&guest);
+    deploy(&guest, "first");
+    deploy(&guest, "second");
     lab.step("backup and restore");
-    back_up_and_restore(&guest);
+    back_up(&guest);
+    restore(&guest);
     lab.step("dashboard");
     use_dashboard(&guest);
     lab.finish();
 }
 
-fn upgrade(guest: &Guest) {
+#[test]
+#[ignore = "boots a virtual machine, which takes minutes: cargo vm-test"]
+fn a_project_and_a_backup_of_the_last_release_work_after_the_upgrade() {
+    check_requirements();
+    let lab = Lab::new("project");
+    let guest = lab.start("one", 1);
+    prepare(&guest);
+    upload_packages(&guest, RELEASE_0_6);
+
+    lab.step("project and backup with the release");
+    start_released_swarm(&guest);
+    upload_project(&guest);
+    deploy(&guest, "first");
+    back_up(&guest);
+    guest.wait_for(&format!("{SHOP}/release"), "first");
+
+    lab.step("upgrade");
+    let containers = guest.run(CONTAINERS);
+    install_this_version(&guest);
+    guest.wait_for("skep exec shop_web /busybox cat /www/data/order", "saved");
+    deploy(&guest, "first");
+    guest.expect(CONTAINERS, &containers);
+
+    lab.step("deployment and restore");
+    deploy(&guest, "second");
+    restore(&guest);
+    lab.finish();
+}
+
+fn start_released_swarm(guest: &Guest) {
     guest.upload(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/install.sh"),
         "install.sh",
@@ -51,18 +84,26 @@ fn upgrade(guest: &Guest) {
     guest.wait_for("skep status --format '{{.LocalNodeState}}'", "inactive");
     guest.run("skep swarm init --dispatcher-heartbeat 60s; skep docker-context enable");
     guest.wait_for(NODES, READY);
+}
+
+fn upgrade(guest: &Guest) {
+    start_released_swarm(guest);
     guest.run(
         "skep service create --no-resolve-image --name old --sticky --stop-signal KILL \
          --mount type=volume,src=old,dst=/data 127.0.0.1:1/test sh -c 'echo row >> /data/rows; sleep 9999'",
     );
+    let containers = guest.run(CONTAINERS);
+    install_this_version(guest);
+    guest.wait_for("skep exec old cat /data/rows", "row");
+    guest.expect(CONTAINERS, &containers);
+}
+
+fn install_this_version(guest: &Guest) {
     // If this version changed one of these files too, dpkg would stop at a question.
     guest.run("echo '# edited' | tee -a /etc/default/skepd /etc/default/skep-dashboard");
-    let containers = guest.run(CONTAINERS);
     install(guest, "skep");
     guest.run("systemctl restart skepd");
     guest.wait_for(NODES, READY);
-    guest.wait_for("skep exec old cat /data/rows", "row");
-    guest.expect(CONTAINERS, &containers);
 }
 
 /// Makes a release of a package, and installs that with the script.
@@ -73,29 +114,34 @@ fn install(guest: &Guest, package: &str) {
     ));
 }
 
-/// No registry has the image, and the engine must pull it from `skepd`.
-fn build(guest: &Guest) {
+fn upload_project(guest: &Guest) {
     guest.run("mkdir shop; cp /opt/image/bin/busybox shop/");
     for name in ["compose.yaml", "Dockerfile"] {
         guest.upload(&Path::new(SOURCES).join("shop").join(name), &format!("shop/{name}"));
     }
-    for release in ["first", "second"] {
-        guest.run(&format!("cd shop; echo {release} > release; skep up --quiet"));
-        guest.wait_for(&format!("{SHOP}/release"), release);
-    }
 }
 
-fn back_up_and_restore(guest: &Guest) {
-    let order = |text: &str| {
-        guest.run(&format!("skep exec shop_web /busybox sh -c 'echo {text} > /www/data/order'"));
-    };
-    order("saved");
+/// No registry has the image, and the engine must pull it from `skepd`.
+fn deploy(guest: &Guest, release: &str) {
+    guest.run(&format!("cd shop; echo {release} > release; skep up --quiet"));
+    guest.wait_for(&format!("{SHOP}/release"), release);
+}
+
+fn write_order(guest: &Guest, text: &str) {
+    guest.run(&format!("skep exec shop_web /busybox sh -c 'echo {text} > /www/data/order'"));
+}
+
+fn back_up(guest: &Guest) {
+    write_order(guest, "saved");
     guest.run(
         "echo secret > password; mkdir /mnt/backups
          skep backup repository add --password-file password /mnt/backups
          skep backup run --quiet",
     );
-    order("later");
+}
+
+fn restore(guest: &Guest) {
+    write_order(guest, "later");
     guest.run("skep volume restore --quiet --stop shop_data");
     guest.wait_for(&format!("{SHOP}/data/order"), "saved");
 }

@@ -9,8 +9,10 @@ for program in skepd skep; do
     xz -dc "$2/$program-x86_64-linux.xz" > "tree/usr/bin/$program"
     chmod 0755 "tree/usr/bin/$program"
 done
+for unit in deploy/systemd/*.service; do
+    sed s,/usr/local/bin/,/usr/bin/, "$unit" > "tree/usr/lib/systemd/system/$(basename "$unit")"
+done
 for unit in skepd skep-dashboard; do
-    sed s,/usr/local/bin/,/usr/bin/, "deploy/systemd/$unit.service" > "tree/usr/lib/systemd/system/$unit.service"
     install -D -m 0600 "deploy/systemd/$unit.default" "tree/etc/default/$unit"
     echo "/etc/default/$unit" >> tree/DEBIAN/conffiles
 done

@@ -8,6 +8,8 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
+
 use crate::remotes::{Remote, Remotes};
 
 /// Maximum file size. A list of a few managers takes a few hundred bytes.
@@ -71,6 +73,9 @@ pub fn save(path: &Path, remotes: &[Remote]) -> Result<(), RememberError> {
     let failed = |source| RememberError::Io { action: "write", path: path.to_owned(), source };
     let text = serde_json::to_vec(remotes)
         .map_err(|source| RememberError::Malformed { path: path.to_owned(), source })?;
+    // A write of `keep` may still be in progress, with the same temporary file.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _turn = WRITING.lock();
     let aside = path.with_extension("json.new");
     let mut file = File::create(&aside).map_err(failed)?;
     file.write_all(&text).map_err(failed)?;
@@ -112,6 +117,17 @@ mod tests {
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(text, r#"[{"node_id":"n1","addr":"10.0.0.1:2377"}]"#);
         assert_eq!(load(&path).unwrap(), remotes);
+    }
+
+    #[test]
+    fn two_writes_at_once_both_succeed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("state.json");
+        let write = || (0..20).for_each(|_| save(&path, &[]).unwrap());
+        std::thread::scope(|threads| {
+            threads.spawn(write);
+            write();
+        });
     }
 
     #[test]

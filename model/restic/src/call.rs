@@ -78,17 +78,7 @@ impl Restic {
     /// Returns the standard output. If a lock is in the way, it removes the dead ones and tries
     /// again. For a lock of this swarm, it waits until that is released or known to be dead.
     pub(crate) async fn run(&self, call: &Call) -> Done<Vec<u8>> {
-        let mut result = self.run_once(call).await;
-        let deadline = Instant::now() + DEAD_AGE + LOCK_INTERVAL;
-        while matches!(result, Err(ResticError::Locked(_))) {
-            let may_wait = self.remove_dead_locks().await? && Instant::now() < deadline;
-            result = self.run_once(call).await;
-            if !may_wait || !matches!(result, Err(ResticError::Locked(_))) {
-                break;
-            }
-            sleep(LOCK_INTERVAL).await;
-        }
-        result
+        retry_while_locked(|| self.run_once(call), || self.remove_dead_locks()).await
     }
 
     /// Fails if restic is missing or too old. Does not contact the repository.
@@ -108,6 +98,28 @@ impl Restic {
     pub(crate) async fn run_once(&self, call: &Call) -> Done<Vec<u8>> {
         collect(&mut Process::start(self, call)?, call).await
     }
+}
+
+/// `remove_dead_locks` returns whether the remaining locks are worth waiting for.
+async fn retry_while_locked<T, R, L>(
+    run: impl Fn() -> R,
+    remove_dead_locks: impl Fn() -> L,
+) -> Done<T>
+where
+    R: Future<Output = Done<T>>,
+    L: Future<Output = Done<bool>>,
+{
+    let mut result = run().await;
+    let deadline = Instant::now() + DEAD_AGE + LOCK_INTERVAL;
+    while matches!(result, Err(ResticError::Locked(_))) {
+        let may_wait = remove_dead_locks().await? && Instant::now() < deadline;
+        result = run().await;
+        if !may_wait || !matches!(result, Err(ResticError::Locked(_))) {
+            break;
+        }
+        sleep(LOCK_INTERVAL).await;
+    }
+    result
 }
 
 /// The next output, within the call's time. A removed lock gives the call more time.
@@ -164,5 +176,21 @@ pub fn checked_id(id: &str) -> Done<&str> {
         Ok(id)
     } else {
         Err(ResticError::NoSnapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lock_of_this_swarm_is_waited_for_and_not_for_ever() {
+        for is_of_this_swarm in [false, true] {
+            let began = Instant::now();
+            let locked = || async { Done::<()>::Err(ResticError::Locked(String::new())) };
+            let retried = retry_while_locked(locked, || async { Ok(is_of_this_swarm) });
+            timeout(2 * DEAD_AGE, retried).await.unwrap().unwrap_err();
+            assert_eq!(began.elapsed() >= DEAD_AGE, is_of_this_swarm);
+        }
     }
 }

@@ -167,9 +167,7 @@ impl Scan {
                 return Ok(vec![own(Kind::Large)]);
             }
         }
-        if !shrink(&mut children) {
-            return Ok(vec![own(Kind::Large)]);
-        }
+        shrink(&mut children);
         Ok([own(Kind::Folder)].into_iter().chain(children.into_iter().flatten()).collect())
     }
 }
@@ -193,8 +191,8 @@ impl Size {
 }
 
 /// Makes one entry of each of the largest children, such as `node_modules`, until the rest fits.
-/// Returns whether it does.
-fn shrink(children: &mut [Vec<Found>]) -> bool {
+/// It always does in the end, because [`names`] limits the number of children.
+fn shrink(children: &mut [Vec<Found>]) {
     let size = |found: &[Found]| Size::default().and(found);
     let mut total = children.iter().fold(Size::default(), |total, found| total.and(found));
     children.sort_by(|a, b| size(b).share().total_cmp(&size(a).share()));
@@ -207,7 +205,6 @@ fn shrink(children: &mut [Vec<Found>]) -> bool {
         found.truncate(1);
         found[0].kind = Kind::Large;
     }
-    total.share() <= 1.0
 }
 
 /// The sorted names in a folder. `None` if it has too many, or one that is not UTF-8.

@@ -53,6 +53,11 @@ impl List {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let volume = self.volume.unwrap_or_default();
         let found = backups(&session.connection, &volume, self.all_swarms).await?;
+        if found.is_empty() && !volume.is_empty() {
+            eprintln!(
+                "No volume of this full name has a backup; see 'skep backup ls' for all names"
+            );
+        }
         rows::print(&mut session.output, &found, &self.options)
     }
 }

@@ -65,6 +65,14 @@ fn each_log_line_names_its_source() {
 }
 
 #[test]
+fn until_leaves_out_later_lines() {
+    let daemon = daemon();
+    daemon.world().logs = vec![vec![out(1, 60, "one"), out(1, 61, "two")]];
+    let until = ["service", "logs", "--raw", "--until", "1970-01-01T00:01:00Z", "web"];
+    assert_eq!(daemon.skep(&until), "one\n");
+}
+
+#[test]
 fn tail_since_and_follow_are_sent_to_the_daemon() {
     let daemon = daemon();
     daemon.skep(&["service", "logs", "--tail", "10", "--since", "1970-01-01T00:10:00Z", "web"]);

@@ -63,6 +63,11 @@ pub fn is_compose(spec: &ServiceSpec) -> bool {
     labels::text(spec, COMPOSE).is_some_and(|text| labels::boolean(text) == Ok(true))
 }
 
+/// The option that removes other services, in the command that deploys this spec.
+pub fn removal_option(spec: &ServiceSpec) -> &'static str {
+    if is_compose(spec) { "--remove-orphans" } else { "--prune" }
+}
+
 /// The paths that Skep looks for when a service has a task with the spec `task`. Outside of a
 /// Compose project these are only the ones to create.
 pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> {

@@ -25,6 +25,7 @@ use skep_ctl_base::{
     output::bytes,
     session::Session,
 };
+use skep_diagnosis::finding::{command, shortened};
 use skep_proto::skep::{
     ContainerCall, ContainerHead, ContainerOperation as Operation, TaskContainer,
     container_frame::Kind,
@@ -39,6 +40,7 @@ use tonic::{Code, Status};
 use super::{
     Chosen, broken, described, find,
     pack::pack,
+    payload_files::PayloadFiles,
     unpack::{Privileges, unpack},
 };
 
@@ -52,6 +54,7 @@ const MODE_SPECIAL: u64 = 1 << 26 | 1 << 24;
 /// The kernel follows as many symbolic links.
 const LINKS_MAX: usize = 40;
 const NOT_REGULAR: &str = "it is no regular file and no folder";
+const IS_PAYLOAD: &str = "it is a config or a secret, which the engine cannot copy";
 
 /// Copy files or folders between this machine and the container of a task
 ///
@@ -121,7 +124,14 @@ impl Copy {
                 described(&container)
             );
         }
+        let payloads = PayloadFiles::of_task(&session.connection, &container.task_id).await;
+        if payloads.is_none() {
+            eprintln!(
+                "Warning: the task's spec cannot be read now, so its configs and secrets are copied as empty files"
+            );
+        }
         let transfer = Transfer {
+            payloads: payloads.unwrap_or_default(),
             backend: session.connection.backend(),
             container,
             is_archive: self.archive,
@@ -164,6 +174,7 @@ impl Copy {
 struct Transfer {
     backend: Backend,
     container: TaskContainer,
+    payloads: PayloadFiles,
     is_archive: bool,
     follows_link: bool,
     /// Bytes of the archive.
@@ -179,6 +190,12 @@ impl Transfer {
         } else {
             path.to_owned()
         };
+        if self.payloads.contains(followed.as_ref()) {
+            let read = command(["skep", "exec", &self.container.name, "cat", &followed]);
+            return Err(failed(Status::invalid_argument(format!("{IS_PAYLOAD}; run: {read}"))));
+        }
+        let left_out = self.payloads.below(followed.as_ref());
+        warn_of_payloads(&left_out, if local == "-" { "are empty" } else { "are left out" });
         let (_sender, mut receiver) =
             containers::open(&self.backend, self.call(Operation::GetArchive, &followed))
                 .await
@@ -193,9 +210,13 @@ impl Transfer {
         let unpacking = spawn_blocking(move || {
             let mut archive = Download { queue, piece: Some(Bytes::new()) };
             match target {
-                Some(target) => {
-                    unpack(archive, root.as_deref().map(Path::as_os_str), &target, privileges)
-                }
+                Some(target) => unpack(
+                    archive,
+                    root.as_deref().map(Path::as_os_str),
+                    &target,
+                    privileges,
+                    &left_out,
+                ),
                 None => {
                     io::copy(&mut archive, &mut io::stdout()).and_then(|_| io::stdout().flush())
                 }
@@ -249,6 +270,15 @@ impl Transfer {
             (Some(false), Some(name)) if !is_folder => (parent(&path, name), name),
             _ => return Err(failed(Status::not_found("there is no such folder"))),
         };
+        let destination = Path::new(folder).join(name);
+        if self.payloads.contains(&destination) {
+            return Err(failed(Status::invalid_argument(format!(
+                "{IS_PAYLOAD}; deploy the service with the new content"
+            ))));
+        }
+        let mut hidden = self.payloads.below(&destination);
+        hidden.retain(|relative| source.join(relative).exists());
+        warn_of_payloads(&hidden, "keep their content");
         let mut call = self.call(Operation::PutArchive, folder);
         call.query.push_str("&noOverwriteDirNonDir=true");
         if self.is_archive {
@@ -316,6 +346,17 @@ impl Transfer {
             ..ContainerCall::new(&self.container.task_id, operation)
         }
     }
+}
+
+fn warn_of_payloads(paths: &[PathBuf], consequence: &str) {
+    if paths.is_empty() {
+        return;
+    }
+    let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+    eprintln!(
+        "Warning: the engine cannot copy configs and secrets, so these {consequence}: {}",
+        one_line(&shortened(&names))
+    );
 }
 
 /// Resolves at Ctrl-C, SIGTERM or SIGHUP.

@@ -5,6 +5,7 @@ mod copy;
 mod exec;
 mod forward;
 mod pack;
+mod payload_files;
 mod prefixed;
 pub(crate) mod project;
 mod run;

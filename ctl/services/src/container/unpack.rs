@@ -1,6 +1,7 @@
 //! Unpacks what a container sends, without trusting it.
 
 use std::{
+    collections::HashSet,
     ffi::OsStr,
     fs::{self, File, Permissions},
     io::{self, Read},
@@ -13,7 +14,7 @@ use skep_ctl_base::errors::one_line;
 use skep_folder_copy::create_special;
 use tar::{Entry, EntryType};
 
-use super::at;
+use super::{at, payload_files::normalized};
 
 const SETUID_AND_SETGID: u32 = 0o6000;
 
@@ -31,7 +32,7 @@ struct Attributes {
 }
 
 /// Makes the entry `root` of an archive the file or folder `target`; without a root, the whole
-/// archive.
+/// archive. `left_out` has paths below the root that are skipped.
 ///
 /// The archive is unpacked into a new, empty folder, which no entry can leave. Only when it is
 /// complete is the root moved into place, and no link is followed for that. So an archive reaches
@@ -41,6 +42,7 @@ pub fn unpack(
     root: Option<&OsStr>,
     target: &Path,
     privileges: Privileges,
+    left_out: &[PathBuf],
 ) -> io::Result<()> {
     let parent =
         target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -57,9 +59,14 @@ pub fn unpack(
     let mut unpacker =
         Unpacker { into: staging.path().join("files"), privileges, folders: Vec::new() };
     fs::create_dir(&unpacker.into)?;
+    let top = Path::new(root.unwrap_or_default());
+    let left_out: HashSet<_> = left_out.iter().map(|path| top.join(path)).collect();
     for entry in tar::Archive::new(&mut archive).entries()? {
         let entry = entry?;
         let name = entry.path()?.into_owned();
+        if left_out.contains(&normalized(&name)) {
+            continue;
+        }
         unpacker.create(entry, &name).map_err(at(&name))?;
     }
     io::copy(&mut archive, &mut io::sink())?;
@@ -246,6 +253,7 @@ mod tests {
                 Some("data".as_ref()),
                 &target,
                 Privileges::Drop,
+                &[],
             );
             assert_eq!(fs::read_to_string(&file).unwrap(), "old", "{entries:?}");
             assert_eq!(
@@ -269,7 +277,7 @@ mod tests {
                 (Regular, "data/file", ""),
             ],
         );
-        unpack(&*archive(&entries), Some("data".as_ref()), &target, Privileges::Drop).unwrap();
+        unpack(&*archive(&entries), Some("data".as_ref()), &target, Privileges::Drop, &[]).unwrap();
         assert_eq!(
             (names(&target), fs::metadata(&target).unwrap().permissions().mode() & 0o777),
             (vec!["file".into(), "pipe".into()], 0o555)
@@ -282,12 +290,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (target, whole) = (dir.path().join("copy"), archive(&[(Regular, "file", "")]));
         fs::write(&target, "old").unwrap();
-        unpack(&whole[..513], Some("file".as_ref()), &target, Privileges::Drop).unwrap_err();
+        unpack(&whole[..513], Some("file".as_ref()), &target, Privileges::Drop, &[]).unwrap_err();
         assert_eq!(
             (fs::read_to_string(&target).unwrap(), names(dir.path())),
             ("old".into(), vec!["copy".into()])
         );
-        unpack(&*whole, Some("file".as_ref()), &target, Privileges::Drop).unwrap();
+        unpack(&*whole, Some("file".as_ref()), &target, Privileges::Drop, &[]).unwrap();
         assert_eq!(fs::read_to_string(&target).unwrap(), "new");
         assert_eq!(
             std::os::unix::fs::MetadataExt::mode(&fs::metadata(&target).unwrap()) & 0o7000,

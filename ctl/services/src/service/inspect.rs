@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use skep_ctl_base::{
     errors::Failure,
     objects::{Selection, Stored as _},
-    resolve::resolve,
     session::Session,
     stored,
 };
@@ -43,7 +42,7 @@ async fn pretty(names: &[String], mut session: Session) -> Result<(), Failure> {
     let mut failures = Vec::new();
     let mut first = true;
     for name in names {
-        match resolve::<Service>(&session.connection, name).await {
+        match super::find_service(&session.connection, name).await {
             Ok(service) => {
                 if !std::mem::take(&mut first) {
                     session.output.line("")?;

@@ -9,7 +9,6 @@ use skep_ctl_base::{
     objects::Stored as _,
     order::natural,
     output::{Format, ListOptions, short_id},
-    resolve::resolve,
     session::Session,
     stored::{self, Shown as _},
 };
@@ -130,7 +129,7 @@ impl Tasks {
         let mut filters = Filters::default();
         let mut failures = Vec::new();
         for given in &self.services {
-            match resolve::<Service>(&session.connection, given).await {
+            match super::find_service(&session.connection, given).await {
                 Ok(service) => filters.service_ids.push(service.id),
                 Err(failure) => failures.push(failure),
             }

@@ -87,6 +87,16 @@ enum Subject {
     Task(Box<Task>),
 }
 
+/// The service that `given` names, else the service of the project in this folder.
+async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
+    match resolve(connection, given).await {
+        Err(missing @ Failure::NotFound { .. }) => {
+            crate::container::project::service(connection, given).await?.ok_or(missing)
+        }
+        result => result,
+    }
+}
+
 /// The service that `given` names, else the task, else the service of the project in this folder.
 async fn subject(connection: &Connection, given: &str) -> Result<Subject, Failure> {
     match resolve::<Service>(connection, given).await {

@@ -66,7 +66,7 @@ pub struct Diff {
 impl History {
     /// Prints a row for each revision, the newest first.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let service: Service = resolve(&session.connection, &self.service).await?;
+        let service = super::find_service(&session.connection, &self.service).await?;
         let revisions = list(&session.connection, &service).await?;
         let is_table = self.options.format == Format::Table;
         let row = |(at, revision)| row(revision, revisions.get(at + 1), is_table);

@@ -60,7 +60,7 @@ impl Run {
     /// Prints the number of the run, and waits until it has ended.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
-        let service: Service = resolve(connection, &self.service).await?;
+        let service = super::find_service(connection, &self.service).await?;
         let name = service.name();
         let request = connection.request(StartRunRequest { service_id: service.id.clone() });
         let reply = connection.workloads().start_run(request).await;
@@ -136,7 +136,7 @@ async fn progress(
 impl Runs {
     /// Prints a row for each run, the newest first.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let service: Service = resolve(&session.connection, &self.service).await?;
+        let service = super::find_service(&session.connection, &self.service).await?;
         let runs = list(&session.connection, &service).await;
         let mut runs =
             runs.map_err(Failure::call(format!("list the runs of {}", service.name())))?;

@@ -150,7 +150,7 @@ impl Abort {
         }
         let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
-        show::warn(&plan);
+        show::warn(&request, &plan);
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
         follow(&mut session, &self.stack, number, &plan, &self.wait).await
     }

@@ -87,7 +87,7 @@ impl RolloutOptions {
         let mut plan =
             deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         plan.left.retain(|name| !self.left_out.contains(name));
-        show::warn(&plan);
+        show::warn(&request, &plan);
         print_objects(&mut session.output, &plan)?;
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
         if plan.waits_for != 0 {

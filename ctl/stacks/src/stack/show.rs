@@ -20,10 +20,11 @@ use skep_deployer::{
     references::{Directory, by_id, without_missing},
     steps::is_step,
 };
+use skep_objects::host_paths::removal_option;
 use skep_proto::{
     skep::{
         ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,
-        PayloadSummary, ServiceChange, SpecChange,
+        PayloadSummary, ServiceChange, SpecChange, deployment_request::Source,
     },
     swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
@@ -68,7 +69,7 @@ pub async fn dry_run(
     if plan.rollback_to != 0 {
         eprintln!("{}", one_line(&rollback_summary(&plan)));
     }
-    warn(&plan);
+    warn(request, &plan);
     if plan.waits_for != 0 {
         eprintln!(
             "Warning: deployment {} has not ended yet, so the changes may differ",
@@ -153,8 +154,13 @@ fn rollback_summary(plan: &DeploymentPlan) -> String {
     format!("This returns to deployment {}, and changes {images}.", plan.rollback_to)
 }
 
+fn first_spec(request: &DeploymentRequest) -> Option<&ServiceSpec> {
+    let Some(Source::File(file)) = &request.source else { return None };
+    file.services.first()?.spec.as_ref()
+}
+
 /// Says what the deployment cannot change, or does not.
-pub fn warn(plan: &DeploymentPlan) {
+pub fn warn(request: &DeploymentRequest, plan: &DeploymentPlan) {
     for change in &plan.networks {
         let (Some(old), Some(new)) = (&change.old, &change.new) else { continue };
         let found: Vec<String> = differences(&network_fields(old), &network_fields(new))
@@ -171,8 +177,9 @@ pub fn warn(plan: &DeploymentPlan) {
     }
     if !plan.left.is_empty() {
         eprintln!(
-            "Warning: not in the file any more, and still running: {}; remove them with --prune",
-            one_line(&plan.left.join(", "))
+            "Warning: not in the file any more, and still running: {}; remove them with {}",
+            one_line(&plan.left.join(", ")),
+            removal_option(first_spec(request).unwrap_or(&ServiceSpec::default()))
         );
     }
     plan.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));

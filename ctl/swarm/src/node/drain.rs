@@ -87,7 +87,8 @@ impl Drain {
             let from_node_ids = nodes.iter().map(|node| node.id.clone()).collect();
             let request =
                 MoveVolumesRequest { from_node_ids, dry_run: self.dry_run, ..Default::default() };
-            moved = crate::volume::moves::run(&mut session, request, &self.wait).await?;
+            let result = crate::volume::moves::run(&mut session, request, &self.wait).await;
+            moved = result.map_err(with_command_of_option)?;
         }
         let mut leaving = leaving_tasks(&session.connection, &nodes).await?;
         leaving.retain(|task| !task.volumes.iter().any(|volume| moved.contains(&volume.name)));
@@ -236,4 +237,17 @@ impl Activate {
         }
         stored::all_done(failures)
     }
+}
+
+/// The refusal of a move can advise an option that only `skep volume move` has.
+fn with_command_of_option(mut failure: Failure) -> Failure {
+    if let Failure::Call { status, hint, .. } = &mut failure
+        && status.message().contains(" --")
+    {
+        *hint = Some(format!(
+            "{}. That is an option of 'skep volume move': move this volume first, and then drain the node",
+            status.message()
+        ));
+    }
+    failure
 }

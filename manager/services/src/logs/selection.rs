@@ -86,6 +86,7 @@ impl Selection {
     pub fn found(&self, tables: &Tables) -> Found {
         let mut found = Found { nodes: self.nodes.clone(), unscheduled: BTreeSet::new() };
         let of_services = self.services.iter().flat_map(|id| tables.find::<Task>(By::Service(*id)));
+        let of_services = of_services.filter(|task| !has_left_with_its_node(tables, task));
         let by_id = self.tasks.iter().filter_map(|id| tables.get::<Task>(id));
         for task in of_services.chain(by_id) {
             if let Ok(node) = task.node_id.parse() {
@@ -160,4 +161,11 @@ pub fn presence(tables: &Tables, node: &NodeId) -> Presence {
         None | Some(State::Down) => Presence::Gone,
         Some(State::Unknown | State::Ready | State::Disconnected) => Presence::Up,
     }
+}
+
+/// The logs of an old task on a removed node are gone for good, and do not count as missing.
+fn has_left_with_its_node(tables: &Tables, task: &Task) -> bool {
+    task.desired_state > TaskState::Running as i32
+        && !task.node_id.is_empty()
+        && tables.get_text::<Node>(&task.node_id).is_none()
 }

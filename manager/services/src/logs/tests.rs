@@ -185,6 +185,15 @@ async fn logs_go_from_the_nodes_that_have_tasks_of_it_to_the_client() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_old_task_on_a_removed_node_does_not_make_the_logs_incomplete() {
+    let running = Running::begin().await;
+    let old = Task { desired_state: TaskState::Shutdown.into(), ..task("to", "sc", "removed") };
+    running.store.update(|tx| tx.create(old)).await.unwrap();
+    let mut client = running.subscribe(&["sc"], false).await;
+    assert_eq!(line(&mut client).await, format!("{INCOMPLETE}node c is not available"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_is_missing_is_said_and_nobody_is_waited_for_without_end() {
     let running = Running::begin().await;
     let waiting = task("tw", "sc", "");

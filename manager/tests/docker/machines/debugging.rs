@@ -16,8 +16,14 @@ async fn a_task_on_a_worker_is_reached_through_a_follower() {
     leader.init();
     follower.join(leader, "manager");
     worker.join(leader, "worker");
+    leader.sh(
+        "echo deployed | skep config create --label com.docker.stack.namespace=shop shop_page -",
+    );
     for (name, options) in [
-        ("shop_web", "--replicas 2 --env PASSWORD=hunter2"),
+        (
+            "shop_web",
+            "--replicas 2 --env PASSWORD=hunter2 --config source=shop_page,target=/www/page",
+        ),
         ("shop_host", "--mount type=bind,src=/etc,dst=/host"),
     ] {
         leader.sh(&format!(
@@ -110,6 +116,16 @@ fn files(machine: &Machine) {
         "one"
     );
     machine.refuses("skep cp shop_web.1:/missing .", 1, "/missing");
+    machine.sh(
+        "mkdir www; echo mine > www/page; skep cp shop_web.1:/www .; skep cp shop_web.1:/www/. www",
+    );
+    machine.refuses(
+        "skep cp shop_web.1:/www/page www",
+        1,
+        "run: skep exec shop_web.1 cat /www/page",
+    );
+    machine.refuses("skep cp www/page shop_web.1:/www", 1, "it is a config or a secret");
+    assert_eq!(machine.sh("cat www/page; skep exec shop_web.1 cat /www/page"), "mine\ndeployed");
     machine.refuses("skep cp flat/é* shop_web.1:/missing/", 1, "no such folder");
     machine.refuses("skep cp flat shop_web.1:/etc/two", 1, "no such folder");
     machine.refuses("skep cp shop_web.1:/etc/two /dev/null", 1, "no regular file");

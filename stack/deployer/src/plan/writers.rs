@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::host_paths::is_compose;
+use skep_objects::host_paths::removal_option;
 use skep_objects::writers::{OtherWriter, Writers};
 use skep_proto::{
     skep::StackService,
@@ -60,9 +60,4 @@ pub fn check_rollback(
         }
     }
     Ok(())
-}
-
-/// The option that removes other services, in the command that has deployed this spec.
-fn removal_option(spec: &ServiceSpec) -> &'static str {
-    if is_compose(spec) { "--remove-orphans" } else { "--prune" }
 }

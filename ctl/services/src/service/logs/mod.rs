@@ -74,6 +74,9 @@ pub struct LogOptions {
     /// Show lines since a time (2026-01-02T15:04:05Z) or duration (10m)
     #[arg(long, value_name = "TIME", value_parser = time_arg::parse)]
     since: Option<TimeArg>,
+    /// Show lines before a time or duration
+    #[arg(long, value_name = "TIME", value_parser = time_arg::parse, conflicts_with = "follow")]
+    until: Option<TimeArg>,
     /// Number of lines to show from the end of the log of each task, or 'all'
     #[arg(short = 'n', long, value_name = "NUMBER", default_value = "all", value_parser = tail)]
     tail: i64,
@@ -146,10 +149,16 @@ impl LogOptions {
             tail: self.tail,
             since: self.since.map(|since| since.timestamp(SystemTime::now())),
         };
+        // The protocol has no such limit, so the nodes send the later lines too.
+        let until = self.until.map(|until| until.timestamp(SystemTime::now()));
+        let until = until.map(|until| (until.seconds, until.nanos));
         let mut stream = LogStream::new(Backend::new(connection.channel()), selector, options);
         loop {
             match stream.next().await {
-                Ok(Some(messages)) => self.print(&messages, &mut labels).await?,
+                Ok(Some(mut messages)) => {
+                    messages.retain(|message| is_notice(message) || !is_after(message, until));
+                    self.print(&messages, &mut labels).await?;
+                }
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(failure(name, status, &labels)),
             }
@@ -198,6 +207,12 @@ impl LogOptions {
         to.extend(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
         to.push(b'\n');
     }
+}
+
+/// `limit` has seconds and nanoseconds.
+fn is_after(message: &LogMessage, limit: Option<(i64, i32)>) -> bool {
+    let (Some(at), Some(limit)) = (message.timestamp, limit) else { return false };
+    (at.seconds, at.nanos) > limit
 }
 
 fn failure(name: &str, status: Status, labels: &Option<Labels>) -> Failure {

@@ -24,4 +24,6 @@ pub mod logging;
 pub mod metrics;
 pub mod node;
 pub mod request_path;
+#[cfg(test)]
+mod testing;
 mod users;

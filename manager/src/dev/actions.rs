@@ -55,13 +55,15 @@ async fn kill(group: &mut Group, name: Option<String>) -> anyhow::Result<String>
     let pause_ms = killed_at.elapsed().as_millis();
     // Only the leader knows how far the other members are.
     group.folder.link_to(&leader.control_socket())?;
-    if old_leader.as_ref() == Some(&leader.name) {
-        return Ok(format!("{killed}\n{} is still the leader.", leader.name));
+    let leader = describe_leader(old_leader.as_deref(), &leader.name, status.term, pause_ms);
+    Ok(format!("{killed}\n{leader}"))
+}
+
+fn describe_leader(old_leader: Option<&str>, leader: &str, term: u64, pause_ms: u128) -> String {
+    if old_leader == Some(leader) {
+        return format!("{leader} is still the leader.");
     }
-    Ok(format!(
-        "{killed}\n{} is the new leader, in term {}. Writes paused for {pause_ms} ms.",
-        leader.name, status.term
-    ))
+    format!("{leader} is the new leader, in term {term}. Writes paused for {pause_ms} ms.")
 }
 
 async fn start(group: &mut Group, name: Option<String>) -> anyhow::Result<String> {
@@ -210,5 +212,17 @@ fn refusal(result: Result<(), Status>, expected: Code) -> anyhow::Result<String>
         Err(status) if status.code() == expected => Ok(status.message().to_owned()),
         Err(status) => Err(status).context("the call has failed for another reason"),
         Ok(()) => bail!("the manager has accepted a call that it must refuse"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loss_of_a_follower_is_not_reported_as_an_election() {
+        assert_eq!(describe_leader(Some("a"), "a", 2, 9), "a is still the leader.");
+        let elected = "b is the new leader, in term 2. Writes paused for 9 ms.";
+        assert_eq!(describe_leader(Some("a"), "b", 2, 9), elected);
     }
 }

@@ -1,6 +1,9 @@
 //! The managers of the swarm, and which of them clients reach.
 
-use std::fs;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, bail, ensure};
 use skep_proto::skep::{GetRaftStatusResponse, InitRequest, JoinRequest};
@@ -101,11 +104,9 @@ impl Group {
     pub fn keep_clients_connected(&mut self) -> anyhow::Result<()> {
         self.managers.iter_mut().for_each(Manager::reap);
         let linked = fs::read_link(self.folder.control_socket())?;
-        if self.running().any(|manager| manager.control_socket() == linked) {
-            return Ok(());
-        }
-        if let Some(other) = self.running().next() {
-            self.folder.link_to(&other.control_socket())?;
+        let running = Vec::from_iter(self.running().map(Manager::control_socket));
+        if let Some(other) = replacement(&linked, &running) {
+            self.folder.link_to(other)?;
         }
         Ok(())
     }
@@ -116,5 +117,25 @@ impl Group {
         for manager in &mut self.managers {
             manager.kill().await;
         }
+    }
+}
+
+/// The socket that clients get in place of `linked`, if that is not of a running manager.
+fn replacement<'s>(linked: &Path, running: &'s [PathBuf]) -> Option<&'s PathBuf> {
+    if running.iter().any(|socket| socket == linked) {
+        return None;
+    }
+    running.first()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_stay_with_their_manager_while_it_runs() {
+        let running = ["first", "second"].map(PathBuf::from);
+        assert_eq!(replacement(Path::new("second"), &running), None);
+        assert_eq!(replacement(Path::new("ended"), &running), Some(&running[0]));
     }
 }

@@ -14,6 +14,10 @@ mod problem;
 mod repair;
 mod stale_vxlan;
 mod step;
+#[cfg_attr(test, path = "fake_systemd.rs")]
+pub(crate) mod systemd;
+#[cfg(test)]
+mod tests;
 pub(crate) mod unit;
 
 use std::{

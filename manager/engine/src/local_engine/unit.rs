@@ -1,13 +1,11 @@
 //! The engine's systemd units.
 
-use std::{
-    io,
-    path::Path,
-    process::{Command, Output},
-};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use skep_host::spawn_blocking;
+
+use super::systemd::is_system_socket;
+pub use super::systemd::{has_systemd, systemctl};
 
 /// Whether the operator has stopped the engine while systemd still holds its socket. A connection
 /// would start it again, so background work must not connect.
@@ -22,14 +20,7 @@ pub async fn is_stopped(socket: &Path) -> bool {
 
 /// Whether this is the socket of the engine that systemd runs.
 pub fn has_unit(socket: &Path) -> bool {
-    let is_system_socket =
-        ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()));
-    is_system_socket && has_systemd()
-}
-
-/// Whether systemd runs this machine.
-pub fn has_systemd() -> bool {
-    Path::new("/run/systemd/system").exists()
+    is_system_socket(socket) && has_systemd()
 }
 
 /// Whether the engine that systemd runs has started, and is not stopping yet.
@@ -49,11 +40,4 @@ pub async fn restart() -> anyhow::Result<()> {
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "restarting Docker failed: {}", error.trim());
     Ok(())
-}
-
-pub async fn systemctl(arguments: &[&str]) -> io::Result<Output> {
-    let mut command = Command::new("systemctl");
-    // With this variable, systemctl would report its exit status as that of the daemon.
-    command.env_remove("NOTIFY_SOCKET").args(arguments);
-    spawn_blocking(move || command.output()).await?
 }

@@ -153,6 +153,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+    use crate::local_engine::systemd::{Systemd, count_calls};
 
     #[tokio::test]
     async fn only_the_daemon_of_the_unit_restarts_anything_and_only_once() {
@@ -164,5 +165,26 @@ mod tests {
         };
         assert_eq!(refusal(report.run_id).await, Code::FailedPrecondition);
         assert_eq!(refusal(!report.run_id).await, Code::Aborted);
+    }
+
+    #[tokio::test]
+    async fn the_machine_is_rebooted_only_by_the_daemon_of_the_unit_and_not_during_a_shutdown() {
+        let own = Systemd { daemon_pid: process::id(), ..Default::default() };
+        for (systemd, expected) in [
+            (Systemd { daemon_pid: 0, ..own.clone() }, Err(Code::FailedPrecondition)),
+            (Systemd { is_shutting_down: true, ..own }, Ok(())),
+        ] {
+            systemd.install();
+            let machine = Machine::new();
+            let command = MachineCommand { run_id: machine.run.lock().id, daemon_only: false };
+            assert_eq!(machine.restart(command).await.map_err(|status| status.code()), expected);
+            assert_eq!(count_calls("reboot"), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_report_runs_no_systemctl_on_a_machine_without_systemd() {
+        Machine::new().report().await;
+        assert_eq!(count_calls(""), 0);
     }
 }

@@ -30,12 +30,7 @@ const REBOOT_TARGETS: [&str; 3] = ["reboot.target", "kexec.target", "soft-reboot
 
 /// Does nothing unless Docker runs, and is about to be stopped. `control` is the daemon's socket.
 pub async fn run(control: &Path) -> anyhow::Result<()> {
-    let jobs =
-        unit::systemctl(&["list-jobs", "--no-legend"]).await.context("cannot run systemctl")?;
-    let Some(request) = planned_stop(&String::from_utf8_lossy(&jobs.stdout)) else { return Ok(()) };
-    if !unit::is_running().await {
-        return Ok(());
-    }
+    let Some(request) = stop_of_running_engine().await? else { return Ok(()) };
     let daemon = timeout(STATUS_TIMEOUT, connect(control)).await.ok().flatten();
     let fallback = || SOCKETS.iter().map(PathBuf::from).find(|path| path.exists());
     let Some(socket) = daemon.as_ref().map(|(_, socket)| socket.clone()).or_else(fallback) else {
@@ -52,6 +47,17 @@ pub async fn run(control: &Path) -> anyhow::Result<()> {
         }
     }
     stop_tasks(&engine, &prepared).await
+}
+
+/// Why Docker stops; `None` if it does not, or has stopped already.
+async fn stop_of_running_engine() -> anyhow::Result<Option<PrepareShutdownRequest>> {
+    let jobs =
+        unit::systemctl(&["list-jobs", "--no-legend"]).await.context("cannot run systemctl")?;
+    let Some(stop) = planned_stop(&String::from_utf8_lossy(&jobs.stdout)) else { return Ok(None) };
+    if !unit::is_running().await {
+        return Ok(None);
+    }
+    Ok(Some(stop))
 }
 
 /// Why Docker stops, from systemd's jobs; `None` if it does not.
@@ -117,6 +123,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::local_engine::systemd::Systemd;
 
     #[test]
     fn the_jobs_of_systemd_say_why_docker_stops() {
@@ -153,5 +160,14 @@ mod tests {
         );
         let once = Some("90,not-restarted");
         assert_eq!([seconds(once, false), seconds(once, true)], [None, Some(90)]);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_prepared_for_an_engine_that_has_stopped_already() {
+        for is_engine_stopped in [false, true] {
+            let jobs = "7 docker.service restart waiting";
+            Systemd { jobs, is_engine_stopped, ..Default::default() }.install();
+            assert_eq!(stop_of_running_engine().await.unwrap().is_none(), is_engine_stopped);
+        }
     }
 }

@@ -121,7 +121,11 @@ async fn resume(engine: &Engine, ids: &[String], list: &Path) {
 
 /// Resumes the containers of the pauses whose process has ended.
 pub async fn resume_abandoned() {
-    for entry in fs::read_dir(LISTS_FOLDER).into_iter().flatten().flatten() {
+    resume_abandoned_in(Path::new(LISTS_FOLDER)).await;
+}
+
+async fn resume_abandoned_in(folder: &Path) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let is_list = entry.file_name().as_encoded_bytes().starts_with(LIST_PREFIX.as_bytes());
         let Ok(file) = File::open(entry.path()) else { continue };
         if !is_list || flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -154,5 +158,26 @@ impl Volumes {
         self.report.send_if_modified(|report| {
             std::mem::replace(&mut report.paused_task_ids, ids) != report.paused_task_ids
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::testing::containers::{Containers, Program};
+
+    #[tokio::test]
+    async fn only_a_pause_whose_process_has_ended_is_resumed() {
+        let [root, lists] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let containers = Containers::new(|_| Program::Works);
+        let engine = containers.start_engine(root.path());
+        for (name, id) in [("pause-1", "abandoned"), ("pause-2", "held"), (".pause-3", "draft")] {
+            let text = format!("{}\n{id}\n", engine.socket().display());
+            fs::write(lists.path().join(name), text).unwrap();
+        }
+        let held = File::open(lists.path().join("pause-2")).unwrap();
+        flock(&held, FlockOperation::LockExclusive).unwrap();
+        resume_abandoned_in(lists.path()).await;
+        assert_eq!(*containers.resumed.lock(), ["abandoned"]);
     }
 }

@@ -1,6 +1,8 @@
 //! An engine that has volumes and at most one container, in a temporary folder. It forgets the
 //! labels of volumes, as a real one can after a power cut.
 
+pub mod containers;
+
 use std::{
     fs,
     future::IntoFuture as _,
@@ -26,15 +28,21 @@ pub const REFUSE_REMOVALS: &str = "refuse-removals";
 pub const CONTAINER: &str = "container";
 
 pub fn start(root: &Path) -> Engine {
+    let router = Router::new()
+        .route("/containers/json", get(containers))
+        .route("/containers/user", delete(remove_container));
+    serve(root, router.with_state(root.to_owned()))
+}
+
+fn serve(root: &Path, containers: Router) -> Engine {
     fs::create_dir(root.join("volumes")).unwrap();
     let router = Router::new()
         .route("/info", get(info))
-        .route("/containers/json", get(containers))
-        .route("/containers/user", delete(remove_container))
         .route("/volumes", get(list))
         .route("/volumes/create", post(create))
         .route("/volumes/{name}", get(inspect).delete(remove))
-        .with_state(root.to_owned());
+        .with_state(root.to_owned())
+        .merge(containers);
     let engine = Engine::new(&root.join("socket"));
     tokio::spawn(axum::serve(UnixListener::bind(engine.socket()).unwrap(), router).into_future());
     engine

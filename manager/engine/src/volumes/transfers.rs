@@ -190,3 +190,22 @@ pub fn is_temporary(volume: &Volume) -> bool {
 pub fn lost() -> Status {
     Status::unavailable("the transfer was interrupted, or skepd was restarted")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_is_reused_only_for_a_day() {
+        let mut transfers = Transfers::default();
+        let mut transfer = Some(transfers.get_or_begin("data", 0));
+        for (id, is_reused) in [(1, true), (2, false)] {
+            let copy = Reusable { folder: PathBuf::new(), size_bytes: 0 };
+            *transfer.unwrap().reusable.lock() = Some(copy);
+            transfers.discard("data", id - 1);
+            tokio::time::advance(COPY_AGE_MAX / 2).await;
+            transfer = transfers.reuse("data", id);
+            assert_eq!(transfer.is_some(), is_reused, "{id}");
+        }
+    }
+}

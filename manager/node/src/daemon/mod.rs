@@ -15,6 +15,8 @@ mod service;
 mod shutdown;
 mod state;
 mod status;
+#[cfg(test)]
+mod tests;
 
 pub use self::listen::ListenAddr;
 pub use error::DaemonError;

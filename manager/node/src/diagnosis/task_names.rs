@@ -52,3 +52,6 @@ pub async fn missing(engine: &dyn LocalEngine, expected: Expected) -> Vec<String
     }
     missing
 }
+
+#[cfg(test)]
+mod tests;

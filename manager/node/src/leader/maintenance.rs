@@ -82,3 +82,23 @@ impl Manager for ThisManager {
         self.access.audit.add(record, Outcome::Ok);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{LOCALHOST, Machine};
+
+    #[tokio::test]
+    async fn a_window_starts_no_audit_log_in_a_swarm_without_users() {
+        let (machine, node) = Machine::manager_at(LOCALHOST).await;
+        let manager = node.manager().unwrap();
+        let this = ThisManager {
+            diagnosis: manager.diagnosis().clone(),
+            links: manager.leader_services().links.clone(),
+            access: manager.access().clone(),
+        };
+        this.audit("UpdateImages", "web".into(), "");
+        this.access.audit.flush().await;
+        assert!(!machine.daemon.config().state_dir.join("audit").exists());
+    }
+}

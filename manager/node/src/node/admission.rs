@@ -199,3 +199,6 @@ impl RaftPort for Admission {
         RaftPort::remove(&self.raft, raft_id)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -131,3 +131,22 @@ fn identify(mut request: Request<Body>) -> Request<Body> {
     request.extensions_mut().insert(identity);
     request
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_ca::Clock;
+    use skep_proto::skep::{GetStatusRequest, daemon_client::DaemonClient};
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_daemon_that_is_starting_tells_its_status_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = crate::testing::config(folder.path());
+        let (daemon, _actor) = Daemon::start(config, Clock::system(), Default::default()).unwrap();
+        let began = Instant::now();
+        DaemonClient::new(RequestPath::from(daemon)).get_status(GetStatusRequest {}).await.unwrap();
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+}

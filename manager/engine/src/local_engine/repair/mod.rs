@@ -153,20 +153,4 @@ fn is_known_to_be_down(node: &Node, engine: Identity) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn containers_are_restarted_only_on_request() {
-        for (restart, containers_running, containers_paused, expected) in [
-            (Restart::WithoutContainers, 0, 0, true),
-            (Restart::WithoutContainers, 1, 0, false),
-            (Restart::WithoutContainers, 0, 1, false),
-            (Restart::Requested, 1, 0, true),
-            (Restart::Never, 0, 0, false),
-        ] {
-            let engine = EngineInfo { containers_running, containers_paused, ..Default::default() };
-            assert_eq!(restart.is_allowed(&engine), expected, "{restart:?} {engine:?}");
-        }
-    }
-}
+mod tests;

@@ -73,7 +73,11 @@ fn remove_marker(path: &Path, marker: &str) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+    use skep_proto::skep::ResticCommand;
+
     use super::*;
+    use crate::volumes::testing::containers::{Containers, Program};
 
     #[test]
     fn a_dump_needs_its_end_marker_and_some_content() {
@@ -86,5 +90,19 @@ mod tests {
             assert_eq!(remove_marker(&path, "end").is_ok(), is_good, "{output}");
         }
         assert_eq!(std::fs::read_to_string(path).unwrap(), "rows");
+    }
+
+    #[tokio::test]
+    async fn a_failed_command_is_reported_with_its_exit_code() {
+        let (root, containers) =
+            (tempfile::tempdir().unwrap(), Containers::new(|_| Program::Works));
+        containers.all.lock().insert("task".into(), json!({}));
+        let engine = containers.start_engine(root.path());
+        let volumes = Volumes::new(engine, root.path().to_owned(), Default::default());
+        let (container_id, command) = ("task".into(), "fail".into());
+        let restic = Some(ResticCommand { container_id, command, ..Default::default() });
+        let command = VolumeCommand { restic, ..Default::default() };
+        let status = volumes.dump(&command, &Progress::default()).await.unwrap_err();
+        assert_eq!(status.message(), "the command exited with code 1");
     }
 }

@@ -43,10 +43,7 @@ impl Volumes {
         let details = details(command)?;
         self.restic(details).probe().await.map_err(refused)?;
         let url = details.access.as_ref().map_or("", |access| &access.url);
-        let repository = PathBuf::from(url.strip_prefix("local:").unwrap_or(url));
-        if !repository.is_absolute() {
-            return Ok(ResticProgress::default());
-        }
+        let Some(repository) = local_folder(url) else { return Ok(ResticProgress::default()) };
         let mut folders = Vec::new();
         for name in command.volume_names.iter().filter(|name| data_names::is_valid(name)) {
             folders.extend(self.folder(name).await.ok());
@@ -142,6 +139,15 @@ async fn check_room(folder: &Path) -> Done {
         move || if is_full(&folder)? { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) },
     )
     .await
+}
+
+/// The folder of a repository that is on this machine.
+fn local_folder(url: &str) -> Option<PathBuf> {
+    let repository = PathBuf::from(url.strip_prefix("local:").unwrap_or(url));
+    if !repository.is_absolute() {
+        return None;
+    }
+    Some(repository)
 }
 
 fn details(command: &VolumeCommand) -> Done<&ResticCommand> {

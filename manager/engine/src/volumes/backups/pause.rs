@@ -239,3 +239,6 @@ impl Write for Cancellable {
         self.writer.flush()
     }
 }
+
+#[cfg(test)]
+mod tests;

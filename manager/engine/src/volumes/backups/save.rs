@@ -114,3 +114,17 @@ async fn check_mark(folder: &Path, command: &VolumeCommand) -> Done {
         command.name
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_host_path_is_saved_without_a_mark() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, is_saved) in [("web:/srv/media", true), ("media", false)] {
+            let command = VolumeCommand { name: name.into(), ..Default::default() };
+            assert_eq!(check_mark(folder.path(), &command).await.is_ok(), is_saved, "{name}");
+        }
+    }
+}

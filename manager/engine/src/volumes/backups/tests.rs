@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::{sync::watch, time::timeout};
 use tonic::Code;
 
-use super::Done;
+use super::{Done, local_folder};
 use crate::volumes::{Volumes, marks, testing, transfers::Incoming};
 
 const VOLUME: &str = "data";
@@ -350,5 +350,16 @@ async fn a_download_replaces_a_host_path_only_if_it_has_succeeded() {
         assert_eq!(data(), "live");
         let committed = node.volumes.commit(&command).await;
         assert_eq!(data(), expected, "{fetched:?}, {committed:?}");
+    }
+}
+
+#[test]
+fn a_remote_repository_is_not_looked_for_on_the_disks_of_the_node() {
+    for (url, folder) in [
+        ("/mnt/backups", Some("/mnt/backups")),
+        ("local:/mnt/backups", Some("/mnt/backups")),
+        ("sftp:host:/backups", None),
+    ] {
+        assert_eq!(local_folder(url), folder.map(PathBuf::from), "{url}");
     }
 }

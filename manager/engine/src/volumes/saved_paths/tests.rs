@@ -176,3 +176,14 @@ fn a_path_stays_incomplete_after_a_power_cut_until_a_restore_succeeds() {
         assert_eq!(has_staged_data(&path.join("disk")), !is_complete);
     }
 }
+
+#[test]
+fn a_saved_file_does_not_replace_a_folder_that_has_a_mount() {
+    let (_root, path) = empty_folder();
+    write_all(&path, &["a", "disk/photo"], "present");
+    let mut staged = Staged::new(path.clone()).unwrap();
+    fs::write(staged.data.insert(staged.folder.join("media")), "saved").unwrap();
+    let error = staged.commit(0, &[path.join("disk")]).unwrap_err();
+    assert_eq!(error.to_string(), "the backup is a file; restore it with --as");
+    assert_eq!(names(&path), ["a", "disk"]);
+}

@@ -14,6 +14,8 @@
 mod config;
 mod container;
 mod rows;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::BTreeMap,

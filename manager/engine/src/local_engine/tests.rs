@@ -1,0 +1,68 @@
+//! An engine that systemd runs. A connection to its socket would start it when it is stopped.
+
+use std::{future::IntoFuture as _, path::Path, sync::Arc};
+
+use axum::{Json, Router};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use skep_docker::server::engine::Engine;
+use tempfile::TempDir;
+use tokio::net::UnixListener;
+
+use super::{follower::is_manager, names::named_tasks, systemd::Systemd, unit};
+
+pub struct FakeEngine {
+    pub folder: TempDir,
+    pub engine: Engine,
+    /// The path of each request.
+    pub requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl FakeEngine {
+    /// It gives the same answer to all requests. `answer` gets its data folder.
+    pub fn start(answer: fn(&Path) -> Value) -> FakeEngine {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = Engine::new(&folder.path().join("socket"));
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let (seen, root) = (requests.clone(), folder.path().to_owned());
+        let router = Router::new().fallback(move |uri: http::Uri| async move {
+            seen.lock().push(uri.path().to_owned());
+            Json(answer(&root))
+        });
+        let listener = UnixListener::bind(engine.socket()).unwrap();
+        tokio::spawn(axum::serve(listener, router).into_future());
+        FakeEngine { folder, engine, requests }
+    }
+
+    pub fn systemd(&self) -> Systemd {
+        Systemd { engine_socket: self.engine.socket().to_owned(), ..Systemd::default() }
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_engine_is_not_started_by_a_question_about_its_role() {
+    let fake = FakeEngine::start(|_| json!({}));
+    Systemd { is_engine_stopped: true, ..fake.systemd() }.install();
+    assert_eq!(is_manager(&fake.engine).await, None);
+    assert!(fake.requests.lock().is_empty());
+}
+
+#[tokio::test]
+async fn only_a_running_engine_is_asked_for_names_and_only_with_a_network_id() {
+    for (is_engine_stopped, network_id, is_asked) in
+        [(false, "abc", true), (true, "abc", false), (false, "../info", false)]
+    {
+        let fake = FakeEngine::start(|_| json!({}));
+        Systemd { is_engine_stopped, ..fake.systemd() }.install();
+        named_tasks(&fake.engine, network_id).await;
+        assert_eq!(fake.requests.lock().len(), usize::from(is_asked), "{network_id}");
+    }
+}
+
+#[tokio::test]
+async fn an_engine_at_another_socket_is_not_stopped_with_that_of_systemd() {
+    let fake = FakeEngine::start(|_| json!({}));
+    Systemd { is_engine_stopped: true, ..fake.systemd() }.install();
+    assert!(unit::is_stopped(fake.engine.socket()).await);
+    assert!(!unit::is_stopped(&fake.folder.path().join("rootless")).await);
+}

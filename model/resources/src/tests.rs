@@ -4,7 +4,7 @@ use skep_objects::cluster;
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::AT_ONCE_LABEL,
-    skep::{ClusterSettings, Deployment, IdentityProvider, UserAuthority},
+    skep::{BackupStatus, ClusterSettings, Deployment, IdentityProvider, UserAuthority},
     swarmkit::{Annotations, Cluster, ClusterSpec, Resource},
 };
 use skep_store::{Selector, Store, solo::lead_alone};
@@ -103,6 +103,24 @@ async fn a_new_leader_migrates_labels_and_restores_those_that_a_stock_leader_los
     assert_eq!(both, spec(&[LIMIT, AFTER]));
     assert_eq!(after_older_leader(&[]).await, both);
     assert_eq!(after_older_leader(&[LIMIT]).await, spec(&[LIMIT]), "an operator has turned it off");
+}
+
+#[tokio::test]
+async fn a_new_leader_writes_nothing_if_no_setting_has_changed() {
+    let store = Store::system();
+    let _leader = lead_alone(&store);
+    let created = store.update(|tx| tx.create(Cluster { id: "c".into(), ..Cluster::default() }));
+    created.await.unwrap();
+    let version = store.view().version();
+    store.update(settings::reconcile).await.unwrap();
+    assert_eq!(store.view().version(), version);
+}
+
+#[test]
+fn damage_of_the_repository_stays_when_its_checks_lose_their_schedule() {
+    let damaged = BackupStatus { is_damaged: true, failures: 1, ..Default::default() };
+    let scheduled = BackupStatus { schedule: "@weekly".into(), ..damaged.clone() };
+    assert_eq!(backups::unscheduled(scheduled), damaged);
 }
 
 #[tokio::test]

@@ -149,3 +149,39 @@ fn the_output_of_a_drill_shows_no_secret() {
     crate::drill::container::hide_secrets(&mut text, &files);
     assert_eq!(text, "wrong password ***");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_for_all_drills_is_refused_if_no_service_has_backups() {
+    let swarm = Swarm::with_repository(database()).await;
+    let started = swarm.backups.start_drills(&StartDrillsRequest::default()).await;
+    assert_refused(started, "no service has backups");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_drill_runs_during_an_update_of_its_service() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").image(MISSING)).await;
+    assert_failed(swarm.drill("").await, "an update of db has not ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drill_that_cannot_begin_does_not_hide_a_failed_one() {
+    let swarm = Swarm::with_backup().await;
+    swarm.drill("no rows").await;
+    swarm.create(labelled("files").image(MISSING)).await;
+    assert_eq!(swarm.drill("").await.phase(), RunPhase::Failed);
+    assert_eq!(swarm.verdict(), Verdict::DrillFailed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_drill_stays_a_problem_when_its_schedule_is_removed() {
+    let swarm = Swarm::with_backup().await;
+    swarm.create(labelled("files").label("skep.volume-backup.drill=@yearly")).await;
+    pass(60).await;
+    swarm.drill("no rows").await;
+    assert_eq!(swarm.status(Kind::Drill).schedule, "@yearly");
+    swarm.create(labelled("files")).await;
+    pass(60).await;
+    assert_eq!(swarm.status(Kind::Drill).schedule, "");
+    assert_eq!(swarm.verdict(), Verdict::DrillFailed);
+}

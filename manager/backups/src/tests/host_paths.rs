@@ -126,3 +126,26 @@ async fn a_replica_that_changes_its_node_gets_only_its_own_path() {
     let request = RestoreBackupsRequest { node_id: free.into(), ..dry_run(&["data"]) };
     assert_eq!(outcome(&swarm, request).await, format!("data {PATH} on {free}"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_path_with_a_mount_point_below_it_is_restored_only_on_request() {
+    let mut swarm = with_saved_path(Backup::default()).await;
+    let states = vec![found_paths::State::Filled.into()];
+    let found = FoundPaths { states, mounts: vec!["/srv/a/disk".into()] };
+    swarm.set_answer(Action::FindPaths, found.encode_to_vec());
+    assert_refused(swarm.backups.restore(&dry_run(&[PATH]), None).await, "add --mix");
+
+    let request = RestoreBackupsRequest { may_mix: true, ..dry_run(&[PATH]) };
+    let warnings = swarm.backups.restore(&request, None).await.unwrap().warnings;
+    assert!(warnings.concat().contains("/srv/a/disk on node1 is a mount point"), "{warnings:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_says_that_no_node_can_take_the_path() {
+    let swarm = with_saved_path(Backup::default()).await;
+    for node in ["node2", "node3"] {
+        swarm.set_availability(node, Availability::Drain).await;
+    }
+    swarm.lose("node1").await;
+    assert_eq!(outcome(&swarm, dry_run(&[PATH])).await, "no node is ready and active; join one");
+}

@@ -4,6 +4,7 @@ mod backups;
 mod copies;
 mod doubts;
 mod drills;
+mod dumps;
 mod expiry;
 mod host_paths;
 mod maintenance;
@@ -15,8 +16,10 @@ mod saves;
 mod settings;
 mod unreadable;
 
-use std::{ops::Deref, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
+use futures::{StreamExt as _, stream};
+use prost::Message as _;
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_placement::{pinned_data::RESTORED_LABEL, pins};
 use skep_proto::{
@@ -31,7 +34,7 @@ use skep_proto::{
 use skep_resources::backups::{runs, statuses};
 use skep_restic::catalog;
 use skep_volumes::{
-    Result,
+    Data, Nodes, Result,
     testing::{self, *},
 };
 use tonic::Status;
@@ -49,6 +52,28 @@ impl Deref for Swarm {
 
     fn deref(&self) -> &testing::Swarm {
         &self.base
+    }
+}
+
+/// Nodes that have a fixed answer to one action.
+struct FixedAnswer {
+    action: Action,
+    answer: Vec<u8>,
+    others: Arc<dyn Nodes>,
+}
+
+#[async_trait::async_trait]
+impl Nodes for FixedAnswer {
+    async fn call(
+        &self,
+        node: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> std::result::Result<Data, Status> {
+        if command.action() == self.action {
+            return Ok(stream::iter([Ok(self.answer.clone().into())]).boxed());
+        }
+        self.others.call(node, command, input).await
     }
 }
 
@@ -93,6 +118,13 @@ impl Swarm {
     fn change_leader(&mut self) {
         self.base.change_leader();
         self.run_backups();
+    }
+
+    /// From now on, all nodes give backups this answer to the action.
+    fn set_answer(&mut self, action: Action, answer: Vec<u8>) {
+        let others = self.nodes.clone();
+        self.backups.volumes.nodes = Arc::new(FixedAnswer { action, answer, others });
+        self.change_leader();
     }
 
     /// The database has one write in a backup, and then 7 in its volume.

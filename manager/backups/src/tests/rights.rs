@@ -154,3 +154,24 @@ async fn a_refusal_names_no_foreign_volume_of_the_run_in_its_way() {
     let refused = swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await;
     assert_refused(refused, "the backup of data has not ended");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_backup_of_a_deployers_host_path_stops_no_service_of_another_stack() {
+    for mode in ["stop", "pause"] {
+        let swarm = Swarm::with_repository(service("db")).await;
+        swarm.nodes.disk("node1").paths.insert("/srv/a".into(), true);
+        let exceptions = vec!["bind=/srv/a".into()];
+        let policy = StackPolicy { stack: "shop".into(), exceptions, ..Default::default() };
+        swarm.store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();
+        let app = of_project("shop_app").label(&format!("skep.volume-backup={mode}"));
+        for spec in [app, service("db")] {
+            swarm.create(spec.mount(mount::Type::Bind, "/srv/a").on("node1")).await;
+        }
+        let request = StartBackupRunsRequest {
+            volumes: vec!["shop_app:/srv/a".into()],
+            ..Default::default()
+        };
+        let number = swarm.backups.start(&request, None).await.unwrap().runs[0].number;
+        assert_failed(swarm.end_of(number).await, "a service outside of stack shop");
+    }
+}

@@ -43,6 +43,12 @@ async fn a_dump_and_the_files_of_its_volume_are_both_saved() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn replicas_on_one_volume_get_one_dump() {
+    let replicas = of_project("shop_app").label(DUMP).volume("shop_a").replicas(2);
+    assert_eq!(runs_of(vec![replicas]).await, ["shop_a"]);
+}
+
 /// Backups as 0.5.0 has made them: run 1 has `data` and `wal`, and run 2 only `data`.
 async fn with_half_a_run(mode: &str) -> Swarm {
     let swarm = Swarm::with_repository(labelled(mode).volume("wal")).await;

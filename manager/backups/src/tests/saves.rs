@@ -219,3 +219,37 @@ async fn a_request_leaves_out_the_dump_of_a_stopped_service_and_says_so() {
     pass(600).await;
     assert_eq!(swarm.status(Kind::Volumes).failures, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_schedule_does_not_end_an_overdue_backup() {
+    let swarm = Swarm::with_backup().await;
+    let mut overdue = BackupStatus { overdue_at: 1, ..swarm.status(Kind::Volumes) };
+    overdue.last.as_mut().unwrap().created_at -= 10 * 24 * 3600;
+    swarm.store.update(|tx| skep_resources::save(tx, &overdue)).await.unwrap();
+    swarm.create(labelled("files").label("skep.volume-backup.schedule=30 5 * * *")).await;
+    pass(60).await;
+    let statuses = swarm.backups.summary().unwrap().statuses;
+    let status = statuses.iter().find(|status| status.volume == "data").unwrap();
+    assert_eq!(status.schedule, "30 5 * * *");
+    assert_eq!(status.verdict(), backup_status::Verdict::Overdue);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_does_not_upload_a_saved_part_again() {
+    let mut swarm = Swarm::with_repository(labelled("stop")).await;
+    swarm.nodes.disk("node1").others.insert("media".into(), Default::default());
+    swarm.create(labelled("stop").volume("media")).await;
+    pass(20).await;
+    let number = swarm.start_run(Kind::Volumes).await;
+    let id_of = |run: &BackupRun, part: usize| run.volumes[part].backup.clone().unwrap().id;
+    let mut run = swarm.until_run(number, RunPhase::Uploading).await;
+    while id_of(&run, 0).is_empty() && !run.has_ended() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        run = swarm.until_run(number, RunPhase::Uploading).await;
+    }
+    assert_eq!(id_of(&run, 1), "");
+
+    swarm.change_leader();
+    let ended = swarm.end_of(number).await;
+    assert_eq!((ended.phase(), id_of(&ended, 0)), (RunPhase::Done, id_of(&run, 0)));
+}

@@ -314,6 +314,15 @@ async fn the_swarm_was_down_only_while_no_manager_knew_a_leader() {
 }
 
 #[tokio::test]
+async fn a_time_without_a_leader_is_news_for_ten_minutes() {
+    let mut swarm = Swarm::new(service("web", 0), Vec::new()).await;
+    for (until, is_news) in [(600, true), (601, false)] {
+        swarm.set_gap(0, DAY, until, true);
+        assert_eq!(swarm.past_outage().is_some(), is_news, "{until}");
+    }
+}
+
+#[tokio::test]
 async fn the_level_of_missing_tasks_is_their_share() {
     for (replicas, level) in [(2, 5), (3, 7), (10, 9)] {
         let swarm = Swarm::new(service("web", replicas), vec![started(DAY)]).await;

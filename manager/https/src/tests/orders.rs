@@ -1,6 +1,9 @@
 use std::time::Duration;
 
-use skep_proto::swarmkit::{Node, NodeStatus, node_status::State};
+use skep_proto::{
+    skep::SiteCertificate,
+    swarmkit::{Node, NodeStatus, node_status::State},
+};
 use skep_work::{Activity, failures};
 
 use super::{
@@ -176,4 +179,20 @@ async fn a_machine_of_the_name_that_is_down_is_named() {
     pass(10).await;
     world.assert_says("bad.org", "which is down; start it, or remove that address");
     assert!(!world.list()[0].sentence().contains("port 80"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_order_that_has_failed_at_a_date_in_the_future_is_retried_now() {
+    let mut world = World::new().await;
+    world.deploy("web", &["skep.https=bad.org"]).await;
+    pass(10 * MINUTE).await;
+    world.stop_loops();
+    let failed = skep_resources::get(&world.store.view(), &["bad.org"]).unwrap().unwrap();
+    let record = SiteCertificate { retry_at: START + 365 * DAY, ..failed };
+    world.store.update(|tx| skep_resources::save(tx, &record)).await.unwrap();
+
+    let before = world.orders("bad.org").len();
+    world.change_leader();
+    pass(MINUTE).await;
+    assert_eq!(world.orders("bad.org").len(), before + 1);
 }

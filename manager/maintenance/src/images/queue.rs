@@ -131,3 +131,17 @@ fn is_needed(tables: &Tables, update: &ImageUpdate) -> bool {
     update.phase() == Phase::Stopped
         && services.any(|service| image_of(service.task_spec()) == update.image)
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_volumes::testing::Swarm;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_service_that_was_removed_since_its_check_gets_no_update() {
+        let swarm = Swarm::new().await;
+        let created = swarm.store.update(|tx| create(tx, &["removed"], &ImageUpdate::default()));
+        assert_eq!(created.await.unwrap(), None);
+    }
+}

@@ -108,3 +108,26 @@ pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
         update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
     services.any(|service| is_proxy(service.task_spec()))
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::skep::UpdatedService;
+
+    use super::*;
+
+    #[test]
+    fn an_update_waits_for_a_changing_service_and_only_an_automatic_one_for_a_broken_service() {
+        for (level, is_automatic, waits) in [
+            (Level::Running, true, false),
+            (Level::Changing, false, true),
+            (Level::Problem, true, true),
+            (Level::Problem, false, false),
+        ] {
+            let services = vec![UpdatedService::default()];
+            let update = ImageUpdate { services, is_automatic, ..Default::default() };
+            let health = [ServiceHealth { level: level.into(), ..Default::default() }];
+            let obstacle = unready_service(&update, &health);
+            assert_eq!(obstacle.is_some(), waits, "{level:?} {is_automatic}");
+        }
+    }
+}

@@ -155,6 +155,7 @@ async fn a_window_deploys_the_new_digest_of_the_same_tag_and_says_so_once() {
     swarm.clock.advance(HOUR);
     let update = swarm.end_of_update(1).await;
     assert!(update.phase() == Phase::Done && update.deployment > 0, "{update:?}");
+    assert_eq!(update.message, "");
     swarm.assert_runs("shop_web", &image(WEB, "b"));
     assert_eq!(swarm.news(), ["image-updated"]);
     assert_eq!(swarm.findings("image-outdated"), [""; 0]);
@@ -319,4 +320,37 @@ async fn a_crash_during_the_watch_condemns_the_image_unless_it_follows_a_power_c
         }
         assert_eq!(swarm.end_of_update(1).await.phase(), phase);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_keeps_an_image_that_the_user_has_deployed_since_the_crash() {
+    let swarm = Swarm::with_image(web()).await;
+    swarm.push(WEB, "b");
+    swarm.request(&[]).await;
+    swarm.wait_for("watch", |swarm| swarm.updates()[0].phase() == Phase::Watching).await;
+    swarm.fail_running_task("shop_web", false).await;
+    let repaired = image("example.org/web:2", "c");
+    swarm.write(web().image(&repaired)).await;
+    swarm.end_of_update(1).await;
+    pass(60).await;
+    swarm.assert_runs("shop_web", &repaired);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_lost_during_the_watch_does_not_condemn_the_image() {
+    let swarm = Swarm::with_image(web().on("node1")).await;
+    swarm.push(WEB, "b");
+    swarm.request(&[]).await;
+    swarm.wait_for("watch", |swarm| swarm.updates()[0].phase() == Phase::Watching).await;
+    swarm.lose("node1").await;
+    let update = swarm.end_of_update(1).await;
+    assert_eq!(update.phase(), Phase::Interrupted, "{update:?}");
+    assert!(update.message.starts_with("a node is down"), "{update:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_updates_does_not_compute_the_health_of_services() {
+    let swarm = Swarm::with_image(web()).await;
+    pass(60).await;
+    assert_eq!(swarm.outside().health_checks, 0);
 }

@@ -10,7 +10,10 @@ use skep_proto::{
 use skep_resources::reboots;
 use skep_volumes::testing::{of_project, service};
 
-use super::*;
+use super::{
+    images::{WEB, web},
+    *,
+};
 
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 
@@ -315,4 +318,42 @@ async fn replicas_are_spread_again_after_a_round_and_two_of_them_always_run() {
     };
     swarm.wait_for("even spread", is_spread).await;
     assert_eq!(swarm.starts("db"), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_waits_for_a_rebooting_machine_is_a_finding_only_when_that_is_late() {
+    let swarm = Swarm::with_managers(&["node2"]).await;
+    swarm.empty("node1", true).await;
+    swarm.lose("node1").await;
+    pass(60).await;
+    assert_eq!(swarm.findings("sticky-slots"), [""; 0]);
+    swarm.clock.advance(Duration::from_secs(11 * 60));
+    assert_one(swarm.findings("sticky-slots"), &["Warning", "db"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_reboot_is_advised_for_a_machine_that_a_round_will_reboot() {
+    let swarm = Swarm::with_managers(&["node1"]).await;
+    swarm.machine("node2", |machine| machine.needs_reboot = true);
+    pass(15).await;
+    assert_one(swarm.findings("reboot-needed"), &["Warning", "node2"]);
+    swarm.start(Default::default()).await.unwrap();
+    assert_eq!(swarm.findings("reboot-needed"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_of_an_image_waits_while_a_machine_or_its_skepd_restarts() {
+    for daemon_only in [false, true] {
+        let swarm = Swarm::with_image(web()).await;
+        if daemon_only {
+            swarm.start(StartRebootsRequest { daemon_only, ..Default::default() }).await.unwrap();
+            swarm.wait_for("restart", |swarm| swarm.round().phase() == Phase::Restarting).await;
+        } else {
+            swarm.empty("node3", true).await;
+        }
+        swarm.push(WEB, "b");
+        swarm.request(&[]).await;
+        pass(20).await;
+        assert_eq!(swarm.updates()[0].message, "a machine is restarting", "{daemon_only}");
+    }
 }

@@ -4,6 +4,7 @@
 mod images;
 mod machines;
 mod new_digests;
+mod requests;
 mod year;
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
@@ -37,9 +38,13 @@ struct Outside {
     is_registry_down: bool,
     refuses_logins: bool,
     refuses_anonymous: bool,
+    /// Whether a request for a digest takes a second.
+    is_registry_slow: bool,
     /// The image and the login of each request for a digest.
     queries: Vec<String>,
     problem: Option<String>,
+    /// How often the health of all services was computed.
+    health_checks: usize,
     /// The nodes that were told to restart.
     commands: Vec<(String, MachineCommand)>,
     audited: Vec<String>,
@@ -67,6 +72,9 @@ impl Fake {
 #[async_trait::async_trait]
 impl Registries for Fake {
     async fn digest(&self, query: &Query) -> Result<String, RegistryError> {
+        if self.outside.lock().is_registry_slow {
+            pass(1).await;
+        }
         let mut outside = self.outside.lock();
         outside.queries.push(format!("{} {}", query.image, query.registry_auth).trim().to_owned());
         let is_refused = match query.registry_auth.as_str() {
@@ -104,6 +112,7 @@ impl Manager for Fake {
     }
 
     async fn service_health(&self) -> Result<Vec<ServiceHealth>, Status> {
+        self.outside.lock().health_checks += 1;
         Ok(self.decide(skep_findings::health_with_sites).unwrap())
     }
 

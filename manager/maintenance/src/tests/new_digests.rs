@@ -217,3 +217,43 @@ async fn a_stopped_service_is_not_reported_as_tested() {
         "it is not tested in shop_web, where no task runs"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_login_that_the_user_renews_during_a_check_stays() {
+    let swarm = Swarm::with_image(with_login(web())).await;
+    swarm.outside().refuses_logins = true;
+    swarm.outside().is_registry_slow = true;
+    let (mut renewed, login) = (web(), Some(PullOptions { registry_auth: "renewed".into() }));
+    renewed.0.container_mut().unwrap().pull_options.clone_from(&login);
+    tokio::join!(biased; swarm.request(&[]), swarm.write(renewed));
+    assert_eq!(swarm.outside().queries, [format!("{WEB} ci"), WEB.to_owned()]);
+    let service = swarm.service("shop_web");
+    assert_eq!(service.task_spec().unwrap().container().unwrap().pull_options, login);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_says_that_a_service_with_a_window_was_deployed_without_a_lookup() {
+    let swarm = Swarm::with_image(web().image(WEB).label(WINDOW)).await;
+    assert_eq!(swarm.status("shop_web"), "none: deployed without a lookup");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_of_a_service_without_a_window_promises_no_update() {
+    let swarm = Swarm::with_image(web()).await;
+    swarm.push(WEB, "b");
+    pass(11 * 60).await;
+    assert_one(swarm.findings("image-outdated"), &["shop_web"]);
+    assert_eq!(swarm.status("shop_web"), "");
+}
+
+#[tokio::test]
+async fn a_registry_without_mirrors_gets_no_further_request_during_its_outage() {
+    let registry = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let image = format!("{}/web:1", registry.local_addr().unwrap());
+    let query = Query { image, registry_auth: String::new(), local_registries: None };
+    let registries = RegistriesHandle::default();
+    tokio::select! {
+        digest = registries.get().mirrored_digest(&query) => assert_eq!(digest, None),
+        _ = registry.accept() => panic!("the registry was asked"),
+    }
+}

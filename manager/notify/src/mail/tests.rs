@@ -187,6 +187,15 @@ async fn an_error_has_the_enhanced_code_and_no_text_of_the_server() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_error_says_that_the_server_does_not_speak_smtp() {
+    let server =
+        Server { answers: &[("MAIL", "HTTP/1.1 400 Bad Request\r\n")], ..Default::default() };
+    let (sent, _) = server.receive("smtp://localhost?to=b@a.org", request("a", "b")).await;
+    let error = sent.unwrap_err().to_string();
+    assert!(error.contains("its answer is not SMTP; check the scheme and port"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_server_without_starttls_gets_no_password() {
     let url = "smtp://me:s3cret@a.org?to=b@a.org";
     let (sent, lines) = Server::default().receive(url, request("a", "b")).await;

@@ -54,6 +54,24 @@ async fn a_deferred_recipient_gets_the_mails_later_in_order_and_the_other_no_cop
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_deferral_that_has_ended_does_not_delay_the_retry_of_the_next_mail() {
+    let world = refusing_bob("451").await;
+    lose_nodes(&world, 1).await;
+    pass(3600).await;
+    world.outside().mail_codes.clear();
+    for _ in 0..360 {
+        if world.mails("bob").is_empty() {
+            pass(10).await;
+        }
+    }
+    world.outside().mail_codes.insert("bob@a.test", "451");
+    lose_nodes(&world, 2).await;
+    world.outside().mail_codes.clear();
+    pass(300).await;
+    assert_eq!(world.mails("bob"), ["Problem: node-down 0", "Problem: node-down 1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_mail_has_one_id_in_all_attempts_and_the_next_mail_another() {
     let world = refusing_bob("451").await;
     lose_nodes(&world, 2).await;

@@ -149,3 +149,11 @@ async fn the_problem_of_a_machine_does_not_end_when_a_lost_address_explains_it()
     world.show(&[], 600).await;
     assert_eq!(world.counts()[2], (0, 2));
 }
+
+#[test]
+fn an_outage_that_seems_to_end_before_it_began_has_an_unknown_length() {
+    for began_at in [60, 90] {
+        let period = crate::text::period(began_at, 60);
+        assert_eq!(period, "for an unknown time, until about 1970-01-01 00:01:00 UTC");
+    }
+}

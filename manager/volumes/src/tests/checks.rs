@@ -302,3 +302,16 @@ async fn a_node_takes_part_in_one_copy_at_a_time() {
     pass(60).await;
     assert_eq!(swarm.until(Phase::Preparing).await.message, "waiting for an earlier copy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_says_that_a_node_is_simulated() {
+    let swarm = Swarm::new().await;
+    swarm.nodes.disk("node2").is_stock = true;
+    let simulate = |node: &mut Node| {
+        let engine = node.description.get_or_insert_default().engine.get_or_insert_default();
+        engine.engine_version = "skep-0.7.0".into();
+    };
+    swarm.change_node("node2", simulate).await;
+    pass(15).await;
+    assert_refused(swarm.volumes.check_node("node2"), "node node2: it is simulated");
+}

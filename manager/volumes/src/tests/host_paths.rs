@@ -140,6 +140,18 @@ async fn a_rejection_does_not_keep_the_slot_on_a_node_without_skepd() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_without_skepd_that_has_the_path_gets_the_next_task_too() {
+    let swarm = Swarm::new().await;
+    ["node1", "node2", "node3"].iter().for_each(|node| swarm.nodes.disk(node).is_stock = true);
+    swarm.put_path("node2", true);
+    pass(1).await;
+    swarm.create(of_project("shop_web").folder(PATH).read_only()).await;
+    pass(60).await;
+    swarm.crash("shop_web").await;
+    assert_eq!(swarm.nodes_of("shop_web"), "node2");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_folder_is_created_when_the_nodes_without_skepd_lack_it() {
     let swarm = Swarm::new().await;
     ["node1", "node2"].iter().for_each(|node| swarm.nodes.disk(node).is_stock = true);

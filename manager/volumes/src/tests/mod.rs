@@ -1,6 +1,7 @@
 //! Pins and operations with the real store, orchestrator and scheduler, in virtual time.
 
 mod checks;
+mod files;
 mod groups;
 mod host_paths;
 mod identity;

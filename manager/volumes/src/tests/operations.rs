@@ -88,6 +88,21 @@ async fn a_new_leader_does_not_undo_a_move() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_leader_does_not_report_an_undone_move_as_done() {
+    let mut swarm = plain().await;
+    swarm.start_move().await.unwrap();
+    swarm.until(Phase::Starting).await;
+    // The old leader has moved the pin back, but has not stored the failure.
+    swarm.loops.abort_all();
+    let (pin, source) = (swarm.pins().remove(0), "node1".parse().ok());
+    swarm.store.update(|tx| skep_placement::pins::relocate(tx, &pin, source)).await.unwrap();
+    swarm.change_leader();
+    let ended = swarm.until(Phase::Done).await;
+    assert_eq!(ended.phase(), Phase::Failed);
+    assert!(ended.message.contains("its tasks did not start on node2"), "{ended:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_service_starts_again_after_each_end_of_a_job() {
     for image in [EXITS, CRASHES, MISSING] {
         let swarm = plain().await;

@@ -49,6 +49,21 @@ async fn a_seed_is_complete_or_nothing_and_goes_where_the_group_can_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_seed_is_refused_if_its_volume_is_pinned_on_another_node_meanwhile() {
+    let swarm = Swarm::new().await;
+    swarm.nodes.disk("node3").paths.insert("/media".into(), true);
+    let pin_elsewhere = async {
+        // Each command to the node takes a second.
+        pass(1).await;
+        let pin = skep_placement::pins::new(&swarm.store.view(), "shop_v1", "node1");
+        swarm.store.update(|tx| skep_resources::save(tx, &pin)).await.unwrap();
+    };
+    let (seeded, ()) = tokio::join!(swarm.seed("shop_v1", true), pin_elsewhere);
+    assert_refused(seeded, "pinned on another node meanwhile");
+    assert!(swarm.nodes.disk("node3").others.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_the_volumes_of_the_stack_are_removed() {
     let swarm = Swarm::new().await;
     let compose = "com.docker.compose.project";

@@ -1,5 +1,6 @@
 //! Reads projects from files on disk, through the crate's public interface.
 
+mod builds;
 mod differential;
 mod documented;
 mod edits;

@@ -1,6 +1,6 @@
 //! A project of uploaded files reads nothing of this machine.
 
-use skep_stack::{Error, Objects, Source, load_uploaded};
+use skep_stack::{Error, Objects, Source, load_uploaded, load_uploaded_project};
 
 fn objects(compose: &str, others: &[(&str, &str)]) -> Result<Objects, Error> {
     let files = [&[("compose.yaml", compose)], others].concat();
@@ -49,4 +49,14 @@ fn what_depends_on_a_folder_is_refused() {
         assert!(error.contains(expected), "{error}");
     }
     objects("services: {a: {image: '${I?}', env_file: ./.env}}", &[(".env", "I=a")]).unwrap();
+}
+
+#[test]
+fn a_project_needs_its_name_and_that_of_its_compose_file() {
+    for (name, files) in [("", vec!["compose.yaml".into()]), ("shop", Vec::new())] {
+        let uploads = [("compose.yaml".to_owned(), "services: {a: {image: a}}".into())].into();
+        let loaded = load_uploaded_project(&Source { files, ..Source::default() }, name, uploads);
+        let error = loaded.err().unwrap().to_string();
+        assert!(error.contains("name the project and its Compose file"), "{error}");
+    }
 }

@@ -147,3 +147,44 @@ fn undoing_a_forced_change_brings_back_what_the_other_program_had_written() {
         assert_eq!(undo().as_deref(), listed);
     }
 }
+
+#[test]
+fn a_folder_in_the_place_of_a_new_file_is_a_conflict_and_stops_all_changes() {
+    let volume = Volume::with(&[("a", "1"), ("b/theirs", "1")]);
+    let file = Change { expected: vec![digest(Kind::Folder, &[])], ..change("b", None, Some("2")) };
+    assert_eq!(volume.merge(&[change("a", Some("1"), Some("2")), file]).conflicts, ["b"]);
+    assert_eq!([volume.text("a").unwrap(), volume.text("b/theirs").unwrap()], ["1", "1"]);
+}
+
+#[test]
+fn not_even_force_replaces_a_file_that_is_too_large_to_bring_back() {
+    let volume = Volume::with(&[]);
+    fs::File::create(volume.path("a")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
+    let forced = Change { is_forced: true, ..change("a", None, Some("ours")) };
+    assert_eq!(volume.merge(&[forced]).conflicts, ["a"]);
+    assert_eq!(volume.path("a").metadata().unwrap().len(), FILE_BYTES_MAX + 1);
+}
+
+#[test]
+fn a_file_that_the_other_program_writes_after_the_comparison_stays() {
+    let volume = Volume::with(&[("a", "old")]);
+    let folder = Folder::open(&volume.path("")).unwrap();
+    let store_path = volume.0.path().join("store");
+    let store = Store::new(&store_path);
+    let changes = vec![change("a", Some("old"), Some("new"))];
+    let (steps, _) = Merge { changes, ..Merge::default() }.compare(&folder, &store).unwrap();
+    fs::write(volume.path("a"), "theirs").unwrap();
+    make(&steps[0], &folder, &store).unwrap_err();
+    assert_eq!(volume.text("a").unwrap(), "theirs");
+}
+
+#[test]
+fn a_private_file_with_an_invalid_owner_is_not_written() {
+    for (uid, gid) in [(u32::MAX, 0), (0, u32::MAX)] {
+        let volume = Volume::with(&[]);
+        let changes = vec![Change { uid, gid, mode: 0o600, ..change("a", None, Some("1")) }];
+        let error = volume.try_merge(Merge { changes, ..Merge::default() }).unwrap_err();
+        assert!(error.to_string().contains("invalid owner"), "{error}");
+        assert_eq!(volume.path("").read_dir().unwrap().count(), 0);
+    }
+}

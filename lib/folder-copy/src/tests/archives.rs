@@ -8,7 +8,7 @@ use std::{
 use tempfile::{TempDir, tempdir};
 
 use super::{gnu_tar, packed, trees::describe, unpacked, unpacked_as};
-use crate::archive::{Layout, ambiguity};
+use crate::archive::{Layout, ambiguity, pack_only};
 
 fn four_files(bytes_each: usize) -> TempDir {
     let folder = tempdir().unwrap();
@@ -140,4 +140,13 @@ fn a_hard_link_to_a_file_that_is_left_out_is_refused() {
     fs::hard_link(root.path().join("var/database"), root.path().join("var/data/same")).unwrap();
     let archive = gnu_tar(root.path(), "-cf - var/database var/data");
     assert_refused(&archive, &from_folder("var/data"), "hard link to a file outside");
+}
+
+#[test]
+fn an_archive_of_some_paths_has_no_others() {
+    let mut archive = Vec::new();
+    pack_only(four_files(1).path(), &|path| path == b"b", &mut archive).unwrap();
+    let copy = unpacked(&archive).unwrap();
+    let names = copy.path().read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+    assert_eq!(Vec::from_iter(names), ["b"]);
 }

@@ -2,6 +2,7 @@
 //! of them.
 
 mod assignments;
+mod host_names;
 mod lost_nodes;
 mod missed_keys;
 mod plugins;

@@ -4,9 +4,10 @@ use skep_objects::{labels, slot_failures::keeps_failing, task::has_ended};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{
-        GlobalService, ServiceSpec, Task, TaskState,
+        GlobalService, PortConfig, ServiceSpec, Task, TaskState,
         node_spec::Availability,
         node_status::State,
+        port_config::PublishMode,
         restart_policy::RestartCondition,
         service_spec::Mode,
         update_config::{FailureAction, UpdateOrder},
@@ -338,12 +339,11 @@ async fn new_attempts_after_a_change_of_a_label_do_not_start_the_old_release() {
     let (mut world, id) = serving(spec, Image::Unhealthy).await;
     release(&mut world, id, "bad").await;
     assert_eq!((world.update_state(id), world.running(id).len()), (UpdateState::Completed, 0));
-    let old = |world: &World| world.tasks(id).iter().filter(|task| image(task) == "v1").count();
-    let before = old(&world);
     world.update_with_canary(id, |spec| set_label(spec, "team", "shop")).await;
-    world.settle().await;
-    assert!(old(&world) <= before);
-    assert!(world.wanted(id).iter().all(|task| image(task) == "bad"));
+    while world.turn().await {
+        assert!(world.wanted(id).iter().all(|task| image(task) == "bad"));
+    }
+    assert_eq!(world.wanted(id).len(), 2);
 }
 
 #[tokio::test]
@@ -359,4 +359,43 @@ async fn an_update_that_found_all_nodes_down_is_made_when_they_are_back() {
     }
     world.pass(seconds(60)).await;
     assert_eq!((&*world.nodes(id), &*world.running_images(id)), ("n1 n2", "v2"));
+}
+
+#[tokio::test]
+async fn a_node_that_joins_during_a_healthy_update_never_starts_the_old_release() {
+    let mut spec = global();
+    spec.update.get_or_insert_default().monitor = wire_seconds(50);
+    let (mut world, id) = serving(spec, CRASHES).await;
+    world.update_with_canary(id, |spec| set_image(spec, "v2")).await;
+    world.pass(seconds(10)).await;
+    world.add_node("n3").await;
+    world.pass(seconds(10)).await;
+    let tasks = world.tasks(id);
+    let on_new_node = tasks.iter().filter(|task| task.node_id == "n3");
+    assert_eq!(Vec::from_iter(on_new_node.map(|task| image(task))), ["v2"]);
+}
+
+#[tokio::test]
+async fn a_new_node_gets_the_host_port_of_an_update_that_has_worked_and_was_paused_later() {
+    let publish = |spec: &mut ServiceSpec, published_port| {
+        let publish_mode = PublishMode::Host.into();
+        let port = PortConfig { published_port, publish_mode, ..Default::default() };
+        spec.endpoint.get_or_insert_default().ports = vec![port];
+    };
+    let mut spec = global();
+    publish(&mut spec, 80);
+    let (mut world, id) = serving(spec, CRASHES).await;
+    world.set_availability("n2", Availability::Pause).await;
+    world.update_with_canary(id, |spec| publish(spec, 81)).await;
+    world.pass(seconds(60)).await;
+    world.images.insert("v1".into(), Image::Unhealthy);
+    world.set_availability("n2", Availability::Active).await;
+    world.pass(seconds(60)).await;
+    assert_eq!(world.update_state(id), UpdateState::Paused);
+
+    world.images.remove("v1");
+    world.add_node("n3").await;
+    world.settle().await;
+    let task = world.wanted(id).into_iter().find(|task| task.node_id == "n3").unwrap();
+    assert_eq!(task.spec_version, world.service(id).spec_version);
 }

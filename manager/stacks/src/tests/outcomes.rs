@@ -285,3 +285,14 @@ async fn a_forgotten_login_reaches_a_stuck_deployment() {
     assert_eq!(container(&mut task).unwrap().pull_options, options);
     assert_eq!(world.history().len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_stops_polling_a_stack_whose_deployments_have_ended() {
+    let world = World::new().await;
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    pass(10).await;
+    let before = tasks();
+    world.succeed(&shop([service("a", "app:1")])).await;
+    pass(10).await;
+    assert_eq!(tasks(), before);
+}

@@ -1,6 +1,7 @@
 //! Which release a service has after stops, partial deployments and restarts of its dependencies.
 
-use skep_objects::autoscale::replicas;
+use skep_deployer::{content::name, history::History};
+use skep_objects::{autoscale::replicas, update_phase::UpdatePhase};
 use skep_proto::{
     skep::{DependencyCondition, DeploymentRequest, StopServiceRequest},
     swarmkit::Service,
@@ -27,6 +28,18 @@ async fn a_stop_after_a_failed_update_keeps_the_release_that_ran() {
     assert_ne!(world.deploy(&shop([service("a", CRASHES)])).await.error, "");
     assert!(stop(&world, "a").await);
     assert_eq!(world.images(), ["app:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_reverts_nothing_during_an_update_that_changes_only_a_port() {
+    let world = World::new().await;
+    for image in ["app:1", "app:2"] {
+        world.succeed(&shop([service("a", image).port(80)])).await;
+    }
+    world.update("a", |spec| spec.endpoint.as_mut().unwrap().ports[0].published_port = 81).await;
+    pass(2).await;
+    assert_eq!(UpdatePhase::of(&world.named("a").unwrap()), UpdatePhase::Updating);
+    assert!(!stop(&world, "a").await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,4 +91,44 @@ async fn a_rollback_undoes_a_release_that_an_earlier_deployment_has_only_carried
     world.succeed(&shop([service("a", "app:2"), service("b", "other:2")])).await;
     world.succeed(&rollback()).await;
     assert_eq!(world.images(), ["app:1", "other:2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_returns_to_a_carried_over_release_that_worked_in_a_failed_deployment() {
+    let world = World::new().await;
+    let stack = |a, b| {
+        shop([service("a", a), service("b", b).after("a", DependencyCondition::Healthy, false)])
+    };
+    world.succeed(&stack("app:1", "other:1")).await;
+    assert_ne!(world.deploy(&stack("app:2", CRASHES)).await.error, "");
+    world.succeed(&only(service("b", "other:2"))).await;
+    world.succeed(&only(service("a", "app:3"))).await;
+    world.succeed(&rollback()).await;
+    assert_eq!(world.images(), ["app:2", "other:2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_after_a_removal_by_hand_undoes_only_that() {
+    let world = World::new().await;
+    for image in ["app:1", "app:2"] {
+        world.succeed(&shop([service("a", image), service("b", "other:1")])).await;
+    }
+    let id = world.named::<Service>("b").unwrap().id.parse().unwrap();
+    world.store.update(|tx| tx.remove::<Service>(&id)).await.unwrap();
+    world.succeed(&rollback()).await;
+    assert_eq!(world.images(), ["app:2", "other:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_is_not_carried_over_with_the_dependencies_of_a_deployment_that_still_waits() {
+    let world = World::new().await;
+    world.succeed(&shop([service("db", "db:1"), service("web", "app:1")])).await;
+    world.submit(&only(service("db", "db:2"))).await;
+    let web = service("web", "app:1").after("db", DependencyCondition::Healthy, false);
+    world.submit(&shop([service("db", "db:2"), web])).await;
+    world.submit(&only(service("cron", "app:1"))).await;
+    let view = world.store.view();
+    let history = History::read(&view, "shop").unwrap();
+    let mut releases = history.records[0].content(&view).unwrap().services.iter();
+    assert_eq!(releases.find(|release| name(release.spec.as_ref()) == "web").unwrap().after, []);
 }

@@ -19,7 +19,7 @@ use skep_proto::{
 };
 use tokio::time::sleep;
 
-use super::{faults::run_for, world::*};
+use super::{faults::run_for, images::update, world::*};
 
 /// The service after its steps `NAME1`, `NAME2`, …, which have these images.
 fn with_steps(mut wanted: Wanted, images: &[&str]) -> Vec<Wanted> {
@@ -243,4 +243,19 @@ async fn a_renamed_database_that_a_step_needs_does_not_wait_for_the_step() {
         world.succeed(&shop(with_steps(web, &[EXITS]).into_iter().chain([db]))).await;
     }
     assert_eq!(names(&world), "new web web1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_image_update_runs_the_steps_of_the_running_release_although_its_deployment_failed() {
+    let world = World::new().await;
+    let stack = |image, step, worker| {
+        let worker = service("worker", worker).after("web", Healthy, false);
+        shop(with_steps(service("web", image), &[step]).into_iter().chain([worker]))
+    };
+    world.succeed(&stack("app:1", "exits:1", "worker:1")).await;
+    assert_ne!(world.deploy(&stack("app:2", "exits:2", CRASHES)).await.error, "");
+    world.deployer.submit_images(&update("web", "app:2", "app:3")).await.unwrap();
+    assert_eq!(world.outcome(world.history().remove(0)).await.error, "");
+    assert_eq!(world.images()[..2], ["app:3", "exits:2"]);
+    assert_eq!(world.starts("web1"), 3);
 }

@@ -59,6 +59,7 @@ async fn no_task_starts_on_a_host_path_that_an_operation_needs() {
         path       | import:preparing@a   | Locked
         path       | import:in-use@a      | Ask(Paths)
         other-path | snapshot:stopped@a   | Ask(Paths)
+        socket     | snapshot:stopped@a   | Ask(Paths)
     ";
     check(table, admitted_on_a).await;
 }

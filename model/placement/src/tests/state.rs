@@ -38,6 +38,7 @@ pub fn service(name: &str, traits: &str) -> Service {
             "sticky" => labels.push((labels::STICKY, "true")),
             "group" => labels.push((labels::DATA_GROUP, "main")),
             "path" => mounts.push(mount(Type::Bind, "/srv/db")),
+            "socket" => mounts.push(mount(Type::Bind, "/srv/db/db.sock")),
             "other-path" => mounts.push(mount(Type::Bind, "/srv/other")),
             "read-only" => mounts.last_mut().unwrap().readonly = true,
             "not-sticky" => labels.push((labels::STICKY, "false")),

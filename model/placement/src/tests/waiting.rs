@@ -121,3 +121,15 @@ async fn only_a_task_that_is_still_held_returns_to_the_scheduler() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn what_a_slot_has_recorded_counts_for_its_paths_only_while_the_service_is_sticky() {
+    let table = "
+        path sticky | task:pending,asked@a slot@c | c
+        path        | task:pending,asked@a slot@c |
+    ";
+    check(table, |tx, _, _| {
+        Request::of(tx, &task(tx)).unwrap().slots.into_iter().map(|slot| slot.node_id).collect()
+    })
+    .await;
+}

@@ -30,6 +30,11 @@ fn only_replicas_with_data_get_lasting_host_names() {
 }
 
 #[test]
+fn the_label_of_a_new_service_says_that_its_replicas_have_the_default_names() {
+    assert_eq!(service(DATA).up().label("web", HOST_NAMES), Some("default"));
+}
+
+#[test]
 fn a_running_service_keeps_its_host_name_and_its_tasks_also_after_down() {
     let before = service(DATA).up();
     let context = Context { has_current_managers: true, ..named("1=3f2a", before.deployed()) };
@@ -113,6 +118,16 @@ fn paths_in_place_are_those_of_one_node_and_never_hide_newer_data() {
 
     let refusals = files.refusals(&Context { in_place, ..files.up().deployed() });
     assert!(refusals.concat().contains("skep down --to-compose"), "{refusals:?}");
+}
+
+#[test]
+fn paths_of_the_nodes_stay_what_they_are_in_a_project_in_place() {
+    let in_place = Some(Folder { path: "/srv/shop".into(), hostname: "node-1".into() });
+    let up =
+        service("volumes: ['/opt:/opt:ro']").up_with(&Context { in_place, ..Context::default() });
+    assert_eq!(up.mounts("web"), ["/opt bind /opt ro"]);
+    let placement = up.spec("web").task.as_ref().unwrap().placement.clone();
+    assert_eq!(placement.unwrap_or_default().constraints, [""; 0]);
 }
 
 #[test]

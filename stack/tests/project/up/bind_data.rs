@@ -111,3 +111,31 @@ fn a_path_beside_the_project_is_no_part_of_its_volume() {
     let mounts = project(&format!(".:/all, {mount}"), &[]).up_with(&before).mounts("web");
     assert!(!mounts[1].contains(".."), "{mounts:?}");
 }
+
+#[test]
+fn a_database_that_cannot_be_read_is_refused_without_advice_to_remove_a_part() {
+    let project = project("./d:/d", &[("d/PG_VERSION", "17")]);
+    std::os::unix::fs::symlink("/gone/wal", project.path("d/pg_wal")).unwrap();
+    assert_lines(&project.refusals(&Context::default()), &["./d is a database"]);
+}
+
+#[test]
+fn a_path_within_a_renamed_folder_keeps_its_data_too() {
+    let before = project("./old:/all, ./old/db:/db", &[]).up();
+    let context = Context { renamed: vec!["new".into()], ..before.deployed() };
+    let after = project("./new:/all, ./new/db:/db", &[]).up_with(&context);
+    assert_eq!(after.mounts("web"), before.mounts("web"));
+}
+
+#[test]
+fn a_path_with_its_own_data_is_not_taken_for_a_removed_one_when_its_target_changes() {
+    let before = project("./a:/a, ./b:/b", &[]).up().deployed();
+    assert_eq!(project("./a:/c", &[]).up_with(&before).mounts("web"), ["/c volume shop_a"]);
+}
+
+#[test]
+fn the_new_path_of_a_running_service_is_not_taken_for_that_of_a_removed_service() {
+    let both = crate::file("services: {web: {image: a}, old: {image: a, volumes: [./a:/data]}}");
+    let up = project("./b:/data", &[]).up_with(&both.up().deployed());
+    assert_eq!(up.mounts("web"), ["/data volume shop_b"]);
+}

@@ -1,6 +1,6 @@
 //! Restarts, ports, names, and what a swarm cannot do.
 
-use skep_objects::labels::{COMPOSE, HTTPS};
+use skep_objects::labels::{COMPOSE, HTTPS, MIN_ENGINE};
 use skep_proto::swarmkit::{restart_policy::RestartCondition, service_spec::Mode};
 use skep_stack::Context;
 
@@ -139,4 +139,12 @@ secrets: {unused: {file: missing}}";
     assert_lines(&up.warnings, &["it ends before '&'"]);
     let resources = up.spec("web").task.as_ref().unwrap().resources.clone().unwrap();
     assert_eq!(resources.limits.unwrap().nano_cpus, 500_000_000);
+}
+
+#[test]
+fn the_oldest_engine_that_a_service_names_counts_instead_of_that_of_its_fields() {
+    let field = "security_opt: [no-new-privileges]";
+    assert!(service(field).up().label("web", MIN_ENGINE).is_some());
+    let named = service(&format!("{field}\ndeploy: {{labels: [{MIN_ENGINE}=99]}}"));
+    assert_eq!(named.up().label("web", MIN_ENGINE), Some("99"));
 }

@@ -10,16 +10,16 @@ use super::{
     binds::{project, seeding},
 };
 
-fn first() -> Context {
+pub fn first() -> Context {
     Context { volume_files: Some(Default::default()), ..Context::default() }
 }
 
-fn after(up: &Up) -> Context {
+pub fn after(up: &Up) -> Context {
     let lists = up.lists.iter().map(|list| (list.volume.clone(), list.clone()));
     Context { volume_files: Some(lists.collect()), ..up.deployed() }
 }
 
-fn paths(list: &VolumeFiles) -> Vec<&str> {
+pub fn paths(list: &VolumeFiles) -> Vec<&str> {
     list.files
         .iter()
         .filter(|file| !file.digest.is_empty())
@@ -115,4 +115,11 @@ fn replacing_a_folder_of_code_spares_the_data_within_it() {
             laptop.up_with(&Context { replaced: vec![replaced.into()], ..after(&up) }).lists;
         assert_eq!(paths(&lists[0]).contains(&"uploads/logo.png"), gets_logo, "{replaced}");
     }
+}
+
+#[test]
+fn a_database_file_is_data_wherever_it_is_mounted() {
+    let files = project("./d:/app/d", &[("d", "SQLite format 3\0")]);
+    let up = files.up_with(&Context { seeded: vec!["d".into()], ..first() });
+    assert!(up.notes.iter().any(|note| note.contains("./d is data")), "{:?}", up.notes);
 }

@@ -8,6 +8,8 @@ mod edits;
 mod fields;
 mod histories;
 mod kinds;
+mod merges;
+mod payload_modes;
 mod removals;
 mod search;
 mod starts;

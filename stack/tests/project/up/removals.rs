@@ -54,3 +54,11 @@ fn the_files_of_another_build_replace_the_old_ones_with_a_warning() {
         &["the place of ./c/main.3f2a.js"],
     );
 }
+
+#[test]
+fn a_file_may_take_the_place_of_the_whole_folder() {
+    let (_, deployed) = without("c/site.key", &[]);
+    let files = project(MOUNT, &[("c", "a")]);
+    let up = files.up_with(&Context { checkout: files.checkout(2, None), ..deployed });
+    assert_eq!(up.mounts("web"), ["/c config 444"]);
+}

@@ -4,11 +4,8 @@ use skep_objects::labels::MIN_ENGINE;
 use skep_proto::swarmkit::update_config::UpdateOrder;
 use skep_stack::{Context, START_PERIOD};
 
-use super::{
-    assert_lines,
-    binds::{project, set_mode},
-};
-use crate::{Files, container, service};
+use super::{assert_lines, binds::project};
+use crate::{container, service};
 
 const CHECK: &str = "healthcheck: {test: [CMD, ping, web], interval: 1s}";
 
@@ -67,9 +64,17 @@ fn a_field_that_an_old_engine_ignores_keeps_the_service_off_it() {
 }
 
 #[test]
-fn a_secret_keeps_the_mode_of_its_file() {
-    let compose = "{services: {web: {image: a, secrets: [key]}}, secrets: {key: {file: key}}}";
-    let files = Files::new(&[("compose.yaml", compose), ("key", "a")]);
-    set_mode(&files, "key", 0o600);
-    assert_eq!(files.up().mounts("web"), ["key secret 600"]);
+fn a_job_gets_neither_a_host_name_nor_a_start_period() {
+    let job = service(&format!("{CHECK}\ndeploy: {{mode: replicated-job}}"));
+    let web = container(job.up().spec("web"));
+    let start_period = web.healthcheck.unwrap().start_period;
+    assert_eq!((web.hostname.as_str(), start_period), ("", Some(Default::default())));
+}
+
+#[test]
+fn replicas_without_a_health_check_reach_each_other_by_the_name_of_their_service() {
+    for (replicas, hostname) in [(1, "web"), (2, "")] {
+        let up = service(&format!("environment: [ADDR=web:80]\nscale: {replicas}")).up();
+        assert_eq!(container(up.spec("web")).hostname, hostname, "{replicas}");
+    }
 }

@@ -109,3 +109,10 @@ fn the_env_file_of_another_checkout_gives_a_service_no_other_password() {
     laptop.up_with(&in_checkout(2, Some(&["app.env"])));
     laptop.up_with(&Context { replaced: vec!["DB_PASSWORD".into()], ..in_checkout(2, None) });
 }
+
+#[test]
+fn a_variable_that_the_file_has_stopped_using_is_not_missed_later() {
+    let first = with_sources("HOST", "shell=a").up();
+    let without = with_sources("PORT", "shell=1").up_with(&first.deployed());
+    assert_lines(&with_sources("HOST:-b", "").up_with(&without.deployed()).warnings, &[]);
+}

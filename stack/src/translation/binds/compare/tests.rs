@@ -22,12 +22,18 @@ fn outcome(case: &str) -> &'static str {
     let submodule = has("no-submodule").then(|| PathBuf::from("app/part"));
     let checkout =
         Checkout { id: 1, tracked: (!has("no-git")).then(|| submodule.into_iter().collect()) };
-    let old = VolumeFile {
+    let mut old = VolumeFile {
         checkout: ["git", "own", "other"].into_iter().position(has).unwrap() as u64,
         kind: if has("database") { Kind::Database } else { Kind::File }.into(),
         may_be_missing: has("kept-before"),
         ..file(PATH, "text")
     };
+    if has("directory") {
+        old.set_kind(Kind::Folder);
+    }
+    if has("never-sent") {
+        old.declined_digest = std::mem::take(&mut old.digest);
+    }
     let current = VolumeFiles {
         files: vec![old.clone()],
         paths: [("app".into(), MountedPath { is_data: has("data"), ..Default::default() })].into(),
@@ -86,6 +92,8 @@ fn code_loses_a_file_only_if_somebody_has_meant_that() {
         ("other code no-content no-git", "keep and tell"),
         ("other code no-git", "ask"),
         ("git code no-git", "ask"),
+        ("git code no-git directory", "keep"),
+        ("git code no-git never-sent", "delete"),
         ("git code no-submodule", "ask"),
         ("git code no-content", "ask"),
         ("git code emptied", "overwrite"),

@@ -1,5 +1,8 @@
 //! A user or a policy that cannot be read allows nothing, and records of backups stay hidden.
 
+mod name_conflicts;
+mod volumes;
+
 use skep_client::identity::Identity;
 use skep_objects::labels::{STACK, VOLUME_BACKUP_COMMAND};
 use skep_proto::{

@@ -177,7 +177,9 @@ impl Engine {
     }
 
     async fn send(&self, request: Request) -> Result<Response, ApiError> {
-        match skep_unix_http::send(&self.socket, request).await {
+        // Unboxed, this large future would be copied with every request, also with those that never
+        // reach the engine.
+        match Box::pin(skep_unix_http::send(&self.socket, request)).await {
             Ok(response) => Ok(response.map(Body::new)),
             Err(error) => Err(self.failed(&error.to_string())),
         }

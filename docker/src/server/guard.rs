@@ -139,7 +139,8 @@ impl Server {
             && replica.leader.is_ok()
         {
             let store: Arc<dyn StoreVersion> = replica.objects;
-            let handler = stock_swarm::route(&server.context, server.router, request);
+            // Unboxed, it would be stored several times in the future of every request.
+            let handler = Box::pin(stock_swarm::route(&server.context, server.router, request));
             return guarded.polls.answer(&store, key, handler).await;
         }
         let Some(engine) =

@@ -124,7 +124,8 @@ impl Backups {
         }
         machine.sh("skep backup run --quiet --swarm")?;
 
-        let size = machine.sh(&format!("du -sm {FOLDER} | cut -f 1"))?;
+        // `du` fails if the running database removes a file, but still prints the sum.
+        let size = machine.sh(&format!("(du -sm {FOLDER} || true) | cut -f 1"))?;
         println!("{method:?}, a volume of {size} MiB, {}", machine.sh("restic version")?);
         let row = |name: &str, digits: usize, value: &dyn Fn(&Round) -> f64| {
             let later = Summary::shown(rounds.iter().map(value), digits);

@@ -51,6 +51,8 @@ pub struct AgentState {
     pub node: Option<Arc<Node>>,
     /// Why the last session ended or failed; `None` once a session has started.
     pub last_error: Option<String>,
+    /// If that error says that this machine is a clone, the address of the original.
+    pub original: Option<String>,
 }
 
 /// What all sessions of an agent share.
@@ -76,6 +78,7 @@ impl SessionContext {
         self.state.send_modify(|state| {
             state.session_id = Some(session_id.to_owned());
             state.last_error = None;
+            state.original = None;
         });
     }
 
@@ -165,6 +168,7 @@ impl Agent {
                     self.context.state.send_modify(|state| {
                         state.session_id = None;
                         state.last_error = Some(error.to_string());
+                        state.original = error.original().map(str::to_owned);
                     });
                 }
             }

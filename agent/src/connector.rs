@@ -2,7 +2,7 @@
 
 use std::{error::Error as _, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use skep_ca::error_text::chain;
 use tokio::sync::watch;
 use tonic::transport::Channel;
@@ -89,36 +89,42 @@ impl LocalFirst {
         LocalFirst::new(watch::channel(None).1, remotes, dial)
     }
 
-    async fn connect_within_limit(&self) -> Result<Connection, ConnectError> {
-        let mut local = self.local.clone();
-        let mut remotes = self.remotes.watch();
+    /// Waits for a manager to be known. While the node starts, its own manager or an operator's
+    /// address will be available soon.
+    async fn until_one_is_known(&self) {
+        let (mut local, mut remotes) = (self.local.clone(), self.remotes.watch());
+        tokio::select! {
+            // It fails if there will be no local manager.
+            true = local.wait_for(Option::is_some).map(|found| found.is_ok()) => {}
+            _ = remotes.wait_for(|known| !known.is_empty()) => {}
+        }
+    }
+
+    async fn dial(&self, remote: &Remote) -> Result<Channel, ConnectError> {
+        let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.dial.dial(&remote.addr)).await;
+        let result = dialled.unwrap_or_else(|_| {
+            let reason = format!("no answer within {} s", DIAL_TIMEOUT.as_secs());
+            Err(ConnectError::Unreachable { addr: remote.addr.clone(), reason })
+        });
+        self.remotes.observe(remote, result.is_ok());
+        result
+    }
+
+    /// Tries each manager once, so that the last one that is alive is found in one attempt.
+    async fn connect_to_any(&self) -> Result<Connection, ConnectError> {
+        let (mut tried, mut last_error) = (Vec::new(), ConnectError::NoManager);
         loop {
-            let channel = local.borrow_and_update().clone();
+            let channel = self.local.borrow().clone();
             if let Some(channel) = channel {
                 return Ok(Connection { channel, via: Via::Local });
             }
-            remotes.mark_unchanged();
-            if let Some(remote) = self.remotes.choose() {
-                let addr = remote.addr.clone();
-                let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.dial.dial(&addr)).await;
-                let result = dialled.unwrap_or_else(|_| {
-                    let reason = format!("no answer within {} s", DIAL_TIMEOUT.as_secs());
-                    Err(ConnectError::Unreachable { addr, reason })
-                });
-                self.remotes.observe(&remote, result.is_ok());
-                return result.map(|channel| Connection { channel, via: Via::Remote(remote) });
+
+            let Some(remote) = self.remotes.choose_except(&tried) else { return Err(last_error) };
+            match self.dial(&remote).await {
+                Ok(channel) => return Ok(Connection { channel, via: Via::Remote(remote) }),
+                Err(error) => last_error = error,
             }
-            // The node is starting: its own manager, or an operator's address, will be available
-            // soon.
-            tokio::select! {
-                _ = remotes.changed() => {}
-                changed = local.changed() => {
-                    if changed.is_err() {
-                        // There will be no local manager.
-                        let _ = remotes.changed().await;
-                    }
-                }
-            }
+            tried.push(remote);
         }
     }
 }
@@ -126,9 +132,9 @@ impl LocalFirst {
 impl Connector for LocalFirst {
     fn connect(&self) -> BoxFuture<'_, Result<Connection, ConnectError>> {
         Box::pin(async {
-            tokio::time::timeout(2 * DIAL_TIMEOUT, self.connect_within_limit())
-                .await
-                .unwrap_or(Err(ConnectError::NoManager))
+            let known = tokio::time::timeout(2 * DIAL_TIMEOUT, self.until_one_is_known()).await;
+            known.map_err(|_| ConnectError::NoManager)?;
+            self.connect_to_any().await
         })
     }
 
@@ -211,6 +217,19 @@ mod tests {
             local.send_replace(Some(lazy()));
         });
         assert_eq!(connected.unwrap().via, Via::Local);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_attempt_finds_the_only_manager_that_is_alive() {
+        let remotes = remotes(&["silent1", "down2", "silent3", "silent4", "m5"]);
+        let connector = LocalFirst::remotes_only(remotes, Arc::new(FakeDial));
+        for _ in 0..10 {
+            let Connection { via, .. } = connector.connect().await.unwrap();
+
+            assert!(matches!(&via, Via::Remote(remote) if remote.addr == "m5"), "{via:?}");
+            // It has no leader, as before a forced new cluster.
+            connector.observe(&via, false);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -102,15 +102,21 @@ impl Remotes {
     /// Chooses a random manager, preferring reliable ones. One that has only failed keeps a small
     /// chance.
     pub fn choose(&self) -> Option<Remote> {
+        self.choose_except(&[])
+    }
+
+    /// Like [`choose`](Self::choose), among the managers that are not in `excluded`.
+    pub fn choose_except(&self, excluded: &[Remote]) -> Option<Remote> {
         let mut known = self.known.lock();
         let Known { weights, rng } = &mut *known;
         let lots = |weight: &i64| LOTS_PER_WEIGHT * u64::try_from(*weight).unwrap_or(0) + 1;
-        let total: u64 = weights.values().map(lots).sum();
+        let candidates = || weights.iter().filter(|(remote, _)| !excluded.contains(remote));
+        let total: u64 = candidates().map(|(_, weight)| lots(weight)).sum();
         if total == 0 {
             return None;
         }
         let mut drawn = rng.random_range(0..total);
-        for (remote, weight) in weights.iter() {
+        for (remote, weight) in candidates() {
             match drawn.checked_sub(lots(weight)) {
                 Some(rest) => drawn = rest,
                 None => return Some(remote.clone()),

@@ -68,6 +68,16 @@ pub enum SessionError {
     },
 }
 
+impl SessionError {
+    /// Returns the address of the original, if the leader has refused this machine as a clone.
+    pub(crate) fn original(&self) -> Option<&str> {
+        match self {
+            SessionError::Refused { status, .. } => skep_proto::clones::original_in(status),
+            _ => None,
+        }
+    }
+}
+
 /// How a session ended without an error.
 #[derive(Debug)]
 pub(crate) struct Redescribe {

@@ -10,6 +10,8 @@ use skep_proto::swarmkit::{
 };
 use tonic::{Request, Response, Status, async_trait};
 
+use crate::ManagerProcess;
+
 /// Checked by other managers before they add this one to the group or vote for it. Serving as soon
 /// as the remote listener is up, before this manager is a member.
 pub const RAFT: &str = "Raft";
@@ -30,6 +32,7 @@ pub const CONTROL_API: &str = "ControlAPI";
 #[derive(Clone, Debug)]
 pub struct Health {
     serving: Arc<RwLock<BTreeMap<&'static str, bool>>>,
+    process: Option<ManagerProcess>,
 }
 
 impl Health {
@@ -51,7 +54,13 @@ impl Health {
     }
 
     fn of<const N: usize>(names: [(&'static str, bool); N]) -> Self {
-        Self { serving: Arc::new(RwLock::new(names.into())) }
+        Self { serving: Arc::new(RwLock::new(names.into())), process: None }
+    }
+
+    /// Names this process in each answer.
+    #[must_use]
+    pub fn with_process(self, process: ManagerProcess) -> Self {
+        Self { process: Some(process), ..self }
     }
 
     /// Sets whether a name is serving.
@@ -78,6 +87,10 @@ impl health_server::Health for Health {
             Some(false) => ServingStatus::NotServing,
             None => return Err(Status::not_found(format!("unknown service {name:?}"))),
         };
-        Ok(Response::new(HealthCheckResponse { status: status.into() }))
+        let mut response = Response::new(HealthCheckResponse { status: status.into() });
+        if let Some(process) = &self.process {
+            process.write(response.metadata_mut());
+        }
+        Ok(response)
     }
 }

@@ -23,6 +23,7 @@ pub mod leader;
 pub mod listener;
 pub mod metadata;
 pub mod pool;
+mod process;
 pub mod raft_service;
 pub mod raft_transport;
 pub mod removed;
@@ -40,6 +41,7 @@ pub use identity::{Blacklist, IdentitySource, OwnIdentity, ServerTls};
 pub use leader::{Leader, LeaderRoute};
 pub use listener::{ControlSocket, RemoteListener};
 pub use pool::{ChannelPool, Dial, DialError};
+pub use process::ManagerProcess;
 pub use raft_service::{RaftPort, RaftServices};
 pub use raft_transport::{
     GrpcTransport, ManagerKind, StockPayloads, has_feature, knows_learners, manager_kind,

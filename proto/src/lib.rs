@@ -13,6 +13,7 @@
 pub mod access;
 pub mod backups;
 pub mod canary;
+pub mod clones;
 pub mod codec;
 pub mod containers;
 pub mod dead_managers;

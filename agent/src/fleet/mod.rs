@@ -8,7 +8,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skep_ca::{
-    Clock, JoinToken, RootCa, SecurityConfig,
+    Clock, Credentials, JoinToken, RootCa, SecurityConfig,
     enroll::{self, DownloadError, EnrollError},
     tls::SecurityError,
 };
@@ -120,14 +120,27 @@ impl Fleet {
         let managers = enroll::Remotes::new(options.managers.clone());
         let digest = Some(options.token.root());
         let root = enroll::download_root(&managers, digest, &options.clock).await?;
+        let mut fleet = Fleet::empty(options, root);
+        fleet.add(count).await?;
+        Ok(fleet)
+    }
+
+    /// Starts one worker with the certificate of another, like a clone of its disk. Must be called
+    /// within a tokio runtime.
+    pub fn clone_of(options: FleetOptions, original: &SecurityConfig) -> Result<Fleet, FleetError> {
+        let mut fleet = Fleet::empty(options, original.root());
+        let worker = fleet.starter(0)(original.credentials())?;
+        fleet.workers.push(worker);
+        Ok(fleet)
+    }
+
+    fn empty(options: FleetOptions, root: RootCa) -> Fleet {
         let timers = Timers::default();
         let ticking = tokio::spawn({
             let timers = timers.clone();
             async move { timers.run().await }
         });
-        let mut fleet = Fleet { options, root, workers: Vec::new(), timers, ticking };
-        fleet.add(count).await?;
-        Ok(fleet)
+        Fleet { options, root, workers: Vec::new(), timers, ticking }
     }
 
     /// Adds `count` workers.
@@ -178,25 +191,40 @@ impl Fleet {
     }
 
     fn worker(&self, number: usize) -> impl Future<Output = Result<Worker, FleetError>> + use<> {
-        let FleetOptions { managers, token, hostname, seed, clock, witness, describe } =
-            &self.options;
-        let hostname = format!("{hostname}{}", number + 1);
+        let FleetOptions { managers, token, clock, .. } = &self.options;
+        let asked = enroll::Remotes::new(managers.clone());
+        let (token, root, clock) = (token.clone(), self.root.clone(), clock.clone());
+        let (hostname, start) = (self.hostname(number), self.starter(number));
+        async move {
+            let enrolled = enroll::join(&asked, &root, &token, Availability::Active, &clock).await;
+            let enrolled = enrolled.map_err(|source| FleetError::Enroll { hostname, source })?;
+            start(enrolled.credentials)
+        }
+    }
+
+    fn hostname(&self, number: usize) -> String {
+        format!("{}{}", self.options.hostname, number + 1)
+    }
+
+    /// Returns a function that starts the worker with this number, once it has a certificate.
+    fn starter(
+        &self,
+        number: usize,
+    ) -> impl FnOnce(Credentials) -> Result<Worker, FleetError> + use<> {
+        let FleetOptions { managers, seed, clock, witness, describe, .. } = &self.options;
+        let hostname = self.hostname(number);
         let managers: Vec<Remote> = managers
             .iter()
             .map(|addr| Remote { node_id: String::new(), addr: addr.clone() })
             .collect();
         let description = describe(number, &hostname);
-        let (token, root, clock) = (token.clone(), self.root.clone(), clock.clone());
+        let (root, clock) = (self.root.clone(), clock.clone());
         let (timers, witness) = (self.timers.clone(), witness.clone());
         // Each worker has its own random delays and choice of managers.
         let seed = seed.wrapping_add(number as u64);
-        async move {
-            let addrs = managers.iter().map(|manager| manager.addr.clone()).collect();
-            let asked = enroll::Remotes::new(addrs);
-            let enrolled = enroll::join(&asked, &root, &token, Availability::Active, &clock).await;
-            let enrolled = enrolled
-                .map_err(|source| FleetError::Enroll { hostname: hostname.clone(), source })?;
-            let security = SecurityConfig::new(root, enrolled.credentials, clock.clone())
+
+        move |credentials| {
+            let security = SecurityConfig::new(root, credentials, clock.clone())
                 .map_err(|source| FleetError::Security { hostname: hostname.clone(), source })?;
             let node = SimulatedNode::new(SimulatedNodeConfig {
                 node_id: security.identity().node_id.to_string(),

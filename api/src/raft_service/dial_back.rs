@@ -1,12 +1,15 @@
-//! Checks whether a candidate is reachable from here, and caches the result briefly. An election
-//! asks for it several times, and a vote should not wait for another round trip.
+//! Checks whether a candidate is reachable from here, and is no clone of a member. The result is
+//! cached briefly: an election asks for it several times, and a vote should not wait for another
+//! round trip.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use dashmap::DashMap;
-use futures::future::BoxFuture;
-use skep_raft::ProbeError;
+use skep_raft::{Member, RaftId, Transport as _};
 use tokio::time::Instant;
+
+use super::clones;
+use crate::GrpcTransport;
 
 /// How long a successful check is cached: about one election.
 pub const SUCCESS_KEPT: Duration = Duration::from_secs(2);
@@ -15,38 +18,58 @@ pub const FAILURE_KEPT: Duration = Duration::from_millis(250);
 /// Maximum cached addresses. Only members are checked.
 const REMEMBERED_MAX: usize = 64;
 
-type Probe = Arc<dyn Fn(&str) -> BoxFuture<'static, Result<(), ProbeError>> + Send + Sync>;
+/// The sender of a vote request.
+pub(super) struct Candidate {
+    pub member: Member,
+    /// The address in its request. It differs from the member's if it has moved.
+    pub addr: String,
+}
 
 pub(super) struct DialBack {
-    probe: Probe,
-    known: DashMap<String, (Instant, bool)>,
+    transport: GrpcTransport,
+    known: DashMap<(RaftId, String), (Instant, bool)>,
 }
 
 impl DialBack {
-    pub fn new(probe: Probe) -> Self {
-        Self { probe, known: DashMap::new() }
+    pub fn new(transport: GrpcTransport) -> Self {
+        Self { transport, known: DashMap::new() }
     }
 
-    /// Whether a healthy manager answers at `addr`. Uses the cache.
-    pub async fn reaches(&self, addr: &str) -> bool {
-        if let Some(known) = self.remembered(addr) {
+    /// Whether the candidate's request may be processed. Uses the cache.
+    pub async fn accepts(&self, candidate: &Candidate) -> bool {
+        if let Some(known) = self.remembered(candidate) {
             return known;
         }
-        let outcome = (self.probe)(addr).await;
-        if let Err(error) = &outcome {
-            tracing::debug!(addr, "vote request from an unreachable manager dropped: {error}");
+        let outcome = self.check(candidate).await;
+        if let Err(reason) = &outcome {
+            tracing::debug!(addr = candidate.addr, "vote request dropped: {reason}");
         }
         if self.known.len() >= REMEMBERED_MAX {
             self.known.clear();
         }
-        self.known.insert(addr.to_owned(), (Instant::now(), outcome.is_ok()));
+        self.known.insert(key(candidate), (Instant::now(), outcome.is_ok()));
         outcome.is_ok()
     }
 
     /// The cached result, if it is still valid.
-    pub fn remembered(&self, addr: &str) -> Option<bool> {
-        let (at, reached) = *self.known.get(addr)?;
+    pub fn remembered(&self, candidate: &Candidate) -> Option<bool> {
+        let (at, reached) = *self.known.get(&key(candidate))?;
         let kept = if reached { SUCCESS_KEPT } else { FAILURE_KEPT };
         (at.elapsed() < kept).then_some(reached)
     }
+
+    async fn check(&self, Candidate { member, addr }: &Candidate) -> Result<(), String> {
+        self.transport.probe(addr).await.map_err(|error| error.to_string())?;
+        if *addr == member.addr {
+            return Ok(());
+        }
+        // Raft would send all further messages for the member to the new address.
+        let moved =
+            clones::check_address(self.transport.pool(), &member.node_id, Some(member), addr);
+        moved.await.map_err(|status| status.message().to_owned())
+    }
+}
+
+fn key(candidate: &Candidate) -> (RaftId, String) {
+    (candidate.member.raft_id, candidate.addr.clone())
 }

@@ -9,8 +9,8 @@ use skep_proto::swarmkit::{
 use skep_raft::{Member, MembershipError, RaftId};
 use tonic::{Request, Response, Status, async_trait};
 
-use super::RaftServices;
-use crate::Caller;
+use super::{RaftServices, clones};
+use crate::{Caller, ManagerProcess};
 
 /// SwarmKit's error if leadership was lost before or during a change.
 pub const LOST_LEADERSHIP: &str = "raft: failed to process the request: node lost leader status";
@@ -21,7 +21,11 @@ impl RaftMembership for RaftServices {
         let receiver = self.receiver()?;
         let caller = caller(&request)?;
         let addr = joiners_addr(&request.get_ref().addr, caller.remote_ip())?;
+
         // The node's ID is that of its certificate, so a node can add only itself.
+        let (_, members) = receiver.port.group();
+        let present = members.by_node(&caller.node_id);
+        clones::check_address(receiver.pool(), &caller.node_id, present, &addr).await?;
         receiver.port.check_joiner(&caller.node_id, &addr).await?;
         let joined = receiver.port.join(caller.node_id.to_string(), addr).await.map_err(status)?;
         Ok(Response::new(JoinResponse {
@@ -38,11 +42,18 @@ impl RaftMembership for RaftServices {
     ) -> Result<Response<LeaveResponse>, Status> {
         let receiver = self.receiver()?;
         let by = caller(&request)?;
+        let process = ManagerProcess::read(request.metadata());
         let node = request
             .into_inner()
             .node
             .ok_or_else(|| Status::invalid_argument("leave request without a node"))?;
         let raft_id = RaftId(node.raft_id);
+
+        let (_, members) = receiver.port.group();
+        if let Some(own) = members.get(raft_id).filter(|member| member.node_id == *by.node_id) {
+            clones::check_process(receiver.pool(), own, process).await?;
+        }
+
         // As in SwarmKit, any manager may remove any other, so log who did it.
         tracing::info!(by = &*by.node_id, member = %raft_id, "a manager requested the removal of a member");
         receiver.port.remove(raft_id).await.map_err(status)?;

@@ -5,6 +5,7 @@
 //! on the same listener. Until [`RaftServices::serve_with`] is called, they report that this
 //! manager is not a member.
 
+mod clones;
 mod dial_back;
 mod membership;
 mod messages;

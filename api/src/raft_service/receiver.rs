@@ -5,7 +5,7 @@
 //!   No one else is ever told that.
 //! - Proposals are dropped, because only the leader proposes.
 //! - Vote requests are dropped if the sender is not a member, or is not reachable from this
-//!   manager: it could win the election and then reach no one.
+//!   manager: it could win the election and then reach no one. So are those of a member's clone.
 //! - A message for another member is dropped. Its sender gets no answer, and counts that member as
 //!   unreachable.
 //!
@@ -14,12 +14,15 @@
 use std::sync::Arc;
 
 use skep_proto::raftpb::{self, MessageType};
-use skep_raft::{Membership, RaftId, StepError, Transport as _, core::candidate_addr};
+use skep_raft::{Membership, RaftId, StepError, core::candidate_addr};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::{dial_back::DialBack, port::RaftPort};
-use crate::{GrpcTransport, removed};
+use super::{
+    dial_back::{Candidate, DialBack},
+    port::RaftPort,
+};
+use crate::{ChannelPool, GrpcTransport, removed};
 
 /// Maximum votes waiting for a reachability check; more than a group has members.
 pub const VOTES_MAX: usize = 64;
@@ -41,19 +44,23 @@ pub(super) struct GroupView {
 enum MessageAction {
     Drop,
     Step,
-    /// Process it if the candidate is reachable at this address.
-    DialBack(String),
+    /// Process it if the candidate is reachable.
+    DialBack(Candidate),
 }
 
 impl Receiver {
     pub fn new(port: Arc<dyn RaftPort>, transport: GrpcTransport) -> Self {
-        let prober = transport.clone();
         Self {
             port,
+            dial_back: DialBack::new(transport.clone()),
             transport,
-            dial_back: DialBack::new(Arc::new(move |addr| prober.probe(addr))),
             votes: Arc::new(Semaphore::new(VOTES_MAX)),
         }
+    }
+
+    /// The connections to other managers.
+    pub fn pool(&self) -> &ChannelPool {
+        self.transport.pool()
     }
 
     /// The current membership, for the messages of one frame.
@@ -69,8 +76,8 @@ impl Receiver {
         match action {
             MessageAction::Drop => Ok(()),
             MessageAction::Step => self.step(message),
-            MessageAction::DialBack(addr) => {
-                if self.dial_back.reaches(&addr).await {
+            MessageAction::DialBack(candidate) => {
+                if self.dial_back.accepts(&candidate).await {
                     self.step(message)
                 } else {
                     Ok(())
@@ -91,12 +98,12 @@ impl Receiver {
         group: &GroupView,
         message: raftpb::Message,
     ) -> Result<(), Status> {
-        let addr = match classify(group, &message)? {
+        let candidate = match classify(group, &message)? {
             MessageAction::Drop => return Ok(()),
             MessageAction::Step => return self.step(message),
-            MessageAction::DialBack(addr) => addr,
+            MessageAction::DialBack(candidate) => candidate,
         };
-        match self.dial_back.remembered(&addr) {
+        match self.dial_back.remembered(&candidate) {
             Some(true) => return self.step(message),
             Some(false) => return Ok(()),
             None => {}
@@ -105,7 +112,7 @@ impl Receiver {
         let receiver = self.clone();
         tokio::spawn(async move {
             let _permit = permit;
-            if receiver.dial_back.reaches(&addr).await
+            if receiver.dial_back.accepts(&candidate).await
                 && let Err(status) = receiver.step(message)
             {
                 tracing::debug!("vote request rejected: {status}");
@@ -136,9 +143,10 @@ fn classify(group: &GroupView, message: &raftpb::Message) -> Result<MessageActio
     Ok(match message.r#type() {
         MessageType::MsgVote | MessageType::MsgPreVote => match group.members.get(from) {
             // A member that has moved includes its current address.
-            Some(member) => MessageAction::DialBack(
-                candidate_addr(message).unwrap_or_else(|| member.addr.clone()),
-            ),
+            Some(member) => MessageAction::DialBack(Candidate {
+                addr: candidate_addr(message).unwrap_or_else(|| member.addr.clone()),
+                member: member.clone(),
+            }),
             None => {
                 tracing::debug!(from = %from, "vote request from a non-member dropped");
                 MessageAction::Drop

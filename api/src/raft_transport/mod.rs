@@ -42,7 +42,7 @@ use tonic::Status;
 
 pub use outbox::{OUTBOX_BYTES_MAX, OUTBOX_MESSAGES_MAX};
 pub use payloads::StockPayloads;
-pub use peer::{BACKOFF_MAX, SEND_TIMEOUT};
+pub use peer::{BACKOFF_MAX, SEND_TIMEOUT, resolve};
 pub use probe::{ManagerKind, PROBE_TIMEOUT, has_feature, knows_learners, manager_kind, probe};
 pub use refusal::{Refusal, RefusalReason};
 pub use reports::Reports;
@@ -51,7 +51,7 @@ pub use swarmkit::SNAPSHOT_STALL;
 use self::{
     outbox::Dropped,
     payloads::{Plain, rewrite_snapshot},
-    peer::{Peer, resolve},
+    peer::Peer,
     probe::kind_behind,
     refusal::Refusals,
     swarmkit::{Call, send, send_snapshot},
@@ -133,6 +133,11 @@ impl GrpcTransport {
     /// transport. Messages are dropped before that. Only the first call has an effect.
     pub fn report_to(&self, reports: Arc<dyn Reports>) {
         let _ = self.inner.reports.set(reports);
+    }
+
+    /// The connections to the peers.
+    pub(crate) fn pool(&self) -> &ChannelPool {
+        &self.inner.pool
     }
 
     /// The members that refuse this one whatever is tried again, and why.

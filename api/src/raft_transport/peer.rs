@@ -51,11 +51,7 @@ const BACKOFF: Policy = Policy::doubling(Duration::from_millis(50), BACKOFF_MAX)
 pub(super) type Resolvers = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Asks a manager for the address of a member.
-pub(super) async fn resolve(
-    pool: &ChannelPool,
-    resolver: &str,
-    to: RaftId,
-) -> Result<String, Status> {
+pub async fn resolve(pool: &ChannelPool, resolver: &str, to: RaftId) -> Result<String, Status> {
     let channel = pool.get(resolver).map_err(|error| Status::unavailable(error.to_string()))?;
     let request = ResolveAddressRequest { raft_id: to.0 };
     let answer = RaftClient::new(channel).resolve_address(request).await?;

@@ -257,6 +257,7 @@ fn is_worker(daemon: &GetStatusResponse) -> bool {
 /// Does not repeat that.
 pub fn advice(daemon: &GetStatusResponse) -> Option<String> {
     let advice = match daemon.state() {
+        _ if !daemon.original.is_empty() => "see 'skep status'".into(),
         DaemonState::Inactive => {
             "this daemon is not part of a swarm; use 'skep swarm init' or 'skep swarm join'".into()
         }

@@ -16,7 +16,7 @@ use skep_ctl_base::{
     wait::{Messages, Progress, Wait},
 };
 use skep_ctl_operations::cluster::cluster;
-use skep_diagnosis::{Action, addresses};
+use skep_diagnosis::{Action, addresses, clones};
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
 use skep_shapes::time::timestamp;
 
@@ -165,6 +165,13 @@ pub(crate) fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(
     for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
         output.line(format!("{:<13}{value}", format!("{name}:")))?;
     }
+
+    if !status.original.is_empty() {
+        for action in clones::reset("skep") {
+            output.line(format!("{:<15}{}", "", action.line()))?;
+        }
+        output.line(format!("{:<13}{}", "", clones::KEEP))?;
+    }
     Ok(())
 }
 
@@ -174,6 +181,9 @@ fn lost_address(status: &GetStatusResponse) -> Option<String> {
 
 /// A lost address comes first, because it causes other errors.
 fn what_to_do(status: &GetStatusResponse) -> Option<String> {
+    if !status.original.is_empty() {
+        return Some(clones::RESET.to_owned());
+    }
     let Some(address) = &status.lost_address else { return advice(status) };
     let remedy = addresses::remedy(address);
     let parts = std::iter::once(remedy.text).chain(remedy.actions.iter().map(Action::line));
@@ -217,6 +227,7 @@ pub(crate) fn whole(status: &GetStatusResponse) -> Value {
         "ListenAddr": status.listen_addr,
         "AdvertiseAddr": status.advertise_addr,
         "LostAddr": status.lost_address.as_ref().map_or("", |address| &address.lost),
+        "CloneOf": status.original,
         "RemoteManagers": managers,
         "CertificateNotAfter": expiry(status),
         "GossipPort": match status.gossip_port() {

@@ -119,6 +119,13 @@ impl Faults {
         self.active.push(Fault { kind: FaultKind::Stall, host, effect: Effect::Stall, until });
     }
 
+    /// Cuts a machine off from these others until this time.
+    pub fn cut(&mut self, host: HostId, others: &[HostId], until: Duration) {
+        let links = others.iter().flat_map(|&other| [(host, other), (other, host)]).collect();
+        let effect = Effect::Cut { links, period: None };
+        self.active.push(Fault { kind: FaultKind::Partition, host, effect, until });
+    }
+
     /// Turns a machine off until this time.
     pub fn power_off(&mut self, world: &mut World, host: HostId, until: Duration) {
         world.power_off(host);
@@ -259,7 +266,7 @@ impl Faults {
             machine.host.disk.set_hung(is_hung);
             machine.host.is_stalled = is_stalled;
             machine.host.set_clock_offset(offset);
-            if !is_stopped && !machine.is_lost {
+            if !is_stopped && !machine.is_lost && !machine.is_clone {
                 machine.host.disk.cancel_failure();
                 if !machine.is_started {
                     world.start(host);

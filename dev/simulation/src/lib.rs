@@ -4,7 +4,7 @@
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
-//! one service gets one command after the other, `users` those of a deployer, and
+//! one service gets one command after the other, `users` those of a deployer, `clones` those with a cloned machine, and
 //! `maintenance` those with new images and reboots. [`backups`] and [`releases`] have smaller
 //! worlds of their own, with `one_leader`.
 
@@ -14,6 +14,7 @@ mod violation;
 
 pub mod backups;
 mod client;
+mod clones;
 mod faults;
 mod invariants;
 mod maintenance;
@@ -87,6 +88,7 @@ impl Simulation {
             Scenario::Maintenance => maintenance::run(self, plan)?,
             // It ends amid its faults. The other histories check what follows those.
             Scenario::Users => return users::run(self, plan.rng("users")),
+            Scenario::Clones => return clones::run(self, plan),
             Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {
                 self.run_with_faults(plan)?
             }

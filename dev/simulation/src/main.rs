@@ -85,6 +85,9 @@ struct Options {
     /// Simulate updates of images and reboots, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "backups", "reference_size"])]
     maintenance: bool,
+    /// Simulate a clone of a worker or a manager, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "releases", "reference_size"])]
+    clones: bool,
     /// Simulate months of backups, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
     backups: bool,
@@ -103,6 +106,7 @@ impl Options {
             (self.plugins, "--plugins"),
             (self.https, "--https"),
             (self.maintenance, "--maintenance"),
+            (self.clones, "--clones"),
             (self.backups, "--backups"),
             (self.releases, "--releases"),
         ];
@@ -145,6 +149,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         Plan::with_https
     } else if options.maintenance {
         Plan::with_maintenance
+    } else if options.clones {
+        Plan::with_clones
     } else {
         Plan::new
     };

@@ -42,6 +42,8 @@ pub(crate) enum Scenario {
     Https,
     /// Tags get new digests, and machines need reboots, in windows that are always open.
     Maintenance,
+    /// A worker or a manager is cloned, and both machines run.
+    Clones,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -181,6 +183,22 @@ impl Plan {
             operations: Vec::new(),
             faults: pick(rng, &faults).into(),
             fault_interval: Duration::from_secs(pick(rng, &[25, 60])),
+            ..plan
+        }
+    }
+
+    /// A history in which a machine is cloned, whatever the seed.
+    pub fn with_clones(seed: u64) -> Plan {
+        use Operation::*;
+        let plan = Plan::with_faults(seed);
+        Plan {
+            scenario: Scenario::Clones,
+            managers: pick(&mut plan.rng("clones plan"), &[1, 3, 3, 3]),
+            spare_daemons: 1,
+            workers: 2,
+            operations: vec![Write, TransferLeadership],
+            operation_interval: Duration::from_millis(500),
+            faults: Vec::new(),
             ..plan
         }
     }

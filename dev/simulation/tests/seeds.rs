@@ -18,6 +18,11 @@ fn a_few_random_histories_keep_all_invariants() {
 }
 
 #[test]
+fn a_few_histories_of_clones_keep_all_rules() {
+    assert!(run(&["--clones", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
+}
+
+#[test]
 fn a_few_histories_of_backups_keep_all_rules() {
     assert!(run(&["--backups", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
 }
@@ -75,6 +80,12 @@ mod slow {
     #[test]
     fn random_histories_of_updates_and_reboots_keep_all_rules() {
         let text = run(&["--maintenance", "--first", "1", "--seeds", "100", "--cpu-time", "30"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
+    fn random_histories_of_clones_keep_all_rules() {
+        let text = run(&["--clones", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
         assert!(text.contains(" 0 failed"), "{text}");
     }
 

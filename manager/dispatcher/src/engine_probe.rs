@@ -69,6 +69,11 @@ impl EnginePort {
         }
     }
 
+    /// Whether a probe can tell that the engine is alive.
+    pub fn may_answer(&self) -> bool {
+        !self.is(UNKNOWN)
+    }
+
     fn is(&self, state: u8) -> bool {
         self.0.load(Ordering::Relaxed) == state
     }

@@ -32,6 +32,7 @@ use tonic::Status;
 
 use super::{
     DispatcherConfig, DispatcherMetrics,
+    clones::{self, empty_session, listing::ListedClones},
     listening_time::ListeningTime,
     liveness::{HeartbeatDeadline, Liveness},
     local_engine::is_new_local_engine,
@@ -58,6 +59,8 @@ pub(super) struct Leadership {
     pub own_node: String,
     pub clock: Clock,
     pub sessions: Sessions,
+    pub registering: clones::RegistrationLocks,
+    pub listed_clones: ListedClones,
     pub driver_secrets: DriverSecrets,
     pub liveness: Mutex<Liveness>,
     pub reports: Mutex<Reports>,
@@ -95,6 +98,8 @@ impl Leadership {
             own_node: config.node_id.to_string(),
             clock: config.clock.clone(),
             sessions: Sessions::default(),
+            registering: Default::default(),
+            listed_clones: ListedClones::new(&view),
             driver_secrets: DriverSecrets::default(),
             liveness: Mutex::new(initial_liveness(&view)),
             reports: Mutex::default(),
@@ -219,9 +224,15 @@ impl Leadership {
     ///
     /// That shows only that the node is still connected to a manager. Until its next heartbeat it
     /// has the deadline of the nodes that have not registered.
-    pub fn resume(&self, node: NodeId, id: &str) -> Result<Arc<Session>, Status> {
+    pub fn resume(&self, node: NodeId, id: &str, addr: &str) -> Result<Arc<Session>, Status> {
         let view = self.store.view();
         let stored = view.get::<Node>(&node).ok_or(End::NotRegistered)?;
+        // Another machine may have got the identity since, and a clone never had it.
+        let stored_addr = stored.status.as_ref().map_or("", |status| &status.addr);
+        if id == empty_session::ID || !stored_addr.is_empty() && stored_addr != addr {
+            return Err(End::Superseded.into());
+        }
+
         let mut liveness = self.liveness.lock();
         let Some(id) = id.parse().ok().filter(|_| self.may_resume(&node, &liveness)) else {
             return self.sessions.check(&node, id);
@@ -283,6 +294,9 @@ impl Leadership {
 
     /// Extends the session, and returns the time until the next heartbeat.
     pub fn heartbeat(&self, node: &NodeId, session: &str) -> Result<Duration, Status> {
+        if session == empty_session::ID {
+            return Ok(self.period());
+        }
         let Some(session) = self.session_or_former(node, session)? else {
             return Ok(self.period());
         };
@@ -290,8 +304,7 @@ impl Leadership {
         let period = to_slot(self.now(), period);
         let now = self.listened();
         session.heartbeat.extend(now + overdue_after(period), now + GRACE_PERIODS * period);
-        session.port.heartbeat();
-        session.heartbeat_received.notify_waiters();
+        session.count_heartbeat(now + period);
         if session.is_unconfirmed.swap(false, Ordering::Relaxed) {
             // Its deadline is earlier now.
             let mut liveness = self.liveness.lock();
@@ -323,6 +336,7 @@ impl Leadership {
         self.sessions.end(node, End::NotRegistered);
         self.liveness.lock().forget(node);
         self.registrations.lock().remove(node);
+        self.registering.forget(node);
     }
 
     /// Ends all sessions and accepts no more.

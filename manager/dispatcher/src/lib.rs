@@ -5,7 +5,7 @@
 //! call fails with "dispatcher is stopped". Pure modules decide: `liveness` (expired nodes),
 //! `node_state` (changes of node objects), `session_message`, `assignment_set` (what a node runs),
 //! `sent_task` (a task as its engine gets it), `status_reports` (accepted reports) and `timing`
-//! (periods and limits).
+//! (periods and limits). `clones` keeps each node's identity on one machine.
 //!
 //! An idle node costs one heartbeat, which only moves a deadline in memory. A change of an object
 //! is read once, by `fan_out`, and queued for the sessions that it concerns (`assignment_queue`).
@@ -24,6 +24,7 @@ mod assignment_stream;
 #[cfg(test)]
 mod assignment_tests;
 mod brake;
+mod clones;
 mod deferred;
 mod dependencies;
 mod docker_socket;
@@ -203,6 +204,7 @@ async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
         engine_probe::run(leadership),
         searching_engines::run(leadership),
         forwarders::run(leadership),
+        clones::listing::forget_silent(leadership),
         leadership.driver_secrets.run(&leadership.store, plugins, on_secrets),
     );
 }

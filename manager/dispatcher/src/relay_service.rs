@@ -29,7 +29,7 @@ impl Sessions for DispatcherService {
     ) -> Result<Response<Self::ResumeSessionStream>, Status> {
         let (node, addr) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
-        let session = leadership.resume(node, &request.get_ref().session_id)?;
+        let session = leadership.resume(node, &request.get_ref().session_id, &addr)?;
         if let Some(forwarder) = forwarder(&request) {
             session.forwarder.get_or_init(|| forwarder);
         }
@@ -42,10 +42,10 @@ impl Sessions for DispatcherService {
         &self,
         request: Request<ResumeAssignmentsRequest>,
     ) -> Result<Response<Self::ResumeAssignmentsStream>, Status> {
-        let (node, _) = calling_node(&request)?;
+        let (node, addr) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let ResumeAssignmentsRequest { session_id, messages } = request.into_inner();
-        let session = leadership.resume(node, &session_id)?;
+        let session = leadership.resume(node, &session_id, &addr)?;
         Ok(Response::new(assignment_stream::assignments(leadership, session, messages)))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_api::{Caller, CallerKind, OnDisconnect};
-use skep_objects::{containers, task::state};
+use skep_objects::{clones::Machine, containers, node::has_no_engine, task::state};
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{
@@ -17,7 +17,9 @@ use skep_store::{Store, StoreError};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{
-    DispatcherService, assignment_stream, key_steps,
+    DispatcherService, assignment_stream,
+    clones::{self, Claim, Refusal, empty_session},
+    key_steps,
     node_state::NodeChange,
     sent_task::waits_when_ready,
     session_stream::{self, Messages},
@@ -39,7 +41,28 @@ impl Dispatcher for DispatcherService {
         let on_disconnect = request.extensions().get::<OnDisconnect>().cloned();
         let forwarder = forwarder(&request);
         let SessionRequest { description, session_id } = request.into_inner();
-        let session = match leadership.sessions.check(&node, &session_id) {
+
+        let was_emptied = session_id == empty_session::ID;
+        let session_id = if was_emptied { "" } else { &session_id };
+        let hostname = description.as_ref().map_or("", |description| &description.hostname);
+        let claim = Claim { node, machine: Machine::new(&addr, hostname), session_id };
+        // Boxed, because thousands of nodes may register at once.
+        let _registering = match Box::pin(clones::admit(&leadership, &claim)).await {
+            Ok(guard) => guard,
+            Err(Refusal::InUse { holder }) => {
+                let text = format!("the machine at {holder} may still be running this node");
+                return Err(Status::unavailable(text));
+            }
+            Err(Refusal::Clone { original }) => {
+                let refusal = skep_proto::clones::refusal(&original.ip);
+                if was_emptied || has_no_engine(description.as_ref()) {
+                    return Err(refusal);
+                }
+                return Ok(Response::new(empty_session::session(&leadership, refusal)));
+            }
+        };
+
+        let session = match leadership.sessions.check(&node, session_id) {
             Ok(session) => {
                 leadership.write(node, Some(NodeChange::Ready { description, addr })).await?;
                 session
@@ -76,6 +99,9 @@ impl Dispatcher for DispatcherService {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
+        if session_id == empty_session::ID {
+            return Ok(Response::new(UpdateTaskStatusResponse {}));
+        }
         leadership.session_or_former(&node, &session_id)?;
         leadership.unanswered.answered(&node);
 
@@ -136,6 +162,9 @@ impl Dispatcher for DispatcherService {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let UpdateVolumeStatusRequest { session_id, updates } = request.into_inner();
+        if session_id == empty_session::ID {
+            return Ok(Response::new(UpdateVolumeStatusResponse {}));
+        }
         leadership.session_or_former(&node, &session_id)?;
         let view = leadership.store.view();
         let mut reports = leadership.reports.lock();
@@ -166,6 +195,9 @@ impl Dispatcher for DispatcherService {
     ) -> Result<Response<Self::AssignmentsStream>, Status> {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership()?;
+        if request.get_ref().session_id == empty_session::ID {
+            return Ok(Response::new(empty_session::assignments()));
+        }
         let session = leadership.sessions.check(&node, &request.get_ref().session_id)?;
         Ok(Response::new(assignment_stream::assignments(leadership, session, 0)))
     }

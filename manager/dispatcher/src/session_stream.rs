@@ -18,7 +18,7 @@ use super::{
     key_steps,
     leadership::Leadership,
     session_message::ClusterInfo,
-    sessions::{End, Session, Signal},
+    sessions::{End, OpenStream, Session, Signal},
     timing::KEYS_TIMEOUT,
 };
 
@@ -28,6 +28,7 @@ pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 struct SessionStream {
     leadership: Arc<Leadership>,
     session: Arc<Session>,
+    _open: OpenStream,
     signal: watch::Receiver<Signal>,
     cluster_info: watch::Receiver<Arc<ClusterInfo>>,
     // Version of the node object and cluster information of the last message.
@@ -60,6 +61,7 @@ pub(super) fn session(
     let (signal, cluster_info) = (session.signal(), leadership.cluster_info.subscribe());
     let state = SessionStream {
         leadership,
+        _open: session.open_stream(),
         session,
         signal,
         cluster_info,

@@ -1,6 +1,12 @@
 //! The open sessions, by node.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
@@ -13,6 +19,7 @@ use tonic::Status;
 
 use super::{
     assignment_queue::{AssignmentQueue, TaskChange},
+    clones::Rivals,
     deferred::LoadBalancers,
     engine_probe::EnginePort,
     liveness::HeartbeatDeadline,
@@ -61,6 +68,13 @@ pub struct Session {
     pub heartbeat: Arc<HeartbeatDeadline>,
     /// Wakes those who wait for the node's next heartbeat.
     pub heartbeat_received: Notify,
+    heartbeat_count: AtomicU64,
+    /// When the node is to send its next heartbeat, in milliseconds of listening time.
+    heartbeat_due_ms: AtomicU64,
+    /// How many streams of session messages are open. There are two while the node reconnects.
+    open_streams: AtomicU32,
+    /// The other machines that have asked for the node's session.
+    pub rivals: Mutex<Rivals>,
     /// The engine's gossip port.
     pub port: EnginePort,
     /// The manager that forwards the calls of the node, unless it is connected to the leader.
@@ -90,6 +104,10 @@ impl Session {
             id,
             heartbeat,
             heartbeat_received: Notify::new(),
+            heartbeat_count: AtomicU64::new(0),
+            heartbeat_due_ms: AtomicU64::new(0),
+            open_streams: AtomicU32::new(0),
+            rivals: Mutex::default(),
             port: EnginePort::new(has_engine),
             forwarder: Default::default(),
             registered_at: Default::default(),
@@ -98,6 +116,36 @@ impl Session {
             load_balancers: Mutex::default(),
             queue: Mutex::default(),
         })
+    }
+
+    /// Records a heartbeat, and when the node is to send the next one.
+    pub fn count_heartbeat(&self, next_due: Duration) {
+        self.heartbeat_count.fetch_add(1, Relaxed);
+        self.heartbeat_due_ms
+            .store(u64::try_from(next_due.as_millis()).unwrap_or(u64::MAX), Relaxed);
+        self.port.heartbeat();
+        self.heartbeat_received.notify_waiters();
+    }
+
+    /// The number of heartbeats so far.
+    pub fn heartbeat_count(&self) -> u64 {
+        self.heartbeat_count.load(Relaxed)
+    }
+
+    /// Whether the node has already had to send its next heartbeat.
+    pub fn is_heartbeat_due(&self, now: Duration) -> bool {
+        Duration::from_millis(self.heartbeat_due_ms.load(Relaxed)) <= now
+    }
+
+    /// Whether the node is connected, and no heartbeat is missing.
+    pub fn is_answering(&self, now: Duration) -> bool {
+        self.open_streams.load(Relaxed) > 0 && !self.heartbeat.is_overdue(now)
+    }
+
+    /// Counts a stream of session messages as open until the result is dropped.
+    pub fn open_stream(self: &Arc<Session>) -> OpenStream {
+        self.open_streams.fetch_add(1, Relaxed);
+        OpenStream(self.clone())
     }
 
     /// The signal for the session's streams.
@@ -131,6 +179,15 @@ impl Session {
 
     fn end(&self, end: End) {
         self.signal.send_modify(|signal| signal.end = Some(signal.end.unwrap_or(end)));
+    }
+}
+
+/// See [`Session::open_stream`].
+pub struct OpenStream(Arc<Session>);
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.open_streams.fetch_sub(1, Relaxed);
     }
 }
 
@@ -234,8 +291,6 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tonic::Code;
 
     use super::*;

@@ -69,6 +69,9 @@ pub const REPORT_WRITES_IN_FLIGHT_MAX: usize = 16;
 pub const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a registration waits for a new leader to start serving. Engines give up after 5 s.
 pub const LEADER_START_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a registration waits to see whether the node's session is still in use. Engines give up
+/// after 5 s.
+pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a new engine on a manager's machine waits for its session. With the first message it
 /// tries once to bind the gossip port, which the manager must release first.
 pub const GOSSIP_PORT_RELEASE_DELAY: Duration = Duration::from_millis(500);

@@ -12,6 +12,7 @@ mod anonymous_volumes;
 mod backups;
 mod certificates;
 mod clocks;
+mod clones;
 mod connections;
 mod engine_versions;
 mod failures;
@@ -81,6 +82,7 @@ type Check = fn(&Facts<'_>) -> Vec<Finding>;
 
 /// In the order in which findings of the same severity are printed.
 const CHECKS: &[Check] = &[
+    clones::clones,
     addresses::lost,
     managers::quorum,
     managers::unreachable,

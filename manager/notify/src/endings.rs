@@ -53,6 +53,7 @@ pub fn ending(kind: Id) -> String {
         Id::NetworkAddresses => "the network no longer lacks addresses",
         Id::NoLeader => "there is a leader again",
         Id::NodeCertificate => "the node certificate is no longer overdue",
+        Id::NodeClone => "the node no longer has a clone",
         Id::TaskPaused => "the container is no longer paused",
         Id::NodeDisk => "Docker's disk is no longer nearly full",
         Id::NodeDown | Id::NodesHeld => "the node is no longer down",

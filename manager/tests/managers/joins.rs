@@ -32,6 +32,19 @@ fn join(member: &Skepd, token: &str) -> JoinRequest {
 }
 
 #[tokio::test]
+async fn the_address_of_another_manager_is_refused() {
+    let cluster = cluster(1).await;
+    let (leader, joiner) = (&cluster.managers[0], start("joiner").await);
+    let token = leader.keys().await.unwrap().manager_join_token;
+    let settings =
+        JoinRequest { advertise_addr: leader.addr().to_string(), ..join(leader, &token) };
+
+    let status = refused(&joiner, leader, settings).await;
+
+    assert!(status.message().contains("is that of the manager"), "{status}");
+}
+
+#[tokio::test]
 async fn wrong_tokens_are_refused() {
     let cluster = cluster(1).await;
     let member = &cluster.managers[0];

@@ -1,6 +1,7 @@
 //! Clusters of real `skepd` processes on loopback, with real TLS, fsync and SIGKILL.
 
 mod addresses;
+mod clones;
 mod command_line;
 mod dead_managers;
 mod docker_api;

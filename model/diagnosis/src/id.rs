@@ -65,6 +65,7 @@ string_enum! {
         NoDaemon = "no-daemon",
         NoLeader = "no-leader",
         NodeCertificate = "node-certificate",
+        NodeClone = "node-clone",
         NodeDisk = "node-disk",
         NodeDown = "node-down",
         Nodes = "nodes",

@@ -10,6 +10,7 @@
 pub mod addresses;
 pub mod certificates;
 pub mod clocks;
+pub mod clones;
 pub mod disk;
 pub mod finding;
 mod id;

@@ -12,6 +12,7 @@ pub mod autoscale;
 pub mod backup_verdict;
 pub mod backups;
 pub mod canary;
+pub mod clones;
 pub mod cluster;
 pub mod cluster_volumes;
 pub mod constraint;

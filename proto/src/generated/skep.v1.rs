@@ -190,6 +190,9 @@ pub struct GetStatusResponse {
     /// Set if the machine no longer has the address that it advertises.
     #[prost(message, optional, tag = "18")]
     pub lost_address: ::core::option::Option<LostAddress>,
+    /// Set if this machine is a clone: the address of the machine that has its identity. The state is then ERROR.
+    #[prost(string, tag = "30")]
+    pub original: ::prost::alloc::string::String,
 }
 /// An advertised IP address that the machine had, and no longer has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

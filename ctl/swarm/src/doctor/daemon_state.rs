@@ -1,12 +1,19 @@
 //! The state of a daemon that answers.
 
 use skep_ctl_base::errors::{advice, one_line};
-use skep_diagnosis::{Finding, Id, Risk, Severity, title};
+use skep_diagnosis::{Finding, Id, Risk, Severity, clones, title};
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 use skep_shapes::words::capitalized;
 
 /// What is wrong with the daemon's state, if anything is.
 pub fn finding(status: &GetStatusResponse) -> Option<Finding> {
+    if !status.original.is_empty() {
+        let found =
+            Finding::problem(Id::NodeClone, title!("the machine is a clone"), &status.error);
+        let found = found.advice(Risk::None, clones::KEEP).advice(Risk::LosesData, clones::RESET);
+        return Some(found.actions(clones::reset("skep")));
+    }
+
     let advice = advice(status)?;
     let (severity, title) = match status.state() {
         DaemonState::Error => (Severity::Problem, title!("the daemon stopped with an error")),

@@ -72,7 +72,9 @@ impl Members {
     /// Brings each machine that is in no swarm into this one.
     pub fn enter_swarm(&mut self, world: &World, rng: &mut StdRng) {
         self.known_nodes.extend(world.daemons().filter_map(Machine::node_id));
-        for machine in world.machines.iter().filter(|machine| machine.is_running()) {
+        for machine in
+            world.machines.iter().filter(|machine| machine.is_running() && !machine.is_clone)
+        {
             let host = machine.host.id;
             if self.entering[host].as_ref().is_none_or(JoinHandle::is_finished) {
                 self.entering[host] = self.enter(machine, world, rng);

@@ -17,9 +17,10 @@ mod sockets;
 pub mod volumes;
 pub mod worker;
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use rand::rngs::StdRng;
 use skep_agent::fleet::Worker;
 use skep_node::{daemon::State, node::Manager};
 use skep_store::View;
@@ -52,6 +53,8 @@ pub struct Machine {
     pub is_started: bool,
     /// It will never run again.
     pub is_lost: bool,
+    /// It has a copy of another machine's disk. Only the histories about clones start and use it.
+    pub is_clone: bool,
 }
 
 impl Machine {
@@ -145,6 +148,7 @@ impl World {
                 program,
                 is_started: false,
                 is_lost: false,
+                is_clone: false,
             }
         };
         let machines = (0..daemons + plan.workers).map(machine).collect();
@@ -181,12 +185,12 @@ impl World {
     }
 
     pub fn daemons(&self) -> impl Iterator<Item = &Machine> {
-        self.machines.iter().filter(|machine| machine.is_daemon())
+        self.machines.iter().filter(|machine| machine.is_daemon() && !machine.is_clone)
     }
 
     /// The workers that have joined and are not lost.
     pub fn workers(&self) -> impl Iterator<Item = (&Machine, &Worker)> {
-        let present = self.machines.iter().filter(|machine| !machine.is_lost);
+        let present = self.machines.iter().filter(|machine| !machine.is_lost && !machine.is_clone);
         present.filter_map(|machine| Some((machine, machine.worker()?)))
     }
 
@@ -228,6 +232,22 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Adds a machine with a copy of another one's disk, as that is now. It is powered off.
+    pub fn add_clone(&mut self, original: HostId, rng: StdRng) -> io::Result<HostId> {
+        let (id, original) = (self.machines.len(), &self.machines[original]);
+        let name = format!("clone-{}", id + 1);
+        let program = if original.is_daemon() {
+            disk::copy_folder(original.host.name.as_ref(), name.as_ref())?;
+            Program::Daemon(None)
+        } else {
+            Program::Worker(WorkerProcess::new(None, None, None))
+        };
+        let host = Host::new(id, name, self.network.clone(), rng);
+        let machine = Machine { host, program, is_started: false, is_lost: false, is_clone: true };
+        self.machines.push(machine);
+        Ok(id)
     }
 
     /// Powers a machine on, and starts its program unless that runs.

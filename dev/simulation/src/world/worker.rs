@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use skep_agent::{
     description,
-    fleet::{Fleet, FleetOptions, Worker},
+    fleet::{Fleet, FleetError, FleetOptions, Worker},
 };
 use skep_ca::JoinToken;
 use skep_host::net::Listener;
@@ -40,17 +40,32 @@ impl WorkerProcess {
         host: &Host,
         token: JoinToken,
     ) -> impl Future<Output = anyhow::Result<()>> + use<> {
-        let options = FleetOptions {
-            hostname: format!("{}.", host.name),
-            seed: rand::random(),
-            clock: host.clock(),
-            describe,
-            ..FleetOptions::new(vec![manager_addr(0)], token)
-        };
+        self.run(host, Fleet::join(options(host, &host.name, token), 1))
+    }
+
+    /// Starts with the certificate, the managers and this host name of another worker.
+    pub fn start_as_clone(
+        &self,
+        host: &Host,
+        original: &Worker,
+        hostname: &str,
+        token: JoinToken,
+    ) -> impl Future<Output = anyhow::Result<()>> + use<> {
+        let managers = original.known_managers();
+        let options = FleetOptions { managers, ..options(host, hostname, token) };
+        let security = original.security().clone();
+        self.run(host, async move { Fleet::clone_of(options, &security) })
+    }
+
+    fn run<F: Future<Output = Result<Fleet, FleetError>>>(
+        &self,
+        host: &Host,
+        starting: F,
+    ) -> impl Future<Output = anyhow::Result<()>> + use<F> {
         let (WorkerProcess { fleet, load, disk, proxy }, gossip) =
             (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
-            let joined = Fleet::join(options, 1).await?;
+            let joined = starting.await?;
             if let Some((load, worker)) = load.zip(joined.workers().first()) {
                 tokio::spawn(load.report(worker));
             }
@@ -71,6 +86,16 @@ impl WorkerProcess {
     /// The worker, once it has joined.
     pub fn get(&self) -> Option<&Worker> {
         self.fleet.get()?.workers().first()
+    }
+}
+
+fn options(host: &Host, hostname: &str, token: JoinToken) -> FleetOptions {
+    FleetOptions {
+        hostname: format!("{hostname}."),
+        seed: rand::random(),
+        clock: host.clock(),
+        describe,
+        ..FleetOptions::new(vec![manager_addr(0)], token)
     }
 }
 

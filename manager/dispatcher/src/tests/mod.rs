@@ -2,6 +2,7 @@
 //! of them.
 
 mod assignments;
+mod clones;
 mod host_names;
 mod lost_nodes;
 mod missed_keys;

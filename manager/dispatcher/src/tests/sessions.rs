@@ -136,6 +136,8 @@ async fn a_later_session_ends_the_earlier_one_and_a_known_one_is_resumed() {
     let id = first.next().await.unwrap().session_id;
     let mut resumed = running.session_with("w", &id).await.unwrap();
     assert_eq!(resumed.next().await.unwrap().session_id, id);
+    // The session's heartbeat is missing by now, although its streams are open.
+    sleep(seconds(8)).await;
     let mut second = running.session("w").await.unwrap();
     assert_ne!(second.next().await.unwrap().session_id, id);
     let invalid = (Code::InvalidArgument, "session invalid".to_owned());

@@ -87,7 +87,8 @@ impl Follower {
         if self.node().is_some_and(is_token_spent) {
             options.lock().token = Default::default();
         }
-        if self.node().is_none() && self.membership.engine_id.is_none() {
+        let is_in_swarm = matches!(self.daemon.state(), State::Active(_) | State::Clone { .. });
+        if !is_in_swarm && self.membership.engine_id.is_none() {
             return Ok(());
         }
         let info = match engine_info(&self.engine).await {
@@ -104,6 +105,10 @@ impl Follower {
         let member = self.membership.engine_id.as_deref();
         match step::next(&status, &info.swarm, member) {
             Step::Keep => Ok(()),
+            Step::Remember => {
+                self.membership.engine_id = Some(info.swarm.node_id);
+                Ok(())
+            }
             Step::Pair => self.pair(&info).await,
             // After a restore it knows only former managers.
             Step::Refuse if is_stored => self.pair(&info).await,

@@ -66,6 +66,8 @@ pub enum Step {
     Pair,
     /// The daemon is starting, locked or failed, so nothing changes.
     Keep,
+    /// The machine is a clone. Its engine is not paired, but has to leave when the daemon does.
+    Remember,
     Join,
     Leave,
     /// The engine is about to join some swarm.
@@ -91,6 +93,7 @@ pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&st
             if member == Some(&engine.node_id) { Step::Leave } else { Step::None }
         }
         DaemonState::Inactive => Step::None,
+        _ if !daemon.original.is_empty() && has_same_managers(daemon, engine) => Step::Remember,
         _ => Step::Keep,
     }
 }

@@ -215,7 +215,9 @@ fn is_limited(daemon: &State, task_id: &str) -> bool {
 fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {
     match daemon {
         _ if engine.local_node_state == "inactive" => SwarmApi::Neither,
-        State::Pending | State::Locked | State::Failed(_) => SwarmApi::Unknown,
+        State::Pending | State::Locked | State::Clone { .. } | State::Failed(_) => {
+            SwarmApi::Unknown
+        }
         State::Active(node) if node.identity().role == Role::Manager => {
             let view = node.manager().map(|manager| manager.view());
             if view.is_some_and(|view| view.get_text::<Node>(&engine.id).is_some()) {

@@ -239,7 +239,10 @@ impl Actor {
         self.waiting = None;
         self.address_timer = AddressTimer::new();
         self.running = Some(Running { node: Arc::clone(&node), task });
-        State::Active(node)
+        match node.original().map(str::to_owned) {
+            Some(original) => State::Clone { node, original },
+            None => State::Active(node),
+        }
     }
 
     async fn handle(&mut self, request: Request) {
@@ -285,7 +288,7 @@ impl Actor {
                 ))
             }
             State::Inactive { .. } => Ok(()),
-            State::Active(_) => Err(DaemonError::AlreadyInSwarm),
+            State::Active(_) | State::Clone { .. } => Err(DaemonError::AlreadyInSwarm),
             State::Locked => Err(DaemonError::Locked),
             State::Pending => Err(DaemonError::Unavailable),
             State::Failed(text) => Err(DaemonError::InvalidArgument(format!(
@@ -452,10 +455,11 @@ impl Actor {
                 )),
             });
         }
+        let is_clone = self.files.read_original().is_some();
         self.stop_node().await;
         self.waiting = None;
         self.files.delete_all()?;
-        if force {
+        if force || is_clone {
             self.files.delete_archived_logs().await;
         }
         info!("left the swarm; the node's state is deleted");
@@ -467,7 +471,7 @@ impl Actor {
         match &*self.state.borrow() {
             State::Locked => {}
             State::Inactive { .. } => return Err(DaemonError::NotInSwarm),
-            State::Active(_) | State::Pending | State::Failed(_) => {
+            State::Active(_) | State::Clone { .. } | State::Pending | State::Failed(_) => {
                 return Err(DaemonError::NotLocked);
             }
         }
@@ -490,6 +494,11 @@ impl Actor {
         let unlock_key = self.running.take().and_then(|running| running.node.unlock_key());
         let state = match exit {
             NodeExit::Stopped => State::Inactive { reason: None },
+            NodeExit::Restart => {
+                self.state.send_replace(State::Pending);
+                let opened = self.open(unlock_key.clone(), false).await;
+                opened.unwrap_or_else(|error| self.failed_to_open(&error, unlock_key, false))
+            }
             NodeExit::Removed { reason } => {
                 warn!(%reason, "this node was removed from the swarm; its state is deleted");
                 match self.files.delete_all() {

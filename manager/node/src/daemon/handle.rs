@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use skep_backups::state::{LocalManager, ScheduleStatus};
 use skep_ca::{Clock, UnlockKey};
 use skep_proto::swarmkit::node_spec;
@@ -154,7 +154,16 @@ impl Daemon {
     pub async fn set_address(&self, options: SetAddressOptions) -> Result<(), DaemonError> {
         let engine_ip = self.engine_addresses().await.and_then(|engine| engine.advertise_ip);
         let node = self.ask(|reply| Request::SetAddress { options, engine_ip, reply }).await?;
-        if !node.wait_until_connected(RECONNECT_TIMEOUT).await {
+
+        // The leader may only now find out that this machine is a clone.
+        let mut states = self.watch_state();
+        let becomes_clone = states.wait_for(|state| matches!(state, State::Clone { .. })).map(drop);
+        let is_connected = tokio::select! {
+            is_connected = node.wait_until_connected(RECONNECT_TIMEOUT) => is_connected,
+            () = becomes_clone => false,
+        };
+        if !is_connected {
+            self.state().refuse_clone()?;
             return Err(DaemonError::Node(NodeError::TimedOut {
                 what: "a connection to the swarm",
                 seconds: RECONNECT_TIMEOUT.as_secs(),

@@ -88,6 +88,8 @@ async fn wait_until_empty(node: &Node, request: EmptyMachineRequest) -> Result<(
 async fn ask(node: &Node, request: EmptyMachineRequest) -> Result<bool, Status> {
     let answer = match node.manager() {
         Some(manager) => ShutdownsClient::new(manager.local_service()).empty_machine(request).await,
+        // A clone that the leader has not yet found out would have the original emptied.
+        None if !node.has_session() => Err(Status::unavailable("this node has no session")),
         None => {
             let channel = node.connect_to_manager().await;
             let channel = channel.map_err(|error| Status::unavailable(chain(&error)))?;

@@ -27,6 +27,14 @@ impl Daemon {
                 response.error = error;
                 DaemonState::Error
             }
+            State::Clone { node, original } => {
+                node.describe(&mut response);
+                response.error = skep_proto::clones::cause(&original);
+                response.original = original;
+                // A clone has never had the original's address.
+                response.lost_address = None;
+                DaemonState::Error
+            }
             State::Active(node) => {
                 node.describe(&mut response);
                 DaemonState::Active

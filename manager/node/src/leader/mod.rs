@@ -140,7 +140,7 @@ impl LeaderServices {
             random.clone(),
         );
         let reports = Reports::default();
-        let links = Links::new(reports.clone(), stop.clone());
+        let links = Links::new(store.clone(), reports.clone(), stop.clone());
         let nodes = Arc::new(links.clone());
         let volumes =
             skep_volumes::Volumes { store: store.clone(), reports: reports.clone(), nodes };

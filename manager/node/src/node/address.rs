@@ -7,9 +7,10 @@ use anyhow::{Context as _, ensure};
 use skep_api::ChannelPool;
 use skep_raft::{NodeHandle, Status};
 use skep_work::Activity;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::{identity::NodeIdentity, join_group};
+use super::{NodeError, identity::NodeIdentity, join_group};
 
 /// Pause before a change of address that did not succeed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -26,12 +27,14 @@ fn own_addr(status: &Status) -> Option<&str> {
     status.members.get(status.own).map(|member| member.addr.as_str())
 }
 
-/// Keeps the advertised address and the one in the raft group in sync.
+/// Keeps the advertised address and the one in the raft group in sync. If the member still answers
+/// at its old address, this manager is a clone, and `original` gets that address.
 pub async fn follow(
     raft: &NodeHandle,
     pool: &ChannelPool,
     identity: &NodeIdentity,
     advertise: &str,
+    original: &watch::Sender<Option<String>>,
 ) {
     let mut status = raft.watch_status();
     loop {
@@ -59,6 +62,10 @@ pub async fn follow(
                 info!(addr = advertise, "advertised address updated in the raft group");
             }
             Err(error) => {
+                if let Some(NodeError::Clone { original: addr }) = error.downcast_ref() {
+                    original.send_replace(Some(addr.clone()));
+                    return;
+                }
                 warn!(failing = Activity::ManagerAddress.id(), addr = advertise, %error, "updating the advertised address in the raft group failed; retrying");
             }
         }

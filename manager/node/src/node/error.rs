@@ -58,6 +58,12 @@ pub enum NodeError {
         /// The manager's answer, with the address asked.
         message: String,
     },
+    /// Another machine has this node's identity.
+    #[error("{}; see 'skep status'", skep_proto::clones::cause(.original))]
+    Clone {
+        /// The address of that machine.
+        original: String,
+    },
     /// The raft node did not start.
     #[error("{}", chain(.0))]
     Raft(#[from] StartError),
@@ -103,6 +109,7 @@ impl From<NodeError> for Status {
             NodeError::Locked
             | NodeError::NotManager
             | NodeError::Alive(_)
+            | NodeError::Clone { .. }
             | NodeError::Transfer(_) => Code::FailedPrecondition,
             NodeError::Membership(error) => match error {
                 MembershipError::NotLeader | MembershipError::Stopped => Code::Unavailable,

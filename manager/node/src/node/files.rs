@@ -7,6 +7,7 @@
 //! <state>/port            the port that the manager last listened on (see port)
 //! <state>/listen-ip       the address of `--listen-addr`, if the node was given one
 //! <state>/address.json    the advertised address, and the former ones (see address)
+//! <state>/original        on a clone, the address of the machine with its identity (see supervise)
 //! <state>/last-seen       its time says when the manager last knew a leader (see skep-notify)
 //! <state>/task-images     the images that tasks have used here (see skep-engine)
 //! <state>/auto-engine     there if an engine found by `--engine auto` may join (see local_engine)
@@ -167,6 +168,24 @@ impl NodeFiles {
         self.state.join("address.json")
     }
 
+    /// Returns the address of the machine with this node's identity, if this one is a clone.
+    pub(crate) fn read_original(&self) -> Option<String> {
+        let address = read_small(&self.original()).ok()?;
+        Some(address.trim().to_owned()).filter(|address| !address.is_empty())
+    }
+
+    /// Saves that address, or deletes it.
+    pub(crate) fn write_original(&self, address: Option<&str>) -> Result<(), NodeError> {
+        match address {
+            Some(address) => self.write_line(self.original(), address),
+            None => remove(&self.original(), fs::remove_file(self.original())),
+        }
+    }
+
+    fn original(&self) -> PathBuf {
+        self.state.join("original")
+    }
+
     /// The record of the images that tasks have used. It stays when the node leaves.
     pub fn task_images(&self) -> PathBuf {
         self.state.join("task-images")
@@ -309,7 +328,8 @@ impl NodeFiles {
         // The certificate goes last, because it marks the node as existing.
         let certificates = self.state.join("certificates");
         remove(&self.remotes(), fs::remove_file(self.remotes()))?;
-        remove(&certificates, fs::remove_dir_all(&certificates))
+        remove(&certificates, fs::remove_dir_all(&certificates))?;
+        self.write_original(None)
     }
 
     /// Whether there is a raft log. The lock and incomplete files do not count, nor does the

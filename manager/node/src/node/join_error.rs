@@ -34,6 +34,9 @@ pub fn is_transient_check(error: &NodeError) -> bool {
 
 /// The error that the operator gets for the answer of the manager at `remote`.
 pub fn refused(remote: &str, status: &Status) -> NodeError {
+    if let Some(original) = skep_proto::clones::original_in(status) {
+        return NodeError::Clone { original: original.to_owned() };
+    }
     NodeError::Join {
         code: status.code(),
         message: format!("the manager at {remote} did not admit this one: {}", status.message()),

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use skep_api::ChannelPool;
+use skep_api::{ChannelPool, ManagerProcess};
 use skep_proto::{
     ids::NodeId,
     swarmkit::{
@@ -126,10 +126,11 @@ pub async fn join_as_another(
     pool: &ChannelPool,
     remotes: &[String],
     advertise: &str,
+    process: &ManagerProcess,
 ) -> Result<JoinedGroup, NodeError> {
     let before = join(pool, remotes, advertise).await?;
     warn!(raft_id = %before.raft_id, "this manager's raft log is lost; joining again with a new raft id");
-    leave(pool, remotes, before.raft_id).await.map_err(|reason| NodeError::Join {
+    leave(pool, remotes, before.raft_id, process).await.map_err(|reason| NodeError::Join {
         code: Code::FailedPrecondition,
         message: format!("the raft id of the lost log cannot be given up: {reason}"),
     })?;
@@ -147,11 +148,13 @@ pub enum LeaveError {
     Refused { addr: String, status: Status },
 }
 
-/// Removes a member by asking these managers in turn. Returns the last error.
+/// Removes this node's member by asking these managers in turn. Returns the last error. The leader
+/// refuses if the member is another process than this one.
 pub async fn leave(
     pool: &ChannelPool,
     remotes: &[String],
     raft_id: RaftId,
+    process: &ManagerProcess,
 ) -> Result<(), LeaveError> {
     let mut last = LeaveError::NoManager;
     for remote in remotes {
@@ -159,6 +162,7 @@ pub async fn leave(
         let node = RaftMember { raft_id: raft_id.0, ..Default::default() };
         let mut request = Request::new(LeaveRequest { node: Some(node) });
         request.set_timeout(JOIN_CALL_TIMEOUT);
+        process.write(request.metadata_mut());
         match RaftMembershipClient::new(channel).leave(request).await {
             Ok(_) => return Ok(()),
             // The group does not have this member.

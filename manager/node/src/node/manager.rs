@@ -22,7 +22,7 @@ use std::{
 
 use futures::FutureExt as _;
 use skep_api::{
-    ChannelPool, Gateway,
+    ChannelPool, Gateway, ManagerProcess,
     gateway::RefusedCalls,
     raft_transport::{Refusal, RefusalReason},
 };
@@ -119,6 +119,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A running manager.
 pub struct Manager {
     listen_addr: SocketAddr,
+    process: ManagerProcess,
+    /// Gets the original's address if the leader refuses this manager as a clone.
+    original: watch::Receiver<Option<String>>,
     raft: NodeHandle,
     store: Store,
     control: Arc<ControlService>,
@@ -206,11 +209,11 @@ impl Manager {
         };
         let frontend =
             Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;
-        let Frontend { pool, advertise, .. } = &frontend;
+        let Frontend { pool, advertise, process, .. } = &frontend;
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
         let entering = async {
             let log = open_log(&raft_dir, &keyring, joins).await?;
-            let entry = GroupEntry::new(start, pool, node_id, advertise).await?;
+            let entry = GroupEntry::new(start, pool, node_id, advertise, process).await?;
             let (seed, initial_members) = (entry.seed.clone(), entry.initial_members.clone());
             Ok((start_raft(entry, log, &frontend).await?, seed, initial_members))
         };
@@ -388,6 +391,22 @@ impl Manager {
         }
     }
 
+    /// Resolves when the leader refuses this manager's new address, because the member still
+    /// answers at its old one. Returns that address.
+    pub async fn refused_as_clone(&self) -> String {
+        let mut original = self.original.clone();
+        match original.wait_for(Option::is_some).await.ok().and_then(|found| found.clone()) {
+            Some(original) => original,
+            // The raft node has ended.
+            None => std::future::pending().await,
+        }
+    }
+
+    /// What tells this manager from a clone of it.
+    pub fn process(&self) -> &ManagerProcess {
+        &self.process
+    }
+
     /// Where the other members of the group are reached.
     pub fn other_managers(&self) -> Vec<String> {
         let status = self.raft.status();
@@ -442,7 +461,7 @@ impl Manager {
             if self.leads() {
                 self.raft.transfer(None).await?;
             }
-            anyhow::Ok(join_group::leave(&self.pool, &others, status.own).await?)
+            anyhow::Ok(join_group::leave(&self.pool, &others, status.own, &self.process).await?)
         };
         match tokio::time::timeout(LEAVE_TIMEOUT, leaving).await {
             Ok(Ok(())) => {

@@ -242,6 +242,8 @@ pub enum NodeExit {
         /// In the cluster's words.
         reason: String,
     },
+    /// It must start again, because it has become a clone, or is none any more.
+    Restart,
     /// It failed.
     Failed {
         /// The error, and what to do.
@@ -261,9 +263,20 @@ pub struct Node {
     /// Why the manager of this node does not run.
     manager_error: watch::Receiver<Option<String>>,
     advertise: String,
+    original: Option<String>,
 }
 
 impl Node {
+    /// Returns the address of the machine that has this node's identity, if this one is a clone.
+    pub fn original(&self) -> Option<&str> {
+        self.original.as_deref()
+    }
+
+    /// Whether the node has a session now. A clone never has one.
+    pub fn has_session(&self) -> bool {
+        self.agent.borrow().session_id.is_some()
+    }
+
     /// The node's identity.
     pub fn identity(&self) -> Identity {
         self.security.identity()
@@ -373,9 +386,8 @@ impl Node {
     /// it advertises. The engine gets only those addresses.
     async fn reach_listed_manager(&self) {
         loop {
-            let has_session = self.agent.borrow().session_id.is_some();
             let is_listed = self.known_managers().iter().all(|manager| !manager.node_id.is_empty());
-            if has_session && is_listed && self.connect_to_manager().await.is_ok() {
+            if self.has_session() && is_listed && self.connect_to_manager().await.is_ok() {
                 return;
             }
             tokio::time::sleep(CONNECT_RETRY_DELAY).await;
@@ -470,7 +482,7 @@ impl Node {
 
     /// A warning about the effect of leaving; `None` if it is harmless.
     pub fn leave_warning(&self) -> Option<String> {
-        if self.identity().role != Role::Manager {
+        if self.identity().role != Role::Manager || self.original.is_some() {
             return None;
         }
         let Some(manager) = self.manager() else { return Some(LOST_CONSENSUS.to_owned()) };

@@ -31,6 +31,8 @@ pub struct SettingsSync {
     pub identity: Arc<NodeIdentity>,
     /// `host:port` for the others.
     pub advertise: String,
+    /// Gets the original's address if the leader refuses this manager as a clone.
+    pub original: watch::Sender<Option<String>>,
 }
 
 impl SettingsSync {
@@ -38,7 +40,13 @@ impl SettingsSync {
         tokio::join!(
             timing::follow(&self.store, &self.raft),
             lock::follow(&self.store, &self.raft, &self.key_file),
-            address::follow(&self.raft, &self.pool, &self.identity, &self.advertise),
+            address::follow(
+                &self.raft,
+                &self.pool,
+                &self.identity,
+                &self.advertise,
+                &self.original
+            ),
         );
     }
 }

@@ -278,7 +278,17 @@ impl NodeStarter<'_> {
         let known = self.known_managers(identity.role)?;
         info!(cluster = %identity.cluster_id, node = %identity.node_id,
             role = identity.role.organizational_unit(), "resuming as a node of the swarm");
-        let (first, advertise) = if identity.role == Role::Manager {
+
+        if force_new_cluster && identity.role == Role::Manager {
+            // The operator has decided that this machine is a swarm of its own.
+            self.files.write_original(None)?;
+        } else if let Some(original) = supervise::original_among(&security, &known).await {
+            warn!(original, "another machine has the identity of this node; see 'skep status'");
+            self.files.write_original(Some(&original))?;
+        }
+        let is_clone = self.files.read_original().is_some();
+
+        let (first, advertise) = if identity.role == Role::Manager && !is_clone {
             let own = known.iter().find(|known| known.node_id == identity.node_id.as_str());
             let own = own
                 .filter(|known| is_specific(&known.addr))
@@ -350,6 +360,8 @@ impl NodeStarter<'_> {
         credentials: Credentials,
         kek: Kek,
     ) -> Result<KeyFile, NodeError> {
+        // A clone may have lost power while it deleted its former identity.
+        self.files.write_original(None)?;
         let folder = self.files.certificates();
         let root = root.clone();
         blocking(move || {

@@ -113,6 +113,7 @@ impl Service<Request<Body>> for Switch {
             State::Pending => {
                 Status::unavailable("this node is on its way into a swarm: try again")
             }
+            State::Clone { original, .. } => NodeError::Clone { original }.into(),
             State::Failed(error) => Status::failed_precondition(error),
         };
         std::future::ready(Ok(status.into_http())).boxed()

@@ -15,9 +15,15 @@ use futures::{
 };
 use parking_lot::Mutex;
 use skep_api::Caller;
-use skep_proto::skep::{
-    ContainerFrame, NodeCommand, NodeReport, container_frame::Kind, node_links_server::NodeLinks,
+use skep_objects::clones::{self, Machine};
+use skep_proto::{
+    skep::{
+        ContainerFrame, NodeCommand, NodeReport, container_frame::Kind,
+        node_links_server::NodeLinks,
+    },
+    swarmkit::Node,
 };
+use skep_store::Store;
 use skep_usage::Reports;
 use tokio::{
     sync::{broadcast, mpsc, oneshot},
@@ -44,6 +50,7 @@ pub type Frames = BoxStream<'static, Result<ContainerFrame, Status>>;
 pub struct Links(Arc<Inner>);
 
 struct Inner {
+    store: Store,
     reports: Reports,
     stop: CancellationToken,
     last_id: AtomicU64,
@@ -57,6 +64,8 @@ struct Inner {
 
 struct Link {
     id: u64,
+    /// The IP address that the link comes from.
+    ip: String,
     commands: mpsc::Sender<NodeCommand>,
 }
 
@@ -102,8 +111,9 @@ impl Links {
     }
 
     /// Links that store their reports in `reports`, and end at `stop`.
-    pub fn new(reports: Reports, stop: CancellationToken) -> Links {
+    pub fn new(store: Store, reports: Reports, stop: CancellationToken) -> Links {
         Links(Arc::new(Inner {
+            store,
             reports,
             stop,
             last_id: AtomicU64::new(0),
@@ -111,6 +121,21 @@ impl Links {
             waiting: Mutex::default(),
             ended: broadcast::Sender::new(ENDED_QUEUE_MAX),
         }))
+    }
+
+    /// Refuses a link that may come from a clone of the node's machine. Such a link would get the
+    /// calls to containers and volumes, and replace the original's reports.
+    fn check_machine(&self, node_id: &str, ip: &str) -> Result<(), Status> {
+        let view = self.0.store.view();
+        let session_ip = view.get_text::<Node>(node_id).map(|node| Machine::of(node).ip);
+        let linked_ip = self.0.links.lock().get(node_id).map(|link| link.ip.clone());
+
+        let is_linked_elsewhere =
+            linked_ip == session_ip && linked_ip.is_some_and(|other| other != ip);
+        if is_linked_elsewhere || clones::is_clone_at(&view, node_id, ip) {
+            return Err(Status::already_exists("this node runs at another address"));
+        }
+        Ok(())
     }
 
     pub(super) fn subscribe_to_ends(&self) -> broadcast::Receiver<Arc<str>> {
@@ -216,8 +241,12 @@ impl NodeLinks for Links {
         request: Request<Streaming<NodeReport>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (node_id, id) = (node_id(&request)?, self.0.last_id.fetch_add(1, Relaxed));
+        let ip = request.extensions().get::<Caller>().and_then(Caller::remote_ip);
+        let ip = ip.map(|ip| ip.to_string()).unwrap_or_default();
+        self.check_machine(&node_id, &ip)?;
+
         let (sender, commands) = mpsc::channel(CALLS_MAX);
-        self.0.links.lock().insert(node_id.clone(), Link { id, commands: sender });
+        self.0.links.lock().insert(node_id.clone(), Link { id, ip, commands: sender });
         let linked =
             Linked { links: self.clone(), node_id, id, reports: request.into_inner(), commands };
         Ok(Response::new(

@@ -140,8 +140,12 @@ impl log_broker_server::LogBroker for LogBroker {
         &self,
         request: Request<ListenSubscriptionsRequest>,
     ) -> Result<Response<Self::ListenSubscriptionsStream>, Status> {
-        let (node, _) = calling_node(&request)?;
+        let (node, ip) = calling_node(&request)?;
         let term = self.term().await?;
+        // The engine of a clone has a short session, in which it must not replace the original here.
+        if skep_objects::clones::is_clone_at(&term.store.view(), node.as_str(), &ip) {
+            return Ok(Response::new(stream::pending().boxed()));
+        }
         let listener = term.listen(node);
         let listening = NodeStream { term, node, listener };
         Ok(Response::new(stream::unfold(Some(listening), NodeStream::step).boxed()))

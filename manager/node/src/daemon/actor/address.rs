@@ -185,7 +185,7 @@ impl Actor {
         match &*self.state.borrow() {
             State::Inactive { .. } => return Err(DaemonError::NotInSwarm),
             State::Locked => return Err(DaemonError::Locked),
-            State::Active(_) | State::Pending | State::Failed(_) => {}
+            state => state.refuse_clone()?,
         }
         let is_manager = self.node().is_some_and(|node| node.identity().role == Role::Manager);
         if is_manager && !options.remotes.is_empty() {
@@ -259,7 +259,9 @@ impl Actor {
         self.check_address().await;
         self.state.send_replace(state);
         remembered?;
-        let State::Active(node) = opened? else { return Err(DaemonError::Locked) };
+        let opened = opened?;
+        opened.refuse_clone()?;
+        let State::Active(node) = opened else { return Err(DaemonError::Locked) };
         info!("the node has restarted with its new addresses");
         Ok(node)
     }
@@ -283,8 +285,10 @@ impl Actor {
         self.config.advertise.is_some() || listens_on_one
     }
 
+    /// Returns the running node, unless it is a clone's, whose address must not be followed.
     fn node(&self) -> Option<&Arc<Node>> {
-        self.running.as_ref().map(|running| &running.node)
+        let node = &self.running.as_ref()?.node;
+        node.original().is_none().then_some(node)
     }
 }
 

@@ -1,6 +1,6 @@
 //! How a manager gets into its raft group: it creates one, joins one, or continues with its log.
 
-use skep_api::ChannelPool;
+use skep_api::{ChannelPool, ManagerProcess};
 use skep_proto::ids::NodeId;
 use skep_raft::{Member, RaftId, Start, Timing};
 
@@ -31,6 +31,7 @@ impl GroupEntry {
         pool: &ChannelPool,
         node_id: NodeId,
         advertise: &str,
+        process: &ManagerProcess,
     ) -> Result<GroupEntry, NodeError> {
         let entry =
             |timing, start| GroupEntry { start, timing, seed: None, initial_members: Vec::new() };
@@ -48,7 +49,8 @@ impl GroupEntry {
                 GroupEntry::joined(joined, node_id, advertise)
             }
             ManagerStart::Rejoin(remotes) => {
-                let joined = join_group::join_as_another(pool, &remotes, advertise).await?;
+                let joined =
+                    join_group::join_as_another(pool, &remotes, advertise, process).await?;
                 GroupEntry::joined(joined, node_id, advertise)
             }
             ManagerStart::Restart => entry(Timing::swarmkit(), Start::Restart),

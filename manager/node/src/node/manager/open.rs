@@ -58,7 +58,7 @@ pub async fn start_raft(
     log: FileLog,
     frontend: &Frontend,
 ) -> Result<RunningRaft, NodeError> {
-    let Frontend { security, store, pool, advertise, raft_runtime, .. } = frontend;
+    let Frontend { security, store, pool, advertise, raft_runtime, process, .. } = frontend;
     // Separate connections: heartbeats must not wait behind forwarded calls of workers.
     let raft_pool = ChannelPool::new(Arc::new(RaftDial(security.clone())));
     let proposer = Arc::new(RaftProposer::default());
@@ -82,7 +82,8 @@ pub async fn start_raft(
         .map_err(|error| NodeError::Ended(error.to_string()))?;
     if let (Err(_), Some(raft_id)) = (&started, joined_as) {
         // The group has admitted a member that does not run.
-        if let Err(reason) = join_group::leave(pool, &entry.initial_members, raft_id).await {
+        if let Err(reason) = join_group::leave(pool, &entry.initial_members, raft_id, process).await
+        {
             warn!(%reason, "the raft group still counts this manager, which has no log");
         }
     }

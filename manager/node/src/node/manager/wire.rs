@@ -5,7 +5,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_api::{
-    ChannelPool, Gateway, GatewayContext, Health, gateway::RefusedCalls, routes::Listener,
+    ChannelPool, Gateway, GatewayContext, Health, ManagerProcess, gateway::RefusedCalls,
+    routes::Listener,
 };
 use skep_backups::{
     Backups, StockRestic,
@@ -58,6 +59,7 @@ pub struct Frontend {
     /// Connections to the other managers.
     pub pool: ChannelPool,
     pub advertise: String,
+    pub process: ManagerProcess,
     /// Runs for as long as the listener.
     pub raft_runtime: Handle,
     /// Lacks the parts that need the raft node.
@@ -117,13 +119,14 @@ impl Frontend {
             leader: Arc::new(leader.clone()),
             pool: pool.clone(),
         };
-        let services = DeferredServices::new(&Health::remote());
+        let node_id = security.identity().node_id.to_string();
+        let process = ManagerProcess { node_id: node_id.clone(), instance: rand::random() };
+        let services = DeferredServices::new(&Health::remote().with_process(process.clone()));
         // Closed only after leadership is handed over, which needs messages of the other managers.
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
         let (listen_addr, has_fallback_port) = (remote.addr, remote.is_fallback);
-        let own =
-            OwnManager { node_id: security.identity().node_id.to_string(), listen: listen_addr };
+        let own = OwnManager { node_id, listen: listen_addr };
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let refused_calls = remote_gateway.refused_calls();
         let relay =
@@ -138,6 +141,7 @@ impl Frontend {
             store,
             pool,
             advertise,
+            process,
             reporter,
             identity,
             gateway,
@@ -271,8 +275,11 @@ impl Frontend {
         let local = Gateway::local(self.gateway, local).until(stop.clone());
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));
+        let original = watch::Sender::new(None);
         let manager = Arc::new(Manager {
             listen_addr: self.listen_addr,
+            process: self.process,
+            original: original.subscribe(),
             raft: raft.clone(),
             store: store.clone(),
             control: Arc::new(services::control(&context)),
@@ -298,6 +305,7 @@ impl Frontend {
             pool,
             identity: self.identity,
             advertise: self.advertise,
+            original,
         };
         let context = LeaderContext {
             manager: context,

@@ -7,7 +7,9 @@
 //! ```
 //!
 //! `role` has that cycle, `manager_start` starts a manager, and `removed` handles a removal.
+//! `clones` keeps the node from running on a clone of its machine.
 
+mod clones;
 mod manager_start;
 mod removed;
 mod role;
@@ -26,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tracing::warn;
 
+pub use self::clones::original_among;
 use super::{
     Manager, Node, NodeError, NodeExit, NodeFiles,
     agent::{IdentityHooks, RenewalManagers, agent},
@@ -99,6 +102,7 @@ pub async fn start(
                 // again.
                 Err(
                     error @ (NodeError::Join { .. }
+                    | NodeError::Clone { .. }
                     | NodeError::TimedOut { .. }
                     | NodeError::Ended(_)),
                 ) if resumes_without_log => {
@@ -130,8 +134,12 @@ pub async fn start(
         leaving: supervisor.leaving.clone(),
         manager_error,
         advertise: advertise.clone(),
+        original: files.read_original(),
     });
-    let task = tokio::spawn(supervisor.run(agent, managers, renewals, first, stop));
+    let task = match node.original() {
+        Some(_) => tokio::spawn(supervisor.run_as_clone(agent, stop)),
+        None => tokio::spawn(supervisor.run(agent, managers, renewals, first, stop)),
+    };
     Ok((node, task))
 }
 
@@ -149,6 +157,14 @@ struct Supervisor {
 }
 
 impl Supervisor {
+    /// Runs only the agent, until the node gets its identity.
+    async fn run_as_clone(self, agent: Agent, stop: CancellationToken) -> NodeExit {
+        tokio::select! {
+            exit = self.until_admitted(agent.watch()) => exit,
+            () = agent.run(stop) => NodeExit::Stopped,
+        }
+    }
+
     async fn run(
         self,
         agent: Agent,
@@ -179,19 +195,22 @@ impl Supervisor {
         let exit = {
             let following = self.follow_role(first, session.clone(), &*managers, &renewals, &stop);
             tokio::pin!(following);
-            let removed = async {
+            let no_member = async {
                 tokio::select! {
-                    reason = removed_from_cluster(session, &*managers, &security) => reason,
-                    reason = self.called_removed() => reason,
+                    exit = self.until_clone(session.clone()) => exit,
+                    reason = self.called_removed() => NodeExit::Removed { reason },
+                    reason = removed_from_cluster(session, &*managers, &security) => {
+                        NodeExit::Removed { reason }
+                    }
                 }
             };
             tokio::select! {
                 exit = &mut following => exit,
-                reason = removed => {
+                exit = no_member => {
                     // Its manager must release the log first.
                     stop.cancel();
                     following.await;
-                    NodeExit::Removed { reason }
+                    exit
                 }
             }
         };

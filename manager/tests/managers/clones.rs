@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use skep_proto::skep::GetRaftStatusRequest;
 use skep_testkit::{
     command::run,
     skepd_process::{SETTLE_LIMIT, Skepd},
@@ -31,8 +32,8 @@ async fn wait_for_original(clone: &Skepd, original: &Skepd) {
 
 /// Lists the members of the raft group, with their addresses.
 async fn seats(manager: &Skepd) -> Vec<(u64, String)> {
-    let status = manager.raft_client().get_raft_status(skep_proto::skep::GetRaftStatusRequest {});
-    let members = status.await.unwrap().into_inner().members;
+    let status = manager.raft_client().get_raft_status(GetRaftStatusRequest {}).await;
+    let members = status.unwrap().into_inner().members;
     members.into_iter().map(|member| (member.raft_id, member.addr)).collect()
 }
 

@@ -13,7 +13,7 @@ use skep_ctl_base::{
 
 use crate::{
     commands::Arguments,
-    compose_habits,
+    compose_habits, empty_names,
     help::{self, Listed},
     unused_options,
 };
@@ -26,7 +26,10 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::E
         with_help(Listed::All).try_get_matches_from(["skep", "--help"])?;
     }
     let first = words.get(1).map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
-    let matches = command().try_get_matches_from(words).map_err(|error| with_tip(error, &first))?;
+    let mut command = command();
+    let matches =
+        command.try_get_matches_from_mut(words).map_err(|error| with_tip(error, &first))?;
+    empty_names::check(&command, &matches)?;
     unused_options::warnings(&matches).iter().for_each(|text| eprintln!("Warning: {text}"));
     let mut arguments = Arguments::from_arg_matches(&matches)?;
     arguments.choice = Choice::of(&matches);

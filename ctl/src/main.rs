@@ -22,6 +22,7 @@ mod commands;
 mod completion;
 mod compose_habits;
 mod dashboard;
+mod empty_names;
 mod help;
 mod unused_options;
 

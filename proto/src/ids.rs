@@ -250,6 +250,12 @@ typed_ids! {
     SessionId,
 }
 
+/// Whether `prefix` selects this ID or name. An empty prefix selects nothing: it usually comes from
+/// a variable that is not set.
+pub fn matches_prefix(text: &str, prefix: &str) -> bool {
+    !prefix.is_empty() && text.starts_with(prefix)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

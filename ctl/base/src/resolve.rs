@@ -13,6 +13,10 @@ use crate::{
 
 /// The one object that `given` names.
 pub async fn resolve<S: Stored>(connection: &Connection, given: &str) -> Result<S, Failure> {
+    // A stock leader would match every object with an empty prefix.
+    if given.is_empty() {
+        return Err(Failure::NotFound { noun: S::NOUN, name: "\"\"".to_owned() });
+    }
     let doing = || format!("look up {} {given}", S::NOUN);
     match S::get(connection, given).await {
         Ok(Some(object)) => return Ok(object),

@@ -14,6 +14,7 @@ use skep_ctl_operations::dry_run::DryRun;
 use skep_objects::swarm_images::{HOST, Name, shown, size_bytes};
 use skep_oci::digest::short;
 use skep_proto::{
+    ids::matches_prefix,
     prost_types::Timestamp,
     skep::{
         ListSwarmImagesRequest, ListSwarmImagesResponse, SwarmImage, SwarmImageRequest,
@@ -169,6 +170,13 @@ fn request(image: &SwarmImage) -> SwarmImageRequest {
     SwarmImageRequest { repository: image.repository.clone(), digest: image.digest.clone() }
 }
 
+/// Whether the image's digest begins with `given`, which may lack the algorithm.
+fn has_id(image: &SwarmImage, given: &str) -> bool {
+    let [digest, given] =
+        [image.digest.as_str(), given].map(|text| text.trim_start_matches("sha256:"));
+    matches_prefix(digest, given)
+}
+
 fn find<'l>(
     listed: &'l ListSwarmImagesResponse,
     given: &str,
@@ -179,12 +187,11 @@ fn find<'l>(
     let has_name = |image: &SwarmImage| {
         let has_tag = || image.tags.iter().any(|tag| tag == name.tag);
         image.repository == name.repository
-            && name.digest.map_or_else(has_tag, |digest| image.digest.starts_with(digest))
+            && name.digest.map_or_else(has_tag, |digest| has_id(image, digest))
     };
     let mut found = Vec::from_iter(all().filter(|(_, image)| has_name(image)));
-    if found.is_empty() && !given.is_empty() {
-        let id = format!("sha256:{}", given.trim_start_matches("sha256:"));
-        found.extend(all().filter(|(_, image)| image.digest.starts_with(&id)));
+    if found.is_empty() {
+        found.extend(all().filter(|(_, image)| has_id(image, given)));
     }
     match found[..] {
         [one] => Ok(one),

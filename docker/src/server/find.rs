@@ -86,6 +86,10 @@ named!(Network, "network",
 
 /// The one object that `given` names.
 pub async fn find<T: Named>(swarm: &mut Swarm, given: &str) -> Result<T, ApiError> {
+    // A stock leader would match every object with an empty prefix.
+    if given.is_empty() {
+        return Err(ApiError::not_found(format!("{} \"\" not found", T::NOUN)));
+    }
     match T::get(swarm, given).await {
         Ok(Some(object)) => return Ok(object),
         Ok(None) => {}

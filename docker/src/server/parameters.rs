@@ -122,11 +122,10 @@ impl Filters {
         self.0.get(name).into_iter().flatten().cloned().collect()
     }
 
-    /// Whether the filter is absent, or one of its values matches.
+    /// Whether the filter is absent, or one of its values matches. An empty value matches nothing.
     pub fn allows(&self, name: &str, matches: impl Fn(&str) -> bool) -> bool {
-        self.0
-            .get(name)
-            .is_none_or(|values| values.is_empty() || values.iter().any(|value| matches(value)))
+        let matches = |value: &String| !value.is_empty() && matches(value);
+        self.0.get(name).is_none_or(|values| values.is_empty() || values.iter().any(matches))
     }
 
     /// Whether `labels` has every `KEY` and `KEY=VALUE` of the filter.

@@ -51,12 +51,13 @@ pub async fn list(
     Ok(found)
 }
 
-/// Matches any of these regular expressions, or everything if there are none. Invalid ones match
-/// nothing.
+/// Matches any of these regular expressions, or everything if there are none. Empty and invalid
+/// ones match nothing.
 fn matcher(patterns: Vec<String>) -> impl Fn(&str) -> bool {
     let compile =
         |pattern: &String| RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().ok();
-    let compiled: Vec<_> = patterns.iter().filter_map(compile).collect();
+    let compiled: Vec<_> =
+        patterns.iter().filter(|pattern| !pattern.is_empty()).filter_map(compile).collect();
     move |text| patterns.is_empty() || compiled.iter().any(|regex| regex.is_match(text))
 }
 

@@ -12,7 +12,10 @@ use std::{
 };
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use skep_proto::skep::{Backup, BackupStamp, backup::Kind};
+use skep_proto::{
+    ids::matches_prefix,
+    skep::{Backup, BackupStamp, backup::Kind},
+};
 
 use crate::{Snapshot, history};
 
@@ -206,7 +209,7 @@ impl Catalog {
     /// The only backup whose ID begins like this.
     pub fn find(&self, id: &str) -> Option<&Backup> {
         let id = id.to_ascii_lowercase();
-        let mut found = self.backups.iter().filter(|backup| backup.id.starts_with(&id));
+        let mut found = self.backups.iter().filter(|backup| matches_prefix(&backup.id, &id));
         found.next().filter(|_| found.next().is_none())
     }
 

@@ -8,7 +8,10 @@ use skep_ctl_base::{
     resolve::{resolve, resolve_node},
 };
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters};
+use skep_proto::{
+    ids::matches_prefix,
+    swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
+};
 use skep_shapes::words;
 
 use super::names::{Names, name};
@@ -75,7 +78,7 @@ impl TaskFilter {
             && (self.nodes.is_empty() || self.nodes.contains(&task.node_id))
             && (self.services.is_empty() || self.services.contains(&task.service_id))
             && (self.names.is_empty()
-                || self.names.iter().any(|n| name(task, known).starts_with(n.as_str())))
+                || self.names.iter().any(|n| matches_prefix(&name(task, known), n)))
     }
 }
 

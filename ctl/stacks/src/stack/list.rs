@@ -16,7 +16,10 @@ use skep_ctl_operations::task;
 use skep_ctl_services::service;
 use skep_deployer::names::STACK_LABEL;
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
+use skep_proto::{
+    ids::matches_prefix,
+    swarmkit::{Service, list_tasks_request::Filters},
+};
 
 const COLUMNS: &[Column] = &[column("Name", "NAME"), column("Services", "SERVICES")];
 
@@ -59,7 +62,7 @@ impl List {
         let services = Service::list(&session.connection, Selection::default()).await;
         let services = services.map_err(Failure::call("list services"))?;
         let is_asked = |name: &str| {
-            self.filter.is_empty() || self.filter.iter().any(|start| name.starts_with(start))
+            self.filter.is_empty() || self.filter.iter().any(|start| matches_prefix(name, start))
         };
         let mut stacks = Vec::from_iter(services_by_stack(&services));
         stacks.sort_by_cached_key(|(name, _)| natural(name));

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use skep_proto::ids::matches_prefix;
 use skep_store::{By, Object, Tables};
 
 use super::errors::ControlError;
@@ -75,12 +76,12 @@ impl<'a> Filter<'a> {
 
     fn admits(&self, id: &str, name: &str, labels: Option<&BTreeMap<String, String>>) -> bool {
         let prefixed = |prefixes: &[String], text: &str| {
-            prefixes.is_empty() || prefixes.iter().any(|prefix| text.starts_with(prefix.as_str()))
+            prefixes.is_empty() || prefixes.iter().any(|prefix| matches_prefix(text, prefix))
         };
         let starts_in_any_case = |prefix: &String| {
-            name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+            matches_prefix(&name.to_ascii_lowercase(), &prefix.to_ascii_lowercase())
         };
-        (self.names.is_empty() || self.names.contains(name))
+        (self.names.is_empty() || !name.is_empty() && self.names.contains(name))
             && prefixed(self.id_prefixes, id)
             && (prefixed(self.name_prefixes, name)
                 || self.ignores_case && self.name_prefixes.iter().any(starts_in_any_case))
@@ -175,6 +176,8 @@ mod tests {
             (&[], &["x", "ab"], &[], map(&[]), true),
             (&[], &["b"], &[], map(&[]), false),
             (&[], &[], &["we"], map(&[]), true),
+            (&[], &[""], &[], map(&[]), false),
+            (&[], &[], &[""], map(&[]), false),
             (&["web"], &["b"], &[], map(&[]), false),
             (&[], &[], &[], map(&[("zone", "eu")]), true),
             (&[], &[], &[], map(&[("zone", "")]), true),

@@ -6,6 +6,7 @@ use skep_api::{ChannelPool, ManagerKind, manager_kind};
 use skep_control::raft_timing::is_fast;
 use skep_objects::names;
 use skep_proto::{
+    ids::matches_prefix,
     pairing::{DAEMON_LABEL, label},
     skep::{
         GetRaftStatusRequest, GetRaftStatusResponse, RaftPeer, TransferLeadershipRequest,
@@ -119,7 +120,7 @@ fn find_member(status: &RaftStatus, tables: &Tables, target: &str) -> Result<Raf
         })
         .collect();
     let found = if exact.is_empty() {
-        status.members.members().filter(|m| m.node_id.starts_with(target)).collect()
+        status.members.members().filter(|m| matches_prefix(&m.node_id, target)).collect()
     } else {
         exact
     };

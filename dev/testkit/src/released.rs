@@ -18,7 +18,8 @@ const VARIABLE: &str = "SKEP_TEST_RELEASED";
 /// If it is set, a test runs only the oldest and the newest of the releases that suit it.
 const TWO_RELEASES_VARIABLE: &str = "SKEP_TEST_TWO_RELEASES";
 /// The releases, oldest first. One that only `SKEP_TEST_RELEASED` has counts as newer than these.
-const ORDER: [&str; 6] = ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7"];
+const ORDER: [&str; 7] =
+    ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7", "af160687"];
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
 /// What a released version stored, and what it printed about that.

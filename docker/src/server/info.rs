@@ -131,7 +131,9 @@ async fn summary(mut swarm: Swarm) -> Result<SwarmSummary, ApiError> {
     });
     let managers = managers.collect();
     let cluster = cluster(&mut swarm).await?;
-    Ok(SwarmSummary { nodes: nodes.len(), managers, cluster: json!(ClusterInfo::from(&cluster)) })
+    let mut shape = ClusterInfo::from(&cluster);
+    super::own_labels::hide_in_cluster(&mut shape);
+    Ok(SwarmSummary { nodes: nodes.len(), managers, cluster: json!(shape) })
 }
 
 /// A machine without an engine: it runs no containers.

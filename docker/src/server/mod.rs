@@ -26,6 +26,7 @@ mod names;
 mod network_owner;
 mod networks;
 mod nodes;
+mod own_labels;
 mod parameters;
 mod path;
 mod payloads;

@@ -14,7 +14,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::RequestBody, error::ApiError, find::find, list, parameters::Parameters,
+    Context, body::RequestBody, error::ApiError, find::find, list, own_labels, parameters::Parameters,
     reply::Json, version::ApiVersion,
 };
 use crate::{
@@ -60,6 +60,7 @@ async fn list(
 
 fn shape(node: &swarmkit::Node, version: ApiVersion) -> Node<'_> {
     let mut shape = Node::from(node);
+    own_labels::hide_in_node(&mut shape);
     shape.for_version(version.0);
     shape
 }
@@ -82,8 +83,9 @@ async fn update(
     let spec: NodeSpec = json::read(&body)?;
     let version = parameters.version("node")?;
     let mut swarm = context.swarm().await?;
-    let spec = spec.try_into()?;
+    let mut spec = spec.try_into()?;
     let node = find::<swarmkit::Node>(&mut swarm, &id).await?;
+    own_labels::restore_in_node(&node, &mut spec);
     let request = UpdateNodeRequest {
         node_id: node.id,
         node_version: Some(Version { index: version }),

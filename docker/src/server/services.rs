@@ -30,6 +30,7 @@ use super::{
     find::find,
     list::{self, Array, PageWriter},
     names,
+    own_labels,
     parameters::Parameters,
     pull,
     reply::Json,
@@ -131,11 +132,15 @@ fn shapes(
     version: ApiVersion,
 ) -> impl Iterator<Item = Service<'_>> {
     services.iter().map(move |service| {
-        let mut shape = Service::from(service);
-        shape.service_status = statuses.remove(&service.id);
-        shape.for_version(version.0);
-        shape
+        Service { service_status: statuses.remove(&service.id), ..shape(service, version) }
     })
+}
+
+fn shape(service: &swarmkit::Service, version: ApiVersion) -> Service<'_> {
+    let mut shape = Service::from(service);
+    own_labels::hide_in_service(&mut shape);
+    shape.for_version(version.0);
+    shape
 }
 
 /// How many tasks of each service run, by the service's id.
@@ -172,9 +177,7 @@ async fn inspect(
         let request = GetServiceRequest { service_id: service.id.clone(), insert_defaults: true };
         service = swarm.get_service(request).await?.into_inner().service.unwrap_or(service);
     }
-    let mut shape = Service::from(&service);
-    shape.for_version(version.0);
-    Ok(Json(shape).into_response())
+    Ok(Json(shape(&service, version)).into_response())
 }
 
 async fn create(
@@ -290,6 +293,7 @@ async fn update(
     let service = find::<swarmkit::Service>(&mut swarm, &id).await?;
     let mut spec =
         asked.replacing_for_version(service.spec.as_ref().unwrap_or(&Default::default()), api.0)?;
+    own_labels::restore_in_service(&service, &mut spec);
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let options = match pull::options(&headers) {
         None => pull::kept_options(&service, parameters.get("registryAuthFrom"))?,

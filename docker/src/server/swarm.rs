@@ -23,6 +23,7 @@ use super::{
     Context,
     body::RequestBody,
     error::ApiError,
+    own_labels,
     parameters::Parameters,
     reply::Json,
     state::{self, NOT_IN_SWARM},
@@ -61,6 +62,7 @@ async fn inspect(State(context): State<Arc<Context>>) -> Result<Response, ApiErr
     let cluster = cluster(&mut context.swarm().await?).await?;
     let keys = context.backend.daemon().get_keys(GetKeysRequest {}).await?.into_inner();
     let mut shape = shapes::Swarm::from(&cluster);
+    own_labels::hide_in_cluster(&mut shape.info);
     shape.join_tokens = JoinTokens {
         worker: keys.worker_join_token.into(),
         manager: keys.manager_join_token.into(),
@@ -229,7 +231,7 @@ async fn update(
     let found = cluster(&mut swarm).await?;
     let stored = found.spec.clone().unwrap_or_default();
     let mut spec = asked.replacing(stored.clone())?;
-    // Docker's clients replace all labels, and know nothing of Skep's.
+    // Docker's clients replace all labels, and do not see those of Skep.
     skep_resources::settings::keep_labels(&stored, &mut spec);
     save(&mut swarm, found, version, spec, rotation).await
 }

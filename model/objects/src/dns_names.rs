@@ -11,7 +11,7 @@ use std::{
 use skep_proto::swarmkit::{NetworkAttachmentConfig, Service, ServiceSpec};
 use skep_store::{By, Tables};
 
-use crate::{labels, one_off, volumes::spec_name};
+use crate::{host_names, labels, one_off, volumes::spec_name};
 
 /// The networks of a spec.
 pub fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
@@ -25,9 +25,9 @@ pub fn on_network(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
     if on_network.peek().is_none() {
         return BTreeSet::new();
     }
-    let hostname = spec.container().map_or("", |container| container.hostname.as_str());
+    let host_names = host_names::of_spec(spec);
     let aliases = on_network.flat_map(|attachment| &attachment.aliases).map(String::as_str);
-    let names = [spec_name(spec), hostname].into_iter().chain(aliases);
+    let names = aliases.chain([spec_name(spec)]).chain(host_names.iter().map(String::as_str));
     names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase).collect()
 }
 

@@ -51,6 +51,14 @@ pub fn has(service: &Service, label: &str) -> bool {
     service.spec.as_ref().is_some_and(|spec| text(spec, label).is_some())
 }
 
+/// Copies a label from one spec to another that does not have it.
+pub fn copy_if_absent(from: &ServiceSpec, to: &mut ServiceSpec, label: &str) {
+    if let Some(value) = from.annotations.as_ref().and_then(|all| all.labels.get(label)) {
+        let labels = &mut to.annotations.get_or_insert_default().labels;
+        labels.entry(label.to_owned()).or_insert_with(|| value.clone());
+    }
+}
+
 /// The stack that the service belongs to.
 pub fn stack(service: &Service) -> Option<&str> {
     text(service.spec.as_ref()?, STACK)

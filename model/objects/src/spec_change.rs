@@ -2,7 +2,7 @@
 
 use skep_proto::{skep::SpecChange, swarmkit::ServiceSpec};
 
-use crate::{autoscale, https_route, sticky};
+use crate::{autoscale, dns_names::attachments, host_names, https_route, sticky};
 
 /// The spec that is stored when a service goes from `current` to `asked`.
 pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChange) -> ServiceSpec {
@@ -13,10 +13,18 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
     } else {
         autoscale::keep_replicas_in_update(&mut spec, replicas);
     }
+    // No access rule checks an automatic rollback, so it must not bring names to another network.
+    if change != SpecChange::Rollback || !joins_network(current, asked) {
+        host_names::keep_label(current, &mut spec);
+    }
     if change != SpecChange::Update {
         sticky::keep_label(current, &mut spec);
         https_route::keep_protection(current, &mut spec);
     }
     https_route::hide_from_older_leaders(&mut spec);
     spec
+}
+
+fn joins_network(current: &ServiceSpec, next: &ServiceSpec) -> bool {
+    attachments(next).any(|new| attachments(current).all(|old| old.target != new.target))
 }

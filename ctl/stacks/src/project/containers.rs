@@ -11,6 +11,7 @@ use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use tokio::time::{sleep, timeout};
 
 const SERVICE_LABEL: &str = "com.docker.compose.service";
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const DEPENDS_ON_LABEL: &str = "com.docker.compose.depends_on";
 const ANONYMOUS_NAME_CHARS: usize = 64;
@@ -49,6 +50,8 @@ impl Machine {
             let path = format!("containers/{}/json", text(&container["Id"]));
             left.push(Container(self.engine.read(&path).await?));
         }
+        // A deployer can give its tasks the labels of any project.
+        left.retain(|container| container.label(TASK_LABEL).is_empty());
         left.sort_by(|a, b| a.name().cmp(b.name()));
         let mut sorted = Vec::new();
         while !left.is_empty() {

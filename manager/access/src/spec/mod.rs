@@ -2,11 +2,13 @@
 //!
 //! The whole spec is checked, not its changes: a new command in a container that has a bind mount
 //! is root too. `fields.txt` says of each field whether a rule reads it, and a test fails for a
-//! field that it lacks.
+//! field that it lacks. `labels.txt` does the same for the labels that Skep interprets.
 
 mod container;
 mod host_names;
 mod image;
+#[cfg(test)]
+mod label_tests;
 mod labels;
 mod mounts;
 mod names;
@@ -121,13 +123,19 @@ impl<'c> Checker<'c> {
         }
         let mut changed = Vec::new();
         for (old, spec) in specs {
-            let forbidden = self.service_fields(old, spec);
+            // The rules must see the host names that the leader carries over.
+            let mut spec = spec.clone();
+            if let Some(old) = old {
+                skep_objects::host_names::keep_label(old, &mut spec);
+            }
+
+            let forbidden = self.service_fields(old, &spec);
             reasons.extend(self.reasons(Kind::Service, spec.annotations.as_ref(), forbidden));
-            changed.extend((old != Some(spec)).then_some(spec));
+            changed.extend((old != Some(&spec)).then_some(spec));
         }
         // A spec that is refused may be of another stack.
         if reasons.is_empty() {
-            reasons = name_conflicts::described(self.tables, &changed);
+            reasons = name_conflicts::described(self.tables, &Vec::from_iter(&changed));
             let exception = Exception::Feature(Feature::Aliases);
             let missing = (!reasons.is_empty()).then_some(Missing { why: None, exception });
             self.missing.borrow_mut().extend(missing);

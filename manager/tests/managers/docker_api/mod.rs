@@ -4,6 +4,7 @@
 mod client;
 mod failover;
 mod long_lists;
+mod own_labels;
 mod ports;
 mod request_path;
 mod slow_readers;
@@ -162,31 +163,4 @@ async fn logs_and_events_go_on_when_the_leader_is_killed() {
     create_surely(manager, "after").await;
     read_until(&mut events, r#""name":"after""#).await;
     read_until(&mut logs, "web.1 line 60\n").await;
-}
-
-#[tokio::test]
-async fn a_client_that_replaces_the_labels_of_the_swarm_keeps_its_settings() {
-    let manager = start("manager-1").await;
-    manager.init().await.unwrap();
-    let labels_after = async |labels: Value| {
-        let swarm = async || {
-            serde_json::from_str::<Value>(&ask(&manager, "GET", "/swarm", "").await.1).unwrap()
-        };
-        // A new leader changes the cluster too, and the update is then out of sequence.
-        let updated = manager.wait_for("the update", SETTLE_LIMIT, async |manager| {
-            let path = format!("/swarm/update?version={}", swarm().await["Version"]["Index"]);
-            let body = json!({ "Name": "default", "Labels": labels }).to_string();
-            let (status, text) = ask(manager, "POST", &path, body).await;
-            assert!(status == 200 || text.contains("out of sequence"), "{text}");
-            if status == 200 { Ok(()) } else { Err(text) }
-        });
-        updated.await.unwrap();
-        swarm().await["Spec"]["Labels"].take()
-    };
-    let mut expected = json!({ "skep.image-cleanup": "80%", "skep.raft.timing": "fast" });
-    assert_eq!(labels_after(json!({})).await, expected);
-    expected["skep.lost-nodes.at-once"] = "17".into();
-    assert_eq!(labels_after(json!({ "skep.lost-nodes.at-once": "17" })).await, expected);
-    expected["team"] = "a".into();
-    assert_eq!(labels_after(json!({ "team": "a" })).await, expected);
 }

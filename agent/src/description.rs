@@ -4,14 +4,11 @@ use skep_proto::swarmkit::{
     EngineDescription, NodeDescription, Platform, PluginDescription, Resources,
 };
 
-/// The file with the total memory on Linux.
-const MEMINFO: &str = "/proc/meminfo";
-
 /// Describes this machine: platform, CPUs, memory, and this program's version as the engine
 /// version. Unknown values are zero. Reads a small kernel file.
 pub fn of_this_machine(hostname: &str) -> NodeDescription {
     let cpus = std::thread::available_parallelism().map_or(0, |n| n.get());
-    let memory = std::fs::read_to_string(MEMINFO).ok().and_then(|t| total_bytes(&t)).unwrap_or(0);
+    let memory = skep_host::total_memory_bytes().unwrap_or(0);
     described(hostname, cpus, memory)
 }
 
@@ -69,23 +66,9 @@ pub fn with_engine_plugins(mut description: NodeDescription) -> NodeDescription 
     description
 }
 
-fn total_bytes(meminfo: &str) -> Option<i64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: i64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn memory_is_read_in_bytes() {
-        let text = "MemTotal:        2048000 kB\nMemFree:          100 kB\n";
-        assert_eq!(total_bytes(text), Some(2_097_152_000));
-        assert_eq!(total_bytes("MemTotal: much"), None);
-        assert_eq!(total_bytes(""), None);
-    }
 
     #[test]
     fn a_description_says_who_runs_and_on_what() {

@@ -14,7 +14,6 @@ use skep_proto::{
     },
 };
 
-pub use crate::deprecated::executor::*;
 use crate::reports::Reporter;
 
 /// The tasks, secrets and configs assigned to a node.

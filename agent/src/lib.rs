@@ -12,7 +12,6 @@
 
 mod agent;
 pub mod connector;
-mod deprecated;
 pub mod description;
 pub mod executor;
 pub mod fleet;

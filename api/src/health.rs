@@ -16,12 +16,12 @@ use crate::ManagerProcess;
 /// as the remote listener is up, before this manager is a member.
 pub const RAFT: &str = "Raft";
 /// Checked by the leader before it adds a manager as a learner: all members must know learners.
-/// Earlier versions and stock managers do not know this name.
+/// Stock managers do not know this name.
 pub const LEARNERS: &str = "skep.v1.RaftLearners";
 /// Checked before the write of a user who is no administrator: all members must enforce the rights
 /// of users.
 pub const USERS: &str = "skep.v1.Users";
-/// Served by managers that start no tasks with a withdrawn exception.
+/// Checked by managers of 0.7 before they withdraw an exception.
 pub const WITHDRAWALS: &str = "skep.v1.BlockedSpecs";
 /// The whole manager.
 pub const OVERALL: &str = "";

@@ -13,7 +13,6 @@
 
 pub mod caller;
 pub mod deadline;
-mod deprecated;
 pub mod disconnect;
 pub mod fd_limit;
 pub mod gateway;
@@ -31,9 +30,9 @@ pub mod routes;
 mod security;
 pub mod snapshot_parts;
 mod subject;
+pub mod versions;
 
 pub use caller::{Caller, CallerKind};
-pub use deprecated::*;
 pub use disconnect::{Disconnect, OnDisconnect};
 pub use gateway::{Gateway, GatewayContext};
 pub use health::Health;

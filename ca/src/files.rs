@@ -1,9 +1,9 @@
 //! The `certificates` folder in a node's state folder. Files are written atomically.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    fs::{self, File},
+    io::{self, Read as _},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -119,26 +119,13 @@ impl CertificateFolder {
         self.sync()
     }
 
-    /// Writes a file atomically: to a temporary file, sync, rename.
+    /// Writes a file atomically and durably.
     fn write(&self, path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(".tmp");
-        let aside = PathBuf::from(aside);
         let write = || -> io::Result<()> {
             fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&self.0)?;
-            // Removed instead of truncated, because a leftover file could have another mode.
-            match fs::remove_file(&aside) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-            let mut file =
-                OpenOptions::new().write(true).create_new(true).mode(mode).open(&aside)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            fs::rename(&aside, path)
+            skep_host::replace_file(path, bytes, mode)
         };
-        write().map_err(|source| FileError { action: "write", path: path.into(), source })?;
-        self.sync()
+        write().map_err(|source| FileError { action: "write", path: path.into(), source })
     }
 
     fn sync(&self) -> Result<(), FileError> {

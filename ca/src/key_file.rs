@@ -24,7 +24,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
 
-pub use crate::deprecated::key_file::*;
 use crate::{
     Credentials, NodeKey, UnlockKey,
     files::{self, CertificateFolder, FileError},

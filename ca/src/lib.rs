@@ -21,7 +21,6 @@ pub mod certificate;
 pub mod clock;
 pub mod connect;
 pub mod date_watch;
-mod deprecated;
 pub mod distrust;
 pub mod enroll;
 pub mod error_text;

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use skep_work::Activity;
 use tokio::sync::watch;
 
-pub use crate::deprecated::renewal::*;
 use crate::{
     CertificateFolder, KeyFile, Role, RootCa, SecurityConfig,
     backoff::Backoff,

@@ -8,7 +8,6 @@
 mod plan;
 mod progress;
 
-pub use crate::deprecated::rotation::*;
 pub use plan::{
     RequiredExternalCa, RotationPlan, RotationRefusal, RotationStep, WhichRoot, begin, decide,
     signs_locally,

@@ -11,8 +11,6 @@ use skep_proto::ids::base36;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-pub use crate::deprecated::token::*;
-
 use crate::Secret;
 
 /// Length of the digest: 256 bits in base 36.

@@ -5,11 +5,10 @@ use clap::{Arg, ArgMatches, Command, error::ErrorKind, parser::ValueSource};
 
 /// The options that select an object, in every command or in the one that is named. An empty value
 /// of another option may clear a setting.
-const SELECTORS: [&str; 11] = [
+const SELECTORS: [&str; 10] = [
     "--as",
     "--context",
     "--credential",
-    "--id",
     "--node",
     "--only",
     "--project-name",
@@ -95,7 +94,6 @@ mod tests {
             "env rm ''",
             "volume rm --node '' data",
             "volume rm --node a ''",
-            "volume restore --id '' data",
             "volume move --to '' data",
             "backup cancel ''",
             "backup run ''",

@@ -17,7 +17,6 @@ pub mod clones;
 pub mod codec;
 pub mod containers;
 pub mod dead_managers;
-mod deprecated;
 pub mod expiring_body;
 mod grpc;
 mod https;
@@ -39,9 +38,8 @@ pub mod roles;
 pub mod sticky;
 pub mod summary;
 pub mod usage;
+pub mod version;
 mod volumes;
-
-pub use deprecated::*;
 
 /// The generated modules, nested like their packages, because the generated code refers to them by
 /// relative paths.

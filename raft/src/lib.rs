@@ -233,7 +233,6 @@ mod clock;
 mod conf_change;
 mod config;
 pub mod core;
-mod deprecated;
 mod errors;
 mod keyring;
 mod log;
@@ -258,7 +257,6 @@ mod wire;
 
 pub use clock::{Clock, TokioClock};
 pub use config::{Config, PROPOSAL_BYTES_MAX, Settings, Start};
-pub use deprecated::*;
 pub use errors::{
     Joined, MembershipError, ReadError, RotateError, StartError, StepError, StopReason,
     TransferError,

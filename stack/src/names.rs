@@ -68,8 +68,7 @@ pub fn is_anonymous_volume(stack: &str, volume: &str) -> bool {
 /// `STACK_WORDS-DIGEST`. It has no further underscore, which could make it a name of another stack.
 fn unique(stack: &str, readable: &str, identity: &str, length_max: usize) -> String {
     let digest = digest(&SHA256, identity.as_bytes());
-    let digest: String =
-        digest.as_ref().iter().take(DIGEST_BYTES).map(|byte| format!("{byte:02x}")).collect();
+    let digest: String = data_encoding::HEXLOWER.encode(&digest.as_ref()[..DIGEST_BYTES]);
     let words = readable.split(|c: char| !c.is_ascii_alphanumeric());
     let mut words = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
     words.truncate(length_max.saturating_sub(stack.len() + digest.len() + 2));

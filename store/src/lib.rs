@@ -44,7 +44,6 @@
 #![forbid(unsafe_code)]
 
 mod by;
-mod deprecated;
 mod entry;
 mod error;
 mod event;
@@ -68,7 +67,6 @@ mod watch;
 mod writer;
 
 pub use by::By;
-pub use deprecated::*;
 pub use error::{
     ApplyError, EntryError, Lagged, RestoreError, ResumeError, StoreError, UpdateError,
 };

@@ -37,6 +37,7 @@ use crate::{
     metadata,
     pool::ChannelPool,
     routes::{self, Exposure, Listener, Route},
+    versions,
 };
 pub use authorize::{Denied, FormerManagers, authorize};
 pub use await_leader::NO_LEADER;
@@ -146,6 +147,7 @@ impl<S> Gateway<S> {
                     })?
             }
         };
+        versions::check_caller(request.headers())?;
         metadata::strip(request.headers_mut());
         request.extensions_mut().insert(caller);
         Ok(route)

@@ -22,6 +22,9 @@ impl RaftMembership for RaftServices {
         let caller = caller(&request)?;
         let addr = joiners_addr(&request.get_ref().addr, caller.remote_ip())?;
 
+        if !request.metadata().contains_key(skep_proto::version::HEADER) {
+            receiver.transport.check_joiner(&addr).await?;
+        }
         // The node's ID is that of its certificate, so a node can add only itself.
         let (_, members) = receiver.port.group();
         let present = members.by_node(&caller.node_id);

@@ -29,7 +29,7 @@ pub const VOTES_MAX: usize = 64;
 
 pub(super) struct Receiver {
     pub port: Arc<dyn RaftPort>,
-    transport: GrpcTransport,
+    pub transport: GrpcTransport,
     dial_back: DialBack,
     votes: Arc<Semaphore>,
 }

@@ -15,6 +15,7 @@ pub(crate) mod presence;
 mod probe;
 mod refusal;
 mod reports;
+mod senders;
 mod swarmkit;
 
 use std::{

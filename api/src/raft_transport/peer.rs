@@ -29,7 +29,7 @@ use super::{
     reports::Reports,
     swarmkit::{self, Call},
 };
-use crate::{pool::ChannelPool, removed};
+use crate::{pool::ChannelPool, removed, versions};
 
 /// Timeout of a message or its acknowledgement. SwarmKit uses two seconds; slightly more avoids
 /// needless reconnects on busy machines.
@@ -304,14 +304,17 @@ impl Peer {
     ) -> SendEnd {
         let link = Link::new();
         let frames = Frames::new(self.outbox.clone(), link.clone());
-        let mut client = RaftStreamClient::new(channel);
+        let mut client = RaftStreamClient::new(channel.clone());
         let opening = tokio::time::timeout(SEND_TIMEOUT, client.exchange(frames)).await;
-        let mut acks = match opening {
-            Ok(Ok(acks)) => acks.into_inner(),
+        let (metadata, mut acks, _) = match opening {
+            Ok(Ok(acks)) => acks.into_parts(),
             Ok(Err(status)) if status.code() == Code::Unimplemented => return SendEnd::OtherKind,
             Ok(Err(status)) => return SendEnd::Failed(status),
             Err(_) => return SendEnd::Failed(Status::unavailable("no answer from the peer")),
         };
+        if let Err(status) = versions::check_peer(channel, &self.addr(), &metadata).await {
+            return SendEnd::Failed(status);
+        }
         link.accept();
         backoff.reset();
         self.arrived(reports);

@@ -1,14 +1,18 @@
-//! Peers that refuse this member whatever is tried again. Other failures pass, and look the same to
-//! raft.
+//! Peers that refuse this member whatever is tried again, or that it refuses. Other failures pass,
+//! and look the same to raft.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use skep_ca::Distrust;
+use skep_proto::version::TooOld;
 use skep_raft::RaftId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::removed::{self, NODE_REMOVED};
+use crate::{
+    removed::{self, NODE_REMOVED},
+    versions,
+};
 
 /// Why a peer refuses this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,12 +24,18 @@ pub enum RefusalReason {
     /// One of the two does not trust the other's certificate.
     #[error(transparent)]
     Distrust(#[from] Distrust),
+    /// The peer runs a release that is too old for this one.
+    #[error("it {0}")]
+    TooOld(TooOld),
 }
 
 impl RefusalReason {
     fn of(status: &Status) -> Option<RefusalReason> {
         if removed::is_node_refusal(status) {
             return Some(RefusalReason::NodeRemoved);
+        }
+        if let Some(old) = versions::too_old(status) {
+            return Some(RefusalReason::TooOld(old));
         }
         Distrust::cause_of(status).map(RefusalReason::Distrust)
     }
@@ -38,6 +48,15 @@ pub struct Refusal {
     pub addr: String,
     /// Why it refuses.
     pub reason: RefusalReason,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.reason {
+            RefusalReason::TooOld(old) => f.write_str(&versions::refusal_text(&self.addr, old)),
+            reason => write!(f, "the manager at {} refuses this one: {reason}", self.addr),
+        }
+    }
 }
 
 /// The refusals of all peers. Clones share them.
@@ -56,7 +75,7 @@ impl Refusals {
         self.0.send_if_modified(|all| {
             let is_new = all.get(&peer) != Some(&refusal);
             if is_new {
-                tracing::warn!(%peer, addr, "a manager refuses this one: {reason}");
+                tracing::warn!(%peer, "{refusal}");
                 all.insert(peer, refusal);
             }
             is_new

@@ -3,8 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use crate::backoff::Policy;
-#[allow(deprecated, reason = "its former path")]
-pub use crate::deprecated::schedule::Backoff;
 
 /// Renewals happen at a random point between these fractions of a certificate's lifetime. So the
 /// nodes of a cluster do not renew at the same time, and a failed renewal can be retried.
@@ -55,9 +53,8 @@ mod tests {
     }
 
     #[test]
-    #[allow(deprecated, reason = "the released type follows the same policy")]
     fn failures_back_off_from_five_seconds_to_an_hour() {
-        let mut backoff = Backoff::default();
+        let mut backoff = crate::backoff::Backoff::new(BACKOFF);
         let mut seconds = Vec::new();
         for _ in 0..12 {
             backoff.failed();

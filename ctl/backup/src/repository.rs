@@ -85,14 +85,6 @@ impl Add {
             cleanup_schedule: self.cleanup_schedule.clone().unwrap_or_default(),
         };
         let added = store(&session.connection, access.clone(), settings, self.replace).await?;
-        let is_ignored = added.settings.as_ref().is_none_or(|all| all.cleanup_schedule.is_empty());
-        if self.cleanup_schedule.is_some() && is_ignored {
-            return Err(Failure::Invalid(
-                "the repository was added, but the leader is too old for --cleanup-schedule; upgrade \
-                 all managers, and run the command again with --replace"
-                    .into(),
-            ));
-        }
         let Some(access) = access else {
             return session
                 .output

@@ -1,7 +1,5 @@
 //! `skep backup status` and `repository inspect`: schedules and results, as the leader has them.
 
-use std::time::SystemTime;
-
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
@@ -14,7 +12,6 @@ use skep_ctl_operations::repository::{
     runs::{self, progress},
     summary_with_data,
 };
-use skep_objects::backup_verdict::judge;
 use skep_proto::skep::{
     BackupRun, BackupStatus, LocalData, RepositorySummary,
     backup_run::Kind,
@@ -93,11 +90,6 @@ impl Inspect {
 /// The repository, and the runs that have not ended.
 async fn read(connection: &Connection) -> Result<(RepositorySummary, Vec<BackupRun>), Failure> {
     let mut repository = summary_with_data(connection).await?;
-    // A leader of 0.5.0 sends no verdicts.
-    if repository.statuses.iter().any(|status| status.verdict() == Verdict::Unspecified) {
-        let now = skep_objects::time::unix_seconds(SystemTime::now());
-        judge(&mut repository.statuses, now);
-    }
     repository.statuses.sort_by_key(|status| (status.kind, status.volume.clone(), status.slot));
     let mut running = runs::list(connection).await?;
     running.retain(|run| !run.has_ended());

@@ -23,6 +23,7 @@ use skep_proto::{
         users_client::UsersClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
+    version,
 };
 use tokio::net::UnixStream;
 use tonic::{
@@ -156,6 +157,19 @@ impl Connection {
     pub async fn status(&self) -> Result<GetStatusResponse, Failure> {
         let status = self.daemon().get_status(self.request(GetStatusRequest {})).await;
         Ok(status.map_err(Failure::call("read the state of the daemon"))?.into_inner())
+    }
+
+    /// Fails if the daemon is too old for this program. If it does not answer, the command's own
+    /// call reports that.
+    pub async fn check_version(&self) -> Result<(), Failure> {
+        let request = self.request_within(GetStatusRequest {}, OPEN_MAX.min(self.timeout));
+        let Ok(status) = self.daemon().get_status(request).await else { return Ok(()) };
+        version::check(&status.get_ref().version).map_err(|old| {
+            Failure::Invalid(format!(
+                "the daemon {old}; use the skep of its release, or {}",
+                version::upgrade_step()
+            ))
+        })
     }
 
     /// The daemon's own life.

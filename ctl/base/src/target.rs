@@ -125,14 +125,30 @@ impl Choice {
 }
 
 impl Target {
-    /// Connects. Every call then gets `timeout` as its deadline, unless the call says otherwise.
+    /// Connects, unless the daemon is too old. Every call then gets `timeout` as its deadline,
+    /// unless the call says otherwise.
     pub async fn open(&self, timeout: Duration) -> Result<Connection, Failure> {
         self.open_as("skep", timeout).await
     }
 
-    /// Like [`open`](Self::open), with this `user-agent`. A token in the variable counts for every
-    /// target.
+    /// Like [`open`](Self::open), with this `user-agent`.
     pub async fn open_as(
+        &self,
+        user_agent: &'static str,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
+        let connection = self.connect(user_agent, timeout).await?;
+        connection.check_version().await?;
+        Ok(connection)
+    }
+
+    /// Like [`open`](Self::open), for the commands that report on a daemon of any version.
+    pub async fn open_any_version(&self, timeout: Duration) -> Result<Connection, Failure> {
+        self.connect("skep", timeout).await
+    }
+
+    /// Connects. A token in the variable counts for every target.
+    async fn connect(
         &self,
         user_agent: &'static str,
         timeout: Duration,

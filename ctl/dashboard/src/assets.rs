@@ -60,7 +60,7 @@ impl Asset {
     /// The file, unless the browser has it already.
     pub fn answer(&self, headers: &HeaderMap) -> Response {
         let digest = digest(&SHA256, self.content);
-        let digest: String = digest.as_ref()[..8].iter().map(|b| format!("{b:02x}")).collect();
+        let digest = data_encoding::HEXLOWER.encode(&digest.as_ref()[..8]);
         let tag = format!("\"{digest}\"");
         let known = headers.get(header::IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
         let is_known = known.is_some_and(|known| known == tag);

@@ -92,10 +92,7 @@ impl User {
             Ok(grants) if grants != state.grants => {
                 (state.grants, state.following) = (grants, None)
             }
-            // An older daemon would ignore the token.
-            Err(status)
-                if [Code::Unauthenticated, Code::Unimplemented].contains(&status.code()) =>
-            {
+            Err(status) if status.code() == Code::Unauthenticated => {
                 *state = State { is_revoked: true, ..State::default() };
             }
             Ok(_) | Err(_) => {}

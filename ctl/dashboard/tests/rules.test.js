@@ -241,10 +241,9 @@ test('a dry run hides the values of variables', () => {
 });
 
 test('an upload is text in any Unicode encoding, or is refused', () => {
-  for (const text of ['a: é', '\ufeffa: é']) {
-    for (const bytes of [Buffer.from(text), Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
-      assert.equal(decodeText(bytes), 'a: é');
-  }
+  const wide = () => Buffer.from('\ufeffa: é', 'utf16le');
+  for (const bytes of [Buffer.from('a: é'), Buffer.from('\ufeffa: é'), wide(), wide().swap16()])
+    assert.equal(decodeText(bytes), 'a: é');
   assert.throws(() => decodeText(Buffer.from('a: é', 'latin1')), /Save it as UTF-8/);
 });
 
@@ -276,18 +275,6 @@ test('an action is offered by its kind, and one of another kind is shown as a co
   assert.equal(remove.name, 'Remove skepd of one');
   assert.deepEqual(remove.action?.words({}), ['node', 'rm', 'd1']);
   assert.deepEqual(unknown, { name: 'skep node prune d1' });
-});
-
-test('a finding of an older manager has its detail, its link and its commands', () => {
-  const objects = [{ kind: 'unknown', id: 'n1', name: '' }];
-  const actions = [{ kind: 'run', object: null, skep_args: null, line: 'skep node rm n1' }];
-  fill({
-    node: { n1: { ...NODE, name: 'one' } },
-    finding: { all: [{ ...FINDING, kind: 'node-down', title: 'node down', objects, actions }] },
-  });
-  const { title, advice, details, href, remedies } = problems()[0];
-  assert.deepEqual([title, advice, details, href], ['Node down', 'Start it.', ['It fails.'], '/nodes/n1']);
-  assert.deepEqual(remedies, [{ name: 'skep node rm n1' }]);
 });
 
 test('findings come first, and no hint says to scale a service with local data', () => {

@@ -6,12 +6,12 @@ export function base64(content) {
   return window.btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
 }
 
-/** The text in UTF-8 or UTF-16. It throws for anything else. @param {Uint8Array} bytes */
+/** The text in UTF-8, or UTF-16 with a byte-order mark. It throws for anything else. @param {Uint8Array} bytes */
 export function decodeText(bytes) {
   const [first, second] = bytes;
   let encoding = 'utf-8';
-  if ((first === 0xff && second === 0xfe) || second === 0) encoding = 'utf-16le';
-  if ((first === 0xfe && second === 0xff) || first === 0) encoding = 'utf-16be';
+  if (first === 0xff && second === 0xfe) encoding = 'utf-16le';
+  if (first === 0xfe && second === 0xff) encoding = 'utf-16be';
   try {
     const text = new window.TextDecoder(encoding, { fatal: true }).decode(bytes);
     if (!text.includes('\0')) return text;

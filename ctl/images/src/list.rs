@@ -22,7 +22,6 @@ use skep_proto::{
     },
 };
 use skep_shapes::time::ago;
-use tonic::Code;
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),
@@ -67,12 +66,8 @@ pub struct Token {
 
 pub async fn images(connection: &Connection) -> Result<ListSwarmImagesResponse, Failure> {
     let request = connection.request(ListSwarmImagesRequest {});
-    match connection.swarm_images().list_swarm_images(request).await {
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err(Failure::Invalid("this manager cannot keep images; upgrade skepd".into()))
-        }
-        listed => Ok(listed.map_err(Failure::call("list the images"))?.into_inner()),
-    }
+    let listed = connection.swarm_images().list_swarm_images(request).await;
+    Ok(listed.map_err(Failure::call("list the images"))?.into_inner())
 }
 
 /// The paths that these images of the swarm declare with `VOLUME`. Unknown ones are left out.

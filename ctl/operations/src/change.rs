@@ -56,7 +56,7 @@ pub fn check_scaling(given: &str, service: &Service, spec: &ServiceSpec) -> Resu
         .map_or(Ok(()), |why| Err(Failure::Invalid(format!("cannot scale service {given}: {why}"))))
 }
 
-/// Whether the unchanged spec would resume a failed update. A stock or older leader would make it
+/// Whether the unchanged spec would resume a failed update. A stock leader would make it
 /// the previous spec, so that no rollback could restore the service.
 async fn can_resume(
     connection: &Connection,

@@ -106,7 +106,7 @@ pub async fn update_node(
     Err(Failure::Contended { doing: doing(), attempts: UPDATE_ATTEMPTS_MAX })
 }
 
-/// The pinned volumes. Under a stock or older leader there are none.
+/// The pinned volumes. Under a stock leader there are none.
 pub async fn pinned_volumes(
     connection: &Connection,
 ) -> Result<Vec<skep_proto::skep::LocalVolume>, Failure> {
@@ -118,4 +118,16 @@ pub async fn pinned_volumes(
         };
     volumes.retain(|volume| volume.pin.is_some());
     Ok(volumes)
+}
+
+/// Whether the leader is a stock manager. A follower answers most calls itself if the leader lacks
+/// them, but not this one.
+pub async fn is_leader_stock(connection: &Connection) -> Result<bool, tonic::Status> {
+    match connection.deployments().wait_one_off(connection.request(Default::default())).await {
+        Ok(_) => Ok(false),
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(true),
+        // The command's own call gives the better refusal.
+        Err(status) if status.code() == tonic::Code::PermissionDenied => Ok(false),
+        Err(status) => Err(status),
+    }
 }

@@ -39,7 +39,7 @@ pub async fn show(
     });
     let plan = match session.connection.scheduling().plan(request).await {
         Ok(reply) => reply.into_inner(),
-        // A stock manager leads, or an older one of ours.
+        // A stock manager leads.
         Err(status) if status.code() == Code::Unimplemented => {
             eprintln!("Task placement is not supported by this daemon.");
             return Ok(false);

@@ -127,8 +127,7 @@ fn address_for_proxies(listening: SocketAddr, advertised: IpAddr) -> Result<Sock
 
 fn failure(status: Status) -> String {
     if status.code() == Code::Unimplemented {
-        return "Warning: the dashboard has no route while this manager or the leader is a stock \
-                or older one; upgrade all managers"
+        return "Warning: the dashboard has no route while a stock manager leads; finish the takeover"
             .to_owned();
     }
     format!("Warning: {}; trying again", Failure::call("set the dashboard's route")(status))

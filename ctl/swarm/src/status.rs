@@ -50,7 +50,7 @@ impl StatusCommand {
             output.line(format!("{:<13}{command}", "Docker API:"))?;
         }
         if status.state() == DaemonState::Active && status.role == "swarm-manager" {
-            shortages::warn(&target.open(timeout).await?).await;
+            shortages::warn(&target.open_any_version(timeout).await?).await;
         }
         Ok(())
     }
@@ -72,7 +72,7 @@ fn docker_host(control: &Path) -> Option<String> {
 
 /// Asks the daemon for its status.
 pub(crate) async fn ask(target: &Target, timeout: Duration) -> Result<GetStatusResponse, Failure> {
-    let connection = target.open(timeout).await?;
+    let connection = target.open_any_version(timeout).await?;
     let reply = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
     Ok(reply.map_err(Failure::call("read the state of the daemon"))?.into_inner())
 }
@@ -117,7 +117,7 @@ fn is_active_worker(status: &GetStatusResponse) -> bool {
 
 /// Whether the swarm answers a question: only a leader with a quorum behind it does.
 async fn can_be_read(target: &Target, limit: Duration) -> bool {
-    match target.open(limit).await {
+    match target.open_any_version(limit).await {
         Ok(connection) => cluster(&connection).await.is_ok(),
         Err(_) => false,
     }

@@ -122,6 +122,7 @@ pub async fn run(command: Command, socket: &Path, timeout: Duration) -> Result<(
         return check.run(socket, timeout).await;
     }
     let connection = Connection::open(socket, timeout).await?;
+    connection.check_version().await?;
     let session = Session { connection, output: Output::stdout() };
     match command {
         Command::Check(_) => Ok(()),

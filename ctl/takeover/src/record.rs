@@ -6,7 +6,7 @@
 
 use std::{
     fs::{self, DirBuilder, File},
-    io::{self, Write as _},
+    io,
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
@@ -199,13 +199,7 @@ impl RecordFile {
 
     /// Replaces the file at once: a crash leaves the old one or the new one.
     fn write(&self, record: &Record) -> io::Result<()> {
-        let temporary = self.path.with_extension("tmp");
-        let mut file = File::options();
-        let mut file = file.create(true).write(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(&serde_json::to_vec_pretty(record)?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &self.path)?;
-        File::open(self.folder())?.sync_all()
+        skep_host::replace_file(&self.path, &serde_json::to_vec_pretty(record)?, 0o600)
     }
 
     fn folder(&self) -> &Path {

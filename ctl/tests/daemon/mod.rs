@@ -8,6 +8,7 @@ mod docker_context;
 mod docker_registry;
 mod doctor;
 mod documented;
+mod empty_names;
 mod events;
 mod images;
 mod machines;

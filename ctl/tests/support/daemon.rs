@@ -131,6 +131,7 @@ fn answer(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
     }
     methods! {
         "GetStatus" => world::get_status,
+        "GetIdentity" => world::get_identity,
         "Diagnose" => world::diagnose,
         "Init" => world::init,
         "Join" => world::join,

@@ -1,7 +1,9 @@
 //! Transcripts of `skep doctor`.
 
-use skep_proto::skep::{DaemonState, DiagnoseResponse, DiagnosisFinding, DiagnosisSeverity};
-use tonic::Status;
+use skep_proto::skep::{
+    DaemonState, DiagnoseResponse, DiagnosisAction, DiagnosisFinding, DiagnosisObject,
+    DiagnosisSeverity,
+};
 
 use crate::support::{FakeDaemon, World, transcript};
 
@@ -18,8 +20,11 @@ fn finding(id: &str, severity: DiagnosisSeverity, what: &str, advice: &str) -> D
 #[test]
 fn findings_are_printed_with_what_to_do_and_only_problems_count() {
     let down = DiagnosisFinding {
-        commands: vec!["skep node rm node2".into()],
-        object_ids: vec!["node2".into()],
+        actions: vec![DiagnosisAction {
+            shell_line: "skep node rm node2".into(),
+            ..Default::default()
+        }],
+        objects: vec![DiagnosisObject { id: "node2".into(), ..Default::default() }],
         ..finding("node-down", DiagnosisSeverity::Warning, "1 node is not ready: w", "Start it.")
     };
     let clocks = finding("clock-difference", DiagnosisSeverity::Fine, "the clocks agree", "");
@@ -44,12 +49,20 @@ fine       clock-difference: the clocks agree
 }
 
 #[test]
-fn a_daemon_that_cannot_diagnose_is_no_problem() {
+fn a_daemon_that_is_too_old_is_refused_but_shows_its_state() {
     let daemon = FakeDaemon::start(World::active());
-    daemon.world().refuse("Diagnose", Status::unimplemented("unknown method"));
+    daemon.world().status.version = "0.6.0".into();
+
+    let said = daemon.skep(&["node", "ls"]);
+    assert!(said.starts_with("! Error: the daemon runs Skep 0.6, but "), "{said}");
+    assert!(said.ends_with("upgrade them and start them\nexit 1\n"), "{said}");
     let said = daemon.skep(&["doctor"]);
-    assert!(said.starts_with("unchecked  diagnosis: this skepd cannot diagnose"), "{said}");
-    assert!(!said.contains("exit"), "{said}");
+    assert!(said.starts_with("problem    unsupported-version: the daemon runs"), "{said}");
+
+    for command in ["status", "version"] {
+        let said = daemon.skep(&[command]);
+        assert!(said.contains("0.6.0") && !said.contains("exit"), "{said}");
+    }
 }
 
 #[test]

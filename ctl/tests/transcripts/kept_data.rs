@@ -4,8 +4,8 @@ use prost::Message;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
-        KeptData, ListLocalVolumesResponse, RestoreVolumeResponse, UploadVolumeResponse,
-        VolumeChange, VolumeOperation, VolumeOperations, volume_operation::Phase,
+        KeptData, ListLocalVolumesResponse, RestoreVolumeResponse, VolumeChange, VolumeOperation,
+        VolumeOperations, volume_operation::Phase,
     },
 };
 
@@ -50,24 +50,6 @@ fn rm_says_that_data_is_kept_only_if_the_node_keeps_it() {
         let printed = daemon.skep(&["volume", "rm", "--node", "w2", "db"]);
         assert_eq!(printed, format!("db removed from w2\n{hint}"));
     }
-}
-
-#[test]
-fn purge_fails_if_the_leader_has_ignored_it() {
-    let daemon = start();
-    answer(&daemon, "RemoveLocalVolume", VolumeChange::default());
-    let printed = daemon.skep(&["volume", "rm", "--purge", "--node", "w2", "db"]);
-    assert!(printed.contains("too old for --purge") && printed.ends_with("exit 1\n"), "{printed}");
-}
-
-#[test]
-fn an_import_does_not_start_if_from_folder_was_ignored() {
-    let daemon = start();
-    answer(&daemon, "ImportVolume", VolumeOperations::default());
-    answer(&daemon, "UploadVolume", UploadVolumeResponse { transfer_id: 7, is_checked: false });
-    let printed =
-        daemon.skep_with_input(&["volume", "import", "--from-folder", "data", "db"], "tar");
-    assert!(printed.ends_with("too old for --from-folder; upgrade it\nexit 1\n"), "{printed}");
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn status_shows_each_state() {
     assert_eq!(
         daemon.skep(&["status"]),
         "State:       active
-Version:     0.1.0
+Version:     1.2.3
 Node ID:     node1
 Cluster ID:  cluster1
 Role:        manager (leader)
@@ -138,7 +138,7 @@ Certificate: valid until 2027-01-15T08:00:00Z
     assert_eq!(
         locked.skep(&["status"]),
         "State:       locked
-Version:     0.1.0
+Version:     1.2.3
 What to do:  this manager is locked; use 'skep swarm unlock'
 "
     );

@@ -50,7 +50,7 @@ fn has_backup(daemon: &FakeDaemon, kind: backup::Kind) {
 #[test]
 fn an_old_leader_is_named_as_the_cause() {
     let printed = FakeDaemon::start(World::active()).skep(&["backup", "run"]);
-    assert!(printed.contains("too old") && printed.ends_with("exit 1\n"), "{printed}");
+    assert!(printed.contains("stock manager") && printed.ends_with("exit 1\n"), "{printed}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ Updated at:     2023-11-14T22:14:20Z
     }
     assert_eq!(
         daemon.skep(&["version"]),
-        concat!("Client: skep ", env!("CARGO_PKG_VERSION"), "\nServer: skepd 0.1.0\n")
+        concat!("Client: skep ", env!("CARGO_PKG_VERSION"), "\nServer: skepd 1.2.3\n")
     );
     let info = daemon.skep(&["info"]);
     assert!(info.contains("Nodes:       1\nServices:    0\n"), "{info}");

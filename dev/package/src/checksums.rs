@@ -15,7 +15,7 @@ pub fn write(out: &Path) -> io::Result<()> {
             name.starts_with("skep") && name.split(['-', '_']).any(|part| part == VERSION);
         if is_package || name == "install.sh" {
             let sum = digest(&SHA256, &fs::read(out.join(&name))?);
-            let sum = String::from_iter(sum.as_ref().iter().map(|byte| format!("{byte:02x}")));
+            let sum = data_encoding::HEXLOWER.encode(sum.as_ref());
             lines.push(format!("{sum}  {name}\n"));
         }
     }

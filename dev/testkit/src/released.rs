@@ -15,8 +15,6 @@ use crate::{packages, requirements::report_skipped, skepd_process::Skepd};
 
 /// Names a folder with `RELEASE/skepd-x86_64-linux.xz` and `RELEASE/skep-x86_64-linux.xz`.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
-/// If it is set, a test runs only the oldest and the newest of the releases that suit it.
-const TWO_RELEASES_VARIABLE: &str = "SKEP_TEST_TWO_RELEASES";
 /// The releases, oldest first. One that only `SKEP_TEST_RELEASED` has counts as newer than these.
 const ORDER: [&str; 7] =
     ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7", "af160687"];
@@ -45,29 +43,20 @@ pub fn states() -> Vec<ReleasedState> {
     states
 }
 
-/// The programs of the released versions. Without them, says that the test is skipped.
-pub fn releases() -> Vec<Release> {
-    releases_where(|_| true)
+/// The programs of the release before this version: the only ones that work together with it.
+/// Without them, says that the test is skipped.
+pub fn previous_release() -> Option<Release> {
+    release(states().last()?.name())
 }
 
-/// Like [`releases`], for the release of this commit.
+/// Like [`previous_release`], for the release of this commit.
 pub fn release(name: &str) -> Option<Release> {
-    releases_where(|state| state.name() == name).pop()
-}
-
-/// Like [`releases`], for those that suit a test.
-pub fn releases_where(suits: impl Fn(&ReleasedState) -> bool) -> Vec<Release> {
     let Some(folder) = std::env::var_os(VARIABLE) else {
         report_skipped(&format!("skipped: released programs need {VARIABLE}"));
-        return Vec::new();
+        return None;
     };
-    let mut states = states();
-    states.retain(suits);
-    assert!(!states.is_empty(), "no release suits this test");
-    if std::env::var_os(TWO_RELEASES_VARIABLE).is_some() && states.len() > 2 {
-        states.drain(1..states.len() - 1);
-    }
-    states.into_iter().map(|state| Release::unpack(Path::new(&folder), state)).collect()
+    let state = states().into_iter().find(|state| state.name() == name);
+    Some(Release::unpack(Path::new(&folder), state.expect("it is the commit of a release")))
 }
 
 /// The releases that have recorded a real machine and its repository. Those contain an image, so
@@ -113,14 +102,6 @@ impl Release {
     /// The commit of the release.
     pub fn name(&self) -> &str {
         self.state.name()
-    }
-
-    /// Whether its version is this major and minor one, or a later one.
-    pub fn is_at_least(&self, version: [u32; 2]) -> bool {
-        let output = Command::new(self.skep_program()).arg("--version").output().unwrap();
-        let printed = String::from_utf8(output.stdout).unwrap();
-        let numbers = printed.trim_start_matches("skep ").split('.').take(2);
-        Vec::from_iter(numbers.map(|number| number.parse::<u32>().unwrap()))[..] >= version[..]
     }
 
     /// Its `skepd`.

@@ -19,10 +19,6 @@ pub enum RegistryError {
     /// The registry did not answer within the timeout.
     #[error("the registry {0} did not answer within {1:?}")]
     TimedOut(String, Duration),
-    /// The former name of `TimedOut`. Lookups do not return it.
-    #[deprecated(note = "renamed to `TimedOut`")]
-    #[error("the registry {0} did not answer within {1:?}")]
-    Late(String, Duration),
     /// The response has an error status.
     #[error("{host}: {text}")]
     Refused {

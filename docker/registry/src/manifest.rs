@@ -209,8 +209,7 @@ pub fn digest_of(like: &str, bytes: &[u8]) -> Option<String> {
         "sha512" => &SHA512,
         _ => return None,
     };
-    let hex: String =
-        digest(algorithm, bytes).as_ref().iter().map(|b| format!("{b:02x}")).collect();
+    let hex: String = data_encoding::HEXLOWER.encode(digest(algorithm, bytes).as_ref());
     Some(format!("{name}:{hex}"))
 }
 

@@ -207,9 +207,6 @@ fn hijacks(request: &Request) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub struct RequestedVersion(pub ApiVersion);
 
-#[deprecated(note = "renamed to `RequestedVersion`")]
-pub use RequestedVersion as Asked;
-
 /// Makes a request ask for an API version such as `1.41`, or the nearest that the engine has. Other
 /// text has no effect.
 pub fn set_version(request: &mut Request, version: &str) {

@@ -144,10 +144,6 @@ fn machine(status: &GetStatusResponse) -> Map<String, Value> {
         let line = release.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         line.unwrap_or_default().trim_matches('"').to_owned()
     };
-    let memory = read("/proc/meminfo");
-    let kib = memory.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kib: u64 =
-        kib.and_then(|l| l.trim().trim_end_matches(" kB").parse().ok()).unwrap_or_default();
     let machine = json!({
         "ID": status.node_id,
         "Name": status.hostname,
@@ -163,7 +159,7 @@ fn machine(status: &GetStatusResponse) -> Map<String, Value> {
             other => other,
         },
         "NCPU": std::thread::available_parallelism().map_or(0, usize::from),
-        "MemTotal": kib * 1024,
+        "MemTotal": skep_host::total_memory_bytes().unwrap_or(0),
         "Plugins": { "Volume": [], "Network": ["overlay"], "Authorization": [], "Log": [] },
     });
     [machine, without_engine()].into_iter().flat_map(fields).collect()

@@ -242,9 +242,8 @@ async fn second_writers(
 
 async fn create_with_spec(
     swarm: &mut Swarm,
-    mut spec: swarmkit::ServiceSpec,
+    spec: swarmkit::ServiceSpec,
 ) -> Result<swarmkit::Service, Status> {
-    skep_objects::https_route::hide_from_older_leaders(&mut spec);
     let request = CreateServiceRequest { spec: Some(spec) };
     Ok(swarm.create_service(request).await?.into_inner().service.unwrap_or_default())
 }
@@ -327,7 +326,6 @@ async fn update(
     {
         warnings.get_or_insert_default().push(warning);
     }
-    skep_objects::https_route::hide_from_older_leaders(&mut spec);
     let request = UpdateServiceRequest {
         service_id: service.id,
         service_version: Some(Version { index: version }),

@@ -4,12 +4,16 @@
 //! [`simulated::enter`]. Code that the simulation runs must get them here: anything else would
 //! depend on real time.
 
+mod atomic_file;
 mod boot;
 mod file_lock;
+mod memory;
 pub mod net;
 pub mod simulated;
 mod threads;
 
+pub use atomic_file::replace_file;
 pub use boot::current_boot;
 pub use file_lock::FileLock;
+pub use memory::total_memory_bytes;
 pub use threads::{disk_operation, sleep_on_thread, spawn_blocking, spawn_thread};

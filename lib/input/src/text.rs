@@ -1,4 +1,4 @@
-//! Decodes text files: UTF-8 and UTF-16, with or without a byte-order mark, with any line ends.
+//! Decodes text files: UTF-8, and UTF-16 with a byte-order mark, with any line ends.
 //! Other encodings cannot be detected reliably, so they are rejected with the number of the first
 //! invalid line.
 
@@ -75,10 +75,7 @@ pub fn to_utf8(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     } else if let Some(rest) = bytes.strip_prefix(UTF16_BE_MARK) {
         from_utf16(rest, u16::from_be_bytes)?
     } else {
-        match unmarked_utf16(bytes) {
-            Some(order) => from_utf16(bytes, order)?,
-            None => Zeroizing::new(bytes.to_vec()),
-        }
+        Zeroizing::new(bytes.to_vec())
     };
     // Some old systems end lines with a carriage return only.
     if !text.contains(&b'\n') {
@@ -87,22 +84,7 @@ pub fn to_utf8(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     Ok(text)
 }
 
-type ByteOrder = fn([u8; 2]) -> u16;
-
-/// Detects UTF-16 without a byte-order mark: in text with mostly Latin letters, every other byte is
-/// zero, which never happens in UTF-8.
-fn unmarked_utf16(bytes: &[u8]) -> Option<ByteOrder> {
-    let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|b| **b == 0).count();
-    let (even, odd) = (zeros(0), zeros(1));
-    let most = |count: usize| count * 4 > bytes.len();
-    match (even, odd) {
-        (0, odd) if most(odd) => Some(u16::from_le_bytes),
-        (even, 0) if most(even) => Some(u16::from_be_bytes),
-        _ => None,
-    }
-}
-
-fn from_utf16(bytes: &[u8], order: ByteOrder) -> Result<Zeroizing<Vec<u8>>, TextError> {
+fn from_utf16(bytes: &[u8], order: fn([u8; 2]) -> u16) -> Result<Zeroizing<Vec<u8>>, TextError> {
     let (units, rest) = bytes.as_chunks::<2>();
     // UTF-16 needs at most three UTF-8 bytes per unit, so the buffer never grows.
     let mut text = Zeroizing::new(String::with_capacity(units.len() * 3));
@@ -148,8 +130,6 @@ mod tests {
             ("with CR", TEXT.replace('\n', "\r").into_bytes()),
             ("as UTF-16, little end first", [UTF16_LE_MARK, &little].concat()),
             ("as UTF-16, big end first", [UTF16_BE_MARK, &big].concat()),
-            ("as UTF-16 without a mark, little end first", little),
-            ("as UTF-16 without a mark, big end first", big),
         ] {
             assert_eq!(decode(&bytes).unwrap().as_str(), TEXT, "{saved}");
         }
@@ -162,6 +142,7 @@ mod tests {
         let latin1 = "line 2 is neither UTF-8 nor UTF-16: save the text as UTF-8";
         assert_eq!(refused(b"A=1\nB=M\xFCller\n"), latin1);
         assert_eq!(refused(b"\xFF\xFEA\0\n\0B\0="), latin1);
+        assert!(refused(&utf16("password", u16::to_le_bytes)).contains("NUL"));
         assert_eq!(
             refused(b"A=1\nB=\0\n"),
             "line 2 contains a NUL character: this is not a text file"

@@ -13,7 +13,6 @@ mod containers;
 pub mod entry;
 mod images;
 pub mod name_conflicts;
-pub mod older_managers;
 mod one_offs;
 mod operate;
 pub mod policy;

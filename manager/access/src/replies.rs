@@ -237,7 +237,7 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
         scope.may_for_service(View, id)
             || scope.find::<Task>(id).is_ok_and(|task| scope.may(View, stack_of_task(task)))
     };
-    reply.findings.retain(|finding| finding.object_ids.iter().any(is_own));
+    reply.findings.retain(|finding| finding.objects.iter().any(|object| is_own(&object.id)));
     hide_foreign_volumes(&mut reply.findings, scope);
     let is_visible = |text: &String| {
         let mut scrubbed = text.clone();
@@ -248,9 +248,7 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
         if object.id.is_empty() { is_visible(&object.name) } else { is_own(&object.id) }
     };
     for finding in &mut reply.findings {
-        finding.object_ids.retain(is_own);
         finding.objects.retain(may_see);
-        finding.commands.retain(is_visible);
         finding.actions.retain(|action| {
             let object = action.object.iter().flat_map(|object| [&object.id, &object.name]);
             action.skep_args.iter().chain([&action.shell_line]).chain(object).all(is_visible)
@@ -351,7 +349,7 @@ mod tests {
         diagnosis(&mut reply, &Scope { tables: &store.view(), principal: &principal });
         assert!(!format!("{reply:?}").contains("bank"), "{reply:?}");
         let shown = &reply.findings[0];
-        assert_eq!((shown.objects.len(), shown.actions.len(), shown.commands.len()), (2, 2, 2));
+        assert_eq!((shown.objects.len(), shown.actions.len()), (2, 2));
     }
 
     #[tokio::test]

@@ -96,7 +96,7 @@ pub(crate) fn hide_foreign_volumes(findings: &mut [DiagnosisFinding], scope: &Sc
             let text = paths.fold(text.to_owned(), |text, name| text.replace(name, HIDDEN));
             without_words(&text, |word| hidden.contains(word))
         };
-        finding.commands.retain(|line| scrubbed(line) == *line);
+        finding.actions.retain(|action| scrubbed(&action.shell_line) == action.shell_line);
         finding.actions.retain(|action| !action.skep_args.iter().any(|word| hidden.contains(word)));
         finding.what = scrubbed(&finding.what);
         finding.advice = scrubbed(&finding.advice);

@@ -4,7 +4,7 @@
 //! of that database then replace the volume's, like those of any other backup. So no application
 //! sees an empty or half-loaded database, and a load that fails changes nothing.
 
-use skep_objects::{backups::BackupPolicy, data_names, names, node::manager_before, volumes};
+use skep_objects::{backups::BackupPolicy, data_names, volumes};
 use skep_proto::skep::{Backup, DrillCommand, ResticCommand, volume_command::Action};
 use skep_store::Tables;
 use skep_volumes::{Result, VolumeError, refuse, users::User};
@@ -13,10 +13,6 @@ use crate::{drill::container, sources, worker::Runner};
 
 /// The command that loads the dump. `load` replaces the shell command of the service's label.
 pub fn command(tables: &Tables, dump: &Backup, load: &str) -> Result<DrillCommand> {
-    // An older leader would continue the restore, and put the dump itself into the volume.
-    if let Some(manager) = manager_before(tables, (0, 7)) {
-        return Err(by_hand(dump, &format!("manager {} is too old", names::hostname(manager))));
-    }
     let sources = sources::all(tables);
     let source = sources.iter().find(|source| source.has(&dump.volume, dump.slot));
     let Some(user) = source.and_then(|source| source.users.first()) else {
@@ -70,9 +66,6 @@ impl Runner {
         let mut result = self.transfer(command).await?.drill.unwrap_or_default();
         if result.is_loaded {
             return Ok(());
-        }
-        if result.failure.is_empty() {
-            return Err(by_hand(dump, &format!("the skepd of {} is too old", self.run.hostname)));
         }
         container::hide_secrets(&mut result.failure, &files);
         refuse(format!("{name} keeps its data, because {}", result.failure))

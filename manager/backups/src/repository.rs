@@ -209,7 +209,6 @@ impl Backups {
         let command =
             VolumeCommand { restic, volume_names, ..VolumeCommand::new(Action::Probe, "probe", 0) };
         let answer = self.volumes.ask(node_id, command).await?;
-        // The answer of 0.5.0 is empty.
         Ok(ResticProgress::decode_length_delimited(&*answer).is_ok_and(|all| all.is_on_same_disk))
     }
 

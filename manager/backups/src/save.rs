@@ -11,9 +11,7 @@
 
 use bytes::Bytes;
 use skep_access::entry;
-use skep_objects::{
-    data_names::is_volume, labels, names, node::manager_before, volumes::mounts_path,
-};
+use skep_objects::{data_names::is_volume, labels, volumes::mounts_path};
 use skep_placement::{
     pinned_data::{is_unconfirmed, mark},
     pins,
@@ -88,7 +86,7 @@ impl Runner {
                 if self.run.mode() == Mode::Command {
                     self.dump_target()?;
                 } else {
-                    check_pause(&self.store().view(), &self.run)?;
+                    check_stopped_stacks(&self.store().view(), &self.run)?;
                 }
                 self.begin(|_, run| {
                     run.transfer_id = transfer_id;
@@ -319,17 +317,6 @@ impl Runner {
             }
         }
     }
-}
-
-fn check_pause(tables: &Tables, run: &BackupRun) -> Result<()> {
-    // As the leader, it would continue the run in the mode `files`.
-    if let Some(manager) = manager_before(tables, (0, 7)) {
-        let name = names::hostname(manager);
-        return refuse(format!(
-            "manager {name} does not know the mode pause; upgrade it, or use stop"
-        ));
-    }
-    check_stopped_stacks(tables, run)
 }
 
 /// A deployer who may mount a host path must not stop the other stacks that mount it.

@@ -28,6 +28,7 @@ mod node_disks;
 mod nodes;
 mod notifications;
 mod objects;
+mod old_daemons;
 mod overlays;
 mod pairs;
 mod paused_tasks;
@@ -84,6 +85,7 @@ type Check = fn(&Facts<'_>) -> Vec<Finding>;
 const CHECKS: &[Check] = &[
     clones::clones,
     addresses::lost,
+    old_daemons::old_daemons,
     managers::quorum,
     managers::unreachable,
     managers::stalled,

@@ -136,7 +136,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     });
     let names: Vec<&str> = other.iter().map(|manager| name(manager)).collect();
     let what = format!(
-        "{} cannot report about itself, because it is a stock or older manager: {}",
+        "{} cannot report about itself, because it is a stock manager: {}",
         counted(names.len(), "manager"),
         shortened(&names)
     );
@@ -266,7 +266,7 @@ mod tests {
         assert_eq!(brief(versions(&facts(&managers))), ["manager-versions Fine"]);
         report(&mut managers[1]).version = "9.9.9".into();
         let found = versions(&facts(&managers));
-        assert!(found[0].detail.ends_with("0.1.0 on a; 9.9.9 on b"), "{found:?}");
+        assert!(found[0].detail.ends_with(" on a; 9.9.9 on b"), "{found:?}");
     }
 
     #[test]

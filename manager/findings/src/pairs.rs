@@ -130,7 +130,7 @@ pub fn mixed_managers(facts: &Facts<'_>) -> Vec<Finding> {
     let findings = tables.map(|tables| {
         let managers: Vec<&Node> = managers_without_pairs(tables).collect();
         let what = format!(
-            "stock or older managers see paired managers as workers: {}",
+            "stock managers see paired managers as workers: {}",
             shown(&managers)
         );
         let advice = "Running tasks are safe. Do not deploy role constraints while one of them is the leader. Finish the \

@@ -91,11 +91,7 @@ mod tests {
     fn nothing_is_offered_of_a_finding_that_came_over_the_wire() {
         let found = finding().advice(Risk::None, "See:").actions([Action::shell(Risk::None, "df")]);
         assert_eq!(of(&found), "See: df");
-        let message = DiagnosisFinding::from(found);
-        let of_older_manager = DiagnosisFinding { title: String::new(), ..message.clone() };
-        for message in [message, of_older_manager] {
-            assert_eq!(of(&message.into()), NEXT);
-        }
+        assert_eq!(of(&DiagnosisFinding::from(found).into()), NEXT);
     }
 
     #[test]

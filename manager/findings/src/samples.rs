@@ -53,7 +53,7 @@ pub fn manager(name: &str) -> DiagnosisManager {
         ..Default::default()
     };
     let report = DiagnosisReport {
-        version: "0.1.0".into(),
+        version: skep_proto::version::CURRENT.into(),
         node_id: id(name),
         certificate_not_before: seconds(NOW) - 10 * DAY,
         certificate_not_after: seconds(NOW) + 80 * DAY,

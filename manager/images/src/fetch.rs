@@ -109,7 +109,7 @@ impl Images {
         Ok(MissingBlobs::default())
     }
 
-    /// Calls `CheckBlobs` at any member. A stock or older one has none of the blobs.
+    /// Calls `CheckBlobs` at any member. A stock one has none of the blobs.
     pub(crate) async fn check_at(
         &self,
         member: &MemberState,

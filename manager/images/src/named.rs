@@ -59,7 +59,7 @@ pub fn services(tables: &Tables, image: &SwarmImage) -> Vec<String> {
         .collect()
 }
 
-/// A stock or older leader stores a name without a digest as it is.
+/// A stock leader stores a name without a digest as it is.
 fn means(name: &str, image: &SwarmImage) -> bool {
     Name::of(name).is_some_and(|name| {
         name.repository == image.repository

@@ -22,8 +22,8 @@ impl Maintenance {
         self.group.read_barrier().await.map_err(ControlError::from)?;
         if self.store.leads() {
             Ok(self.store.view())
-        } else if crate::machines::older_manager(&self.store.view()).is_some() {
-            Err(Status::unimplemented("the leader is older than this manager"))
+        } else if skep_objects::node::stock_manager(&self.store.view()).is_some() {
+            Err(Status::unimplemented("the leader is a stock manager"))
         } else {
             Err(ControlError::Refused(Refusal::NotLeader).into())
         }

@@ -4,7 +4,7 @@
 pub mod failures;
 pub mod recent;
 
-use std::{io::IsTerminal as _, iter, time::Duration};
+use std::{io::IsTerminal as _, time::Duration};
 
 use skep_work::Activity;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
@@ -71,27 +71,6 @@ impl Logger {
     }
 }
 
-/// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes
-/// them.
-const MOVED_MODULES: [(&str, &str); 15] = [
-    // The modules of these crates have kept their names.
-    ("", "skep_control"),
-    ("", "skep_engine"),
-    ("", "skep_node"),
-    ("", "skep_services"),
-    ("::allocator", "skep_allocator"),
-    ("::backup", "skep_backups::state"),
-    ("::containers::node", "skep_engine::containers"),
-    ("::deployments", "skep_stacks"),
-    ("::dispatcher", "skep_dispatcher"),
-    ("::enforcer", "skep_scheduler::enforcer"),
-    ("::leader::dead_managers", "skep_services::dead_managers"),
-    ("::leader::raft_timing", "skep_control::raft_timing"),
-    ("::orchestrator", "skep_orchestrator"),
-    ("::scheduler", "skep_scheduler"),
-    ("::workloads::prometheus", "skep_control::prometheus"),
-];
-
 /// Installs the logger. Fails if the level is invalid.
 pub fn install(format: LogFormat, level: &str) -> Result<Logger, LoggerError> {
     let refused = || LoggerError::InvalidLevel(level.to_owned());
@@ -134,12 +113,12 @@ fn directives(text: &str) -> Option<String> {
     for given in text.split(',').map(str::trim).filter(|given| !given.is_empty()) {
         match given.rsplit_once('=') {
             Some((module, of)) if !module.contains('[') => {
-                directives.extend(of_module(module.trim(), level(of)?));
+                directives.push(format!("{}={}", module.trim(), level(of)?));
             }
             _ if given.contains('[') => directives.push(given.to_owned()),
             _ => match level(given) {
                 Some(level) => directives.push(level.to_owned()),
-                None if given.contains(['_', ':']) => directives.extend(of_module(given, "trace")),
+                None if given.contains(['_', ':']) => directives.push(format!("{given}=trace")),
                 None => return None,
             },
         }
@@ -147,37 +126,9 @@ fn directives(text: &str) -> Option<String> {
     (directives.len() > 1).then(|| directives.join(","))
 }
 
-/// The directives for a module, also under its former name.
-fn of_module(module: &str, level: &str) -> Vec<String> {
-    let moved = MOVED_MODULES.iter().filter_map(|(before, now)| {
-        let inner = module.strip_prefix("skep_manager")?;
-        if before.starts_with(inner) {
-            Some((*now).to_owned())
-        } else {
-            Some(format!("{now}{}", inner.strip_prefix(before)?))
-        }
-    });
-    let modules = iter::once(module.to_owned()).chain(moved);
-    modules.map(|module| format!("{module}={level}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_manager_includes_its_former_modules() {
-        let all: Vec<String> =
-            MOVED_MODULES.iter().map(|(_, now)| format!(",{now}=debug")).collect();
-        let expected = format!("error,skep_manager=debug{}", all.concat());
-        assert_eq!(directives("skep_manager=debug"), Some(expected));
-        let one = directives("info,skep_manager::allocator::pass").unwrap();
-        assert!(one.ends_with(",skep_allocator::pass=trace"), "{one}");
-        let leader = directives("skep_manager::leader=warn").unwrap();
-        assert!(leader.contains(",skep_node::leader=warn,"), "{leader}");
-        assert!(leader.ends_with(",skep_control::raft_timing=warn"), "{leader}");
-        assert!(!leader.contains("skep_node="), "{leader}");
-    }
 
     #[test]
     fn a_level_is_a_word_that_is_known() {

@@ -85,6 +85,7 @@ pub fn ending(kind: Id) -> String {
         Id::StickySlots => "the task no longer waits for its data",
         Id::SwarmBackup => "the backup of the swarm's state no longer fails",
         Id::SwarmPort => "the swarm port is no longer unreachable",
+        Id::UnsupportedVersion => "skepd is no longer too old",
         Id::UserCredentials => "the credential no longer needs attention",
         Id::VolumeAnonymous => "data is no longer in an anonymous volume",
         Id::VolumeBackup => "the backup is no longer overdue",

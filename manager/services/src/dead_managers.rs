@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::{cluster::DEAD_MANAGER_AFTER_MIN, names};
+use skep_objects::{cluster::DEAD_MANAGER_AFTER_MIN, names, node::check_version};
 use skep_proto::{
     dead_managers::DEMOTED_LABEL,
     swarmkit::{Node, NodeRole},
@@ -43,6 +43,7 @@ pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
         let view = store.view();
         let dead = dead_after(&view).filter(|_| !is_changing(&view, &voters));
         let dead = dead.and_then(|after| next_dead(&voters, after)).cloned();
+        let dead = dead.filter(|dead| !is_refused(&view, dead));
         drop(view);
         if let Some(dead) = dead {
             demote(&store, &dead).await;
@@ -72,6 +73,11 @@ fn is_changing(tables: &Tables, voters: &[Voter]) -> bool {
         spec.is_some_and(|spec| spec.desired_role() == NodeRole::Worker)
     };
     voters.iter().any(is_demoted)
+}
+
+/// Whether the manager is silent because it is too old. It keeps its seat for its upgrade.
+fn is_refused(tables: &Tables, voter: &Voter) -> bool {
+    tables.get_text::<Node>(&voter.node_id).is_some_and(|node| check_version(node).is_err())
 }
 
 /// The manager to demote next: of those that were silent for longer than `after`, the one that was

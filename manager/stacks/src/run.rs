@@ -123,7 +123,7 @@ impl Deployer {
         }
     }
 
-    /// Migrates the deployments of older command lines, and removes what earlier leaders have left.
+    /// Migrates the deployments that are only in configs, and removes what earlier leaders have left.
     /// Returns all stacks.
     async fn migrate_all(&self) -> BTreeSet<String> {
         let _lock = self.stacks.lock_all().await;

@@ -4,7 +4,6 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use prost::Message as _;
 use skep_diagnosis::finding::shortened;
 use skep_proto::skep::{
     ExportVolumeRequest, ExportVolumeResponse, UploadVolumeRequest, UploadVolumeResponse,
@@ -71,10 +70,8 @@ impl Volumes {
             refuse_top_folder: !keep_top_folder,
             ..command(Action::Unpack)
         };
-        let answer = self.execute(&node_id, unpack, archive).await?;
-        // An older node answers nothing.
-        let is_checked =
-            UploadVolumeResponse::decode(&*answer).is_ok_and(|answer| answer.is_checked);
-        Ok(UploadVolumeResponse { transfer_id, is_checked })
+        self.execute(&node_id, unpack, archive).await?;
+        // Clients of 0.7 read `is_checked`.
+        Ok(UploadVolumeResponse { transfer_id, is_checked: true })
     }
 }

@@ -150,9 +150,6 @@ fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
 }
 
 fn choose_data(facts: VolumeFacts, name: &str, id: &str, host: &str) -> Result<KeptData> {
-    if !facts.keeps_data {
-        return refuse(format!("skepd on {host} is too old to keep data"));
-    }
     facts.kept.into_iter().find(|kept| is_meant(kept, id)).ok_or_else(|| {
         VolumeError::Refused(format!(
             "node {host} has no such kept data of volume {name}; see 'skep volume ls --kept'"
@@ -171,13 +168,12 @@ mod tests {
     #[test]
     fn the_newest_data_is_restored_unless_an_id_is_given() {
         let kept = ["new", "old"].map(|id| KeptData { id: id.into(), ..Default::default() });
-        let chosen = |keeps_data, id| {
-            let facts = VolumeFacts { keeps_data, kept: kept.to_vec(), ..Default::default() };
+        let chosen = |id| {
+            let facts = VolumeFacts { kept: kept.to_vec(), ..Default::default() };
             choose_data(facts, "data", id, "n1")
                 .map_or_else(|error| error.to_string(), |kept| kept.id)
         };
-        assert_eq!([chosen(true, ""), chosen(true, "old")], ["new", "old"]);
-        assert!(chosen(true, "other").contains("no such kept data"));
-        assert!(chosen(false, "").contains("too old"));
+        assert_eq!([chosen(""), chosen("old")], ["new", "old"]);
+        assert!(chosen("other").contains("no such kept data"));
     }
 }

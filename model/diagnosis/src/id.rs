@@ -106,6 +106,7 @@ string_enum! {
         SwarmBackup = "swarm-backup",
         SwarmPort = "swarm-port",
         SystemdUnit = "systemd-unit",
+        UnsupportedVersion = "unsupported-version",
         UserCredentials = "user-credentials",
         VolumeAnonymous = "volume-anonymous",
         VolumeBackup = "volume-backup",

@@ -3,7 +3,7 @@
 use crate::string_enum::string_enum;
 
 string_enum! {
-    /// The kind of an object. Older managers send only IDs, whose kind is `Unknown`.
+    /// The kind of an object.
     ObjectKind {
         Certificate = "certificate",
         ClusterVolume = "cluster-volume",
@@ -13,7 +13,6 @@ string_enum! {
         Service = "service",
         Stack = "stack",
         Task = "task",
-        Unknown = "unknown",
         User = "user",
         Volume = "volume",
     }

@@ -1,7 +1,5 @@
 //! The title of a finding: one short line of fixed words.
 
-use crate::Id;
-
 /// Makes a [`Title`]. It takes only a literal, so no error and no name can get into a title, and
 /// one that is too long does not compile.
 #[macro_export]
@@ -32,11 +30,6 @@ impl Title {
     /// The start of the first line of `text`. Checks use [`title!`](crate::title!) instead.
     pub fn from_text(text: &str) -> Title {
         Title(text.chars().take_while(|c| !c.is_control()).take(Title::CHARS_MAX).collect())
-    }
-
-    /// The title for a finding of an older manager, which sends none.
-    pub(crate) fn from_id(id: &Id) -> Title {
-        Title::from_text(&id.as_str().replace('-', " "))
     }
 
     /// The text.

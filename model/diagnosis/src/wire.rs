@@ -1,10 +1,8 @@
-//! Findings as messages of `skep.v1`, to and from any release.
+//! Findings as messages of `skep.v1`.
 
 use skep_proto::skep::{DiagnosisAction, DiagnosisFinding, DiagnosisObject, DiagnosisSeverity};
 
-use crate::{
-    Action, Command, Extent, Finding, Id, Object, ObjectKind, Remedy, Risk, Severity, Title,
-};
+use crate::{Action, Command, Extent, Finding, Id, Object, Remedy, Risk, Severity, Title};
 
 impl From<Finding> for DiagnosisFinding {
     fn from(finding: Finding) -> DiagnosisFinding {
@@ -17,8 +15,6 @@ impl From<Finding> for DiagnosisFinding {
         DiagnosisFinding {
             id: finding.id.to_string(),
             severity: severity.into(),
-            commands: finding.command_lines(),
-            object_ids: finding.object_ids(),
             title: finding.title.as_str().to_owned(),
             what: finding.detail,
             advice: finding.remedy.text,
@@ -35,26 +31,14 @@ impl From<DiagnosisFinding> for Finding {
             DiagnosisSeverity::Warning => Severity::Warning,
             // A newer daemon may know others.
             DiagnosisSeverity::Unchecked | DiagnosisSeverity::Unspecified => Severity::Unchecked,
-            // A note is sent as fine, because older clients know no such severity.
+            // A note is sent as fine, because the protocol has no such severity.
             DiagnosisSeverity::Fine if !finding.advice.is_empty() => Severity::Note,
             DiagnosisSeverity::Fine => Severity::Fine,
         };
         let id = Id::from(finding.id.as_str());
-        let is_of_older_release = finding.title.is_empty();
-        let (title, objects, actions) = if is_of_older_release {
-            let object = |id: &String| Object::new(ObjectKind::Unknown, id, "");
-            (
-                Title::from_id(&id),
-                finding.object_ids.iter().map(object).collect(),
-                finding.commands.iter().map(|line| Action::shell(Risk::Unknown, line)).collect(),
-            )
-        } else {
-            (
-                Title::from_text(&finding.title),
-                finding.objects.into_iter().map(Into::into).collect(),
-                finding.actions.into_iter().map(Into::into).collect(),
-            )
-        };
+        let title = Title::from_text(&finding.title);
+        let objects = finding.objects.into_iter().map(Into::into).collect();
+        let actions = finding.actions.into_iter().map(Into::into).collect();
         let remedy = Remedy { text: finding.advice, safe_text: String::new(), actions };
         let extent = Extent::default();
         Finding { id, severity, title, detail: finding.what, objects, remedy, extent }
@@ -99,7 +83,7 @@ impl From<DiagnosisAction> for Action {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ActionKind, title};
+    use crate::{ActionKind, ObjectKind, title};
 
     fn node_down() -> Finding {
         let node = Object::new(ObjectKind::Node, "n1", "a");
@@ -112,10 +96,8 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_survives_the_wire_and_has_the_fields_of_older_releases() {
+    fn a_finding_survives_the_wire() {
         let message = DiagnosisFinding::from(node_down());
-        assert_eq!(message.commands, ["skep node rm 'n 1'", "free -m"]);
-        assert_eq!(message.object_ids, ["n1"]);
         assert_eq!(Finding::from(message), node_down());
     }
 
@@ -125,16 +107,6 @@ mod tests {
         for finding in [note, Finding::fine(Id::Nodes, "all are ready")] {
             assert_eq!(Finding::from(DiagnosisFinding::from(finding.clone())), finding);
         }
-    }
-
-    #[test]
-    fn a_finding_of_an_older_release_keeps_its_commands_and_objects() {
-        let mut message = DiagnosisFinding::from(node_down());
-        (message.title, message.objects, message.actions) = Default::default();
-        let finding = Finding::from(message);
-        assert_eq!(finding.title.as_str(), "node down");
-        assert_eq!(finding.command_lines(), node_down().command_lines());
-        assert_eq!(finding.object_ids(), node_down().object_ids());
     }
 
     #[test]

@@ -190,7 +190,6 @@ pub fn keep_protection(current: &ServiceSpec, restored: &mut ServiceSpec) {
         }
     }
     if check_traefik_labels(&kept).is_ok() {
-        hide_from_older_leaders(&mut kept);
         *restored = kept;
     }
 }
@@ -211,20 +210,6 @@ pub fn removed_protection(old: &ServiceSpec, new: &ServiceSpec) -> Option<String
     let claim = Claim::from(https::sites(new).into_iter().next()?);
     let who = if is_protected(new) { "more visitors" } else { "everybody" };
     Some(format!("this removes the label {label}, so Skep opens {claim} to {who}"))
-}
-
-/// Gives `skep.https` of a protected service a slash, if it has none.
-///
-/// Leaders that know neither paths nor protection refuse such a label, and make no route for one
-/// that is stored. Without it, they would publish the service to everybody.
-pub fn hide_from_older_leaders(spec: &mut ServiceSpec) {
-    if !is_protected(spec) || https::sites(spec).is_empty() {
-        return;
-    }
-    let text = spec.annotations.as_mut().and_then(|all| all.labels.get_mut(labels::HTTPS));
-    if let Some(text) = text.filter(|text| !text.contains('/')) {
-        *text = Vec::from_iter(words(text).map(|word| format!("{word}/"))).join(",");
-    }
 }
 
 /// The name of the secret with the service's users.
@@ -381,22 +366,6 @@ mod tests {
         assert_eq!(removed_protection(&closed, &spec("")), None);
         assert!(restricts_access(&open, &closed) && !restricts_access(&closed, &closed));
         assert!(!restricts_access(&closed, &open) && !restricts_access(&spec(""), &closed));
-    }
-
-    #[test]
-    fn the_label_of_a_protected_service_gets_a_slash() {
-        for (labels, stored) in [
-            ("skep.https=a.org", "a.org"),
-            ("skep.https=a.org, b.org:81,;skep.https-password=users", "a.org/,b.org:81/"),
-            ("skep.https=a.org;skep.https-allow=::1", "a.org/"),
-            ("skep.https=a.org, b.org/x;skep.https-allow=::1", "a.org, b.org/x"),
-        ] {
-            let mut spec = spec(labels);
-            let before = https::sites(&spec);
-            hide_from_older_leaders(&mut spec);
-            assert_eq!(labels::text(&spec, labels::HTTPS), Some(stored));
-            assert_eq!(https::sites(&spec), before);
-        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use skep_proto::{
     lost_nodes::held_reason,
     pairing,
     swarmkit::{Node, NodeDescription, NodeRole, node_spec::Availability, node_status::State},
+    version::{self, TooOld},
 };
 use skep_store::{By, Tables};
 
@@ -75,24 +76,23 @@ pub fn runs_tasks(node: &Node, description: Option<&NodeDescription>) -> bool {
     !(has_no_engine(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
 }
 
-/// Whether the node is known to run a program that does not know pairs: a Docker Engine, or Skep
-/// 0.1.0.
-pub fn ignores_pairs(node: &Node) -> bool {
-    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
-    engine.is_some_and(|engine| {
-        engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX).is_none_or(|v| v == "0.1.0")
-    })
+/// Whether the node is known to run a Docker Engine, and not Skep.
+pub fn is_engine(node: &Node) -> bool {
+    node.description.is_some() && !has_no_engine(node.description.as_ref())
 }
 
-/// A manager that runs Skep, in a version before this major and minor one.
-pub fn manager_before(tables: &Tables, version: (u32, u32)) -> Option<&Node> {
-    let skep_version = |node: &Node| {
-        let engine = node.description.as_ref()?.engine.as_ref()?;
-        let mut parts = engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX)?.split('.');
-        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-    };
+/// Returns a manager that is known to be Docker's own.
+pub fn stock_manager(tables: &Tables) -> Option<&Node> {
     let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);
-    managers.find(|node| skep_version(node).is_some_and(|found| found < version))
+    managers.find(|node| is_engine(node))
+}
+
+/// Fails if the node has last reported a release of Skep that is too old.
+pub fn check_version(node: &Node) -> Result<(), TooOld> {
+    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
+    let reported =
+        engine.and_then(|engine| engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX));
+    reported.map_or(Ok(()), version::check)
 }
 
 /// The role that the operator has asked for.

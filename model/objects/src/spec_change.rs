@@ -21,7 +21,6 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
         sticky::keep_label(current, &mut spec);
         https_route::keep_protection(current, &mut spec);
     }
-    https_route::hide_from_older_leaders(&mut spec);
     spec
 }
 

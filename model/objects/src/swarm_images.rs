@@ -93,7 +93,7 @@ pub fn namespace(stack: &str) -> String {
     if is_component(stack) && !stack.starts_with(ESCAPE) {
         return stack.to_owned();
     }
-    stack.bytes().fold(format!("{ESCAPE}0"), |text, byte| format!("{text}{byte:02x}"))
+    format!("{ESCAPE}0{}", data_encoding::HEXLOWER.encode(stack.as_bytes()))
 }
 
 /// The repository of an image with this name. `stack` is empty for an image of no stack.

@@ -135,5 +135,5 @@ impl Restic {
 fn node_password(password: &str, repository_id: &str) -> String {
     let (salt, mut key) = (format!("skep nodes {repository_id}"), [0_u8; 32]);
     derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt.as_bytes(), password.as_bytes(), &mut key);
-    key.map(|byte| format!("{byte:02x}")).concat()
+    data_encoding::HEXLOWER.encode(&key)
 }

@@ -119,7 +119,7 @@ fn removal(locks: &[Lock], own: &HostName, prefix: &str, machine: &str) -> Remov
 
 fn short_hash(text: &str) -> String {
     let hash = digest(&SHA256, text.as_bytes());
-    hash.as_ref().iter().take(6).map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(&hash.as_ref()[..6])
 }
 
 #[cfg(test)]

@@ -113,7 +113,6 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Diagnosis/GetReport", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Diagnosis/ListServiceHealth", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.FormerMembers/AnnounceRestore", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
-    Method { path: "/skep.v1.FormerMembers/TellRemoved", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.ImageFiles/CheckBlobs", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.ImageFiles/CopyBlob", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.ImageFiles/PullBlob", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },

@@ -953,21 +953,6 @@ pub struct AnnounceRestoreResponse {
     #[prost(bool, tag = "2")]
     pub has_leader: bool,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TellRemovedRequest {
-    /// The receiver's raft id. Another manager at its address ignores the call.
-    #[prost(uint64, tag = "1")]
-    pub raft_id: u64,
-    /// The managers of the restored swarm.
-    #[prost(message, repeated, tag = "2")]
-    pub managers: ::prost::alloc::vec::Vec<ManagerPeer>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TellRemovedResponse {
-    /// Whether the receiver leaves its raft group. Only version 0.1 does.
-    #[prost(bool, tag = "1")]
-    pub removed: bool,
-}
 crate::grpc::impl_wire!(CreateBackupRequest);
 crate::grpc::impl_wire!(BackupPart);
 /// The client of `Backups`.
@@ -1168,8 +1153,6 @@ pub mod restore_server {
 }
 crate::grpc::impl_wire!(AnnounceRestoreRequest);
 crate::grpc::impl_wire!(AnnounceRestoreResponse);
-crate::grpc::impl_wire!(TellRemovedRequest);
-crate::grpc::impl_wire!(TellRemovedResponse);
 /// The client of `FormerMembers`.
 pub mod former_members_client {
     use tonic::codegen::*;
@@ -1195,15 +1178,6 @@ pub mod former_members_client {
                 .unary("/skep.v1.FormerMembers/AnnounceRestore", request.into_request())
                 .await
         }
-        /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
-        pub async fn tell_removed(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TellRemovedRequest>,
-        ) -> Result<tonic::Response<super::TellRemovedResponse>, tonic::Status> {
-            self.caller
-                .unary("/skep.v1.FormerMembers/TellRemoved", request.into_request())
-                .await
-        }
     }
 }
 /// The server of `FormerMembers`.
@@ -1219,11 +1193,6 @@ pub mod former_members_server {
             &self,
             request: tonic::Request<super::AnnounceRestoreRequest>,
         ) -> Result<tonic::Response<super::AnnounceRestoreResponse>, tonic::Status>;
-        /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
-        async fn tell_removed(
-            &self,
-            request: tonic::Request<super::TellRemovedRequest>,
-        ) -> Result<tonic::Response<super::TellRemovedResponse>, tonic::Status>;
     }
     /// Served to other managers.
     #[derive(Debug)]
@@ -1250,9 +1219,6 @@ pub mod former_members_server {
                             request,
                             |service, call| T::announce_restore(service, call),
                         )
-                }
-                "/skep.v1.FormerMembers/TellRemoved" => {
-                    self.0.unary(request, |service, call| T::tell_removed(service, call))
                 }
                 _ => crate::grpc::server::unimplemented(),
             }
@@ -6861,7 +6827,7 @@ pub struct Deployment {
     /// The number of services in the content.
     #[prost(uint32, tag = "13")]
     pub services: u32,
-    /// Whether the content was also written to configs, where older command lines read it.
+    /// Whether a config of the stack marks it, which 'docker stack rm' removes.
     #[prost(bool, tag = "14")]
     pub has_copy: bool,
     #[prost(bool, tag = "15")]
@@ -8149,13 +8115,7 @@ pub struct DiagnosisFinding {
     /// What to do about it, in one sentence. Empty if there is nothing to do.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
-    /// The actions, as lines for a shell.
-    #[prost(string, repeated, tag = "5")]
-    pub commands: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The IDs of the objects that have one.
-    #[prost(string, repeated, tag = "6")]
-    pub object_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// One short line. Older releases send neither this field nor the following ones.
+    /// One short line.
     #[prost(string, tag = "7")]
     pub title: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "8")]

@@ -15,10 +15,12 @@ use tonic::{
         http::uri::PathAndQuery,
         tokio_stream::{Stream, StreamExt as _},
     },
+    metadata::MetadataValue,
     transport::Channel,
 };
 
 use super::message::{Encoded, Outgoing, Wire, WireCodec, decode};
+use crate::version;
 
 /// Makes calls over the connection `T`. Each takes the path of its method: `/SERVICE/METHOD`.
 #[derive(Clone, Debug)]
@@ -76,7 +78,8 @@ where
         self.0.unary(request, PathAndQuery::from_static(path), WireCodec::raw()).await
     }
 
-    /// Waits until the connection takes a call, and names the method for interceptors.
+    /// Waits until the connection takes a call, names the method for interceptors, and adds this
+    /// program's version.
     async fn prepare<M>(
         &mut self,
         path: &'static str,
@@ -87,6 +90,8 @@ where
         }
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         request.extensions_mut().insert(GrpcMethod::new(service, method));
+        let current = MetadataValue::from_static(version::CURRENT);
+        request.metadata_mut().insert(version::HEADER, current);
         Ok(request)
     }
 }

@@ -128,9 +128,9 @@ impl Controller {
             return Ok(Some(writes));
         }
         let has_started = stored.state() == DeploymentState::Queued;
-        if has_started && let Some(packed) = Packed::read(tables, &deployment) {
+        if has_started {
             deployment.has_copy = true;
-            writes.splice(..0, configs::copy(tables, &deployment, &packed));
+            writes.splice(..0, configs::mark(tables, &deployment));
         }
         let is_due = deployment != stored && now.instant - running.stored_at >= PROGRESS_INTERVAL;
         let has_written =
@@ -278,11 +278,8 @@ fn finish(
     now: Timestamp,
 ) -> Result<Vec<Write>, Refused> {
     finished(&mut deployment, outcome.state, outcome.error, now);
-    let mut writes = Vec::new();
-    if let Some(packed) = Packed::read(tables, &deployment) {
-        deployment.has_copy = true;
-        writes = configs::copy(tables, &deployment, &packed);
-    }
+    deployment.has_copy = true;
+    let mut writes = Vec::from_iter(configs::mark(tables, &deployment));
     let mut history = History::read(tables, &deployment.stack)?;
     let is_this = |record: &Record| record.deployment.number == deployment.number;
     if let Some(record) = history.records.iter_mut().find(|record| is_this(record)) {

@@ -14,7 +14,7 @@ use crate::{
     cleanup::Unused,
     content::payload_names,
     files,
-    history::{History, Packed, Record, configs, deployments, is_unfinished},
+    history::{History, Record, deployments, is_unfinished},
     plan::queue::live_content,
     rollout::finished,
 };
@@ -46,10 +46,7 @@ pub fn cancel_one(
     now: Timestamp,
 ) -> Result<Vec<Write>, Refused> {
     finished(&mut deployment, DeploymentState::Cancelled, why.to_owned(), now);
-    let record = Write::Resource(skep_resources::put(tables, &deployment)?);
-    let copy = Packed::read(tables, &deployment)
-        .and_then(|packed| configs::relabel(tables, &deployment, &packed));
-    Ok([record].into_iter().chain(copy).collect())
+    Ok(vec![Write::Resource(skep_resources::put(tables, &deployment)?)])
 }
 
 /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
@@ -81,7 +78,7 @@ pub fn remove_stale(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused>
     Ok(History::read(tables, stack)?.stale_removals(tables))
 }
 
-/// Stores the deployments that older command lines have made as typed objects. Stale ones must have
+/// Stores the deployments that release 0.1 has kept in configs as typed objects. Stale ones must have
 /// been removed.
 pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let (mut writes, mut known) = (Vec::new(), BTreeSet::new());

@@ -2,7 +2,7 @@
 
 use skep_objects::{
     htpasswd,
-    https_route::{hide_from_older_leaders, password_secret, set_password_secret},
+    https_route::{password_secret, set_password_secret},
     labels::{HTTPS, HTTPS_PASSWORD},
     settings::ServiceSettings,
 };
@@ -29,7 +29,6 @@ pub fn resolve(stack: &Stack, service: &Entry, spec: &mut ServiceSpec) -> Result
         let name = secret_name(stack, key, &label)?;
         set_password_secret(spec, &name);
     }
-    hide_from_older_leaders(spec);
     Ok(())
 }
 

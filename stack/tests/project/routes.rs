@@ -33,7 +33,7 @@ fn the_secret_of_a_password_gets_its_name_in_the_swarm() {
         let services =
             site(["skep.https: a.org", &format!("skep.https-password: {written}")]).services();
         let labels = &services["web"].annotations.as_ref().unwrap().labels;
-        assert_eq!([&labels["skep.https"], &labels["skep.https-password"]], ["a.org/", stored]);
+        assert_eq!([&labels["skep.https"], &labels["skep.https-password"]], ["a.org", stored]);
     }
 }
 

@@ -16,7 +16,7 @@ use std::{env, time::Duration};
 use skep_ca::users::{CaDigest, UserToken};
 use skep_client::channel::OnBehalfOf;
 use skep_proto::skep::{GetIdentityRequest, GetIdentityResponse, SignInRequest, SignInResponse};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 use zeroize::Zeroizing;
 
 pub use self::dial::address;
@@ -172,15 +172,10 @@ pub async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Fa
     Ok(reply.map_err(Failure::call("sign in"))?.into_inner())
 }
 
-/// The user, unless it is an administrator. A daemon of a release without users has only those.
+/// The user, unless it is an administrator.
 pub async fn restricted_user(
     connection: &Connection,
 ) -> Result<Option<GetIdentityResponse>, Failure> {
-    match identity(connection).await {
-        Err(failure) if failure.code() == Some(Code::Unimplemented) => Ok(None),
-        user => {
-            Ok(Some(user?)
-                .filter(|user| !user.may(skep_proto::roles::Permission::Administer, None)))
-        }
-    }
+    let user = identity(connection).await?;
+    Ok(Some(user).filter(|user| !user.may(skep_proto::roles::Permission::Administer, None)))
 }

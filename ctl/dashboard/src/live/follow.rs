@@ -6,22 +6,19 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use futures::TryStreamExt as _;
 use serde::Serialize;
 use skep_client::{backend::Backend, channel::Channel};
 use skep_proto::{
-    skep::{
-        Deployment, TaskSummary, WatchSummariesRequest, WatchSummariesResponse,
-        summaries_client::SummariesClient,
-    },
+    skep::{Deployment, TaskSummary, WatchSummariesRequest, summaries_client::SummariesClient},
     swarmkit::{
-        self, ListResourcesRequest, Meta, WatchActionKind, WatchRequest,
-        list_resources_request::Filters, object::Object as Of, watch_message::Event,
+        self, ListResourcesRequest, Meta, WatchActionKind, list_resources_request::Filters,
+        object::Object as Of, watch_message::Event,
     },
 };
 use skep_resources::Typed as _;
 use tokio::time::sleep;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     Live, deployment, machines, rows,
@@ -66,23 +63,10 @@ fn set_error(live: &Live, error: &str) {
     });
 }
 
-type Changes = BoxStream<'static, Result<WatchSummariesResponse, Status>>;
-
-/// Opens the stream of changes. A daemon of an earlier release only has one with whole tasks.
-async fn changes(channel: &Channel, backend: &Backend) -> Result<Changes, Status> {
-    match SummariesClient::new(channel.clone()).watch_summaries(WatchSummariesRequest {}).await {
-        Err(status) if status.code() == Code::Unimplemented => {
-            let stream = backend.watch().watch(WatchRequest::default()).await?.into_inner();
-            let whole = |events| WatchSummariesResponse { events, tasks: Vec::new() };
-            Ok(stream.map_ok(move |message| whole(message.events)).boxed())
-        }
-        opened => Ok(opened?.into_inner().boxed()),
-    }
-}
-
 async fn follow(live: &Live, channel: &Channel) -> Result<(), Status> {
     let backend = Backend::new(channel.clone());
-    let mut stream = changes(channel, &backend).await?;
+    let mut summaries = SummariesClient::new(channel.clone());
+    let mut stream = summaries.watch_summaries(WatchSummariesRequest {}).await?.into_inner();
     // The first message is empty: everything that is committed from now on follows it.
     stream.try_next().await?;
     let objects = list(&backend).await?;

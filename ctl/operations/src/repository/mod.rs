@@ -26,9 +26,9 @@ pub fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
 pub fn failed(doing: impl Into<String>) -> impl FnOnce(Status) -> Failure {
     let failure = Failure::call(doing.into());
     move |status| match status.code() {
-        Code::Unimplemented => failure(Status::unimplemented(
-            "this manager or the leader is too old for this; upgrade all managers",
-        )),
+        Code::Unimplemented => {
+            failure(Status::unimplemented("the leader is a stock manager; finish the takeover"))
+        }
         _ => failure(status),
     }
 }

@@ -177,11 +177,8 @@ fn print_result(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
 
 fn print_drill(output: &mut Output, run: &BackupRun) -> Result<(), Failure> {
     let drill = run.drill.clone().unwrap_or_default();
-    // A leader of 0.5.0 ends a drill without running it.
     let (Some(result), Some(backup)) = (drill.result, drill.backups.first()) else {
-        return Err(Failure::Invalid(
-            "the leader is too old for drills; upgrade all managers".into(),
-        ));
+        return Err(Failure::Incomplete { doing: "show the drill".into(), missing: "result" });
     };
     let verb = if result.is_files_only { "was not started on" } else { "works on" };
     let size = drill.backups.iter().fold(0_u64, |sum, part| sum.saturating_add(part.size_bytes));

@@ -22,7 +22,7 @@ pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>
     list_raw(connection, filters).await.map_err(Failure::call("list tasks"))
 }
 
-/// Like [`list`], but in pages, and with at least the fields that a table shows. Stock and older
+/// Like [`list`], but in pages, and with at least the fields that a table shows. Stock
 /// managers, and those without a leader, return one page.
 pub async fn brief_pages(
     connection: &Connection,

@@ -85,7 +85,7 @@ async fn print(connection: &Connection, mut request: ListCertificatesRequest, wa
         }
         request.checks_ports = true;
     }
-    // An older leader has no certificates.
+    // A stock leader has no certificates.
     let reply = list(connection, request).await.unwrap_or_default();
     for summary in &reply.certificates {
         if !summary.problem_text().is_empty() {
@@ -105,7 +105,7 @@ async fn first_orders(
     request: &ListCertificatesRequest,
 ) -> Result<Progress<()>, Failure> {
     let certificates = match list(connection, request.clone()).await {
-        // An older leader has no certificates.
+        // A stock leader has no certificates.
         Err(failure) if failure.code() == Some(Code::Unimplemented) => Vec::new(),
         reply => reply?.certificates,
     };

@@ -97,7 +97,6 @@ impl Create {
         };
         self.options.apply(&mut spec)?;
         lists.apply(found, &mut spec)?;
-        skep_objects::https_route::hide_from_older_leaders(&mut spec);
         let task = spec.task.get_or_insert_default();
         task.placement.get_or_insert_default();
         let container = container_of(task)?;

@@ -98,35 +98,9 @@ pub fn command_words(text: &str) -> Result<Vec<String>, InvalidValue> {
 }
 
 /// A command line cut into its words, as a shell does: quotes group, a backslash takes what follows
-/// as it is. Nothing is expanded.
+/// as it is, and `#` begins a comment. Nothing is expanded.
 pub fn shell_words(text: &str) -> Result<Vec<String>, InvalidValue> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\'' | '"' => {
-                let word = word.get_or_insert_default();
-                loop {
-                    match chars.next() {
-                        Some(end) if end == c => break,
-                        Some('\\') if c == '"' => match chars.next() {
-                            Some(next @ ('"' | '\\' | '$' | '`')) => word.push(next),
-                            Some(next) => word.extend(['\\', next]),
-                            None => {}
-                        },
-                        Some(inner) => word.push(inner),
-                        None => return Err(InvalidValue::new(format!("unclosed quote {c}"))),
-                    }
-                }
-            }
-            '\\' => word.get_or_insert_default().extend(chars.next()),
-            _ if c.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    Ok(words)
+    shlex::split(text).ok_or_else(|| InvalidValue::new("unclosed quote, or a backslash at the end"))
 }
 
 /// Whether an engine takes this for an absolute path: those of Windows begin with a drive, and a

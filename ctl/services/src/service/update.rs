@@ -195,7 +195,6 @@ impl Update {
     ) -> Result<(), Failure> {
         self.options.apply(spec)?;
         lists.apply(found, spec)?;
-        skep_objects::https_route::hide_from_older_leaders(spec);
         let task = spec.task.get_or_insert_default();
         if self.force {
             task.force_update = task.force_update.wrapping_add(1);

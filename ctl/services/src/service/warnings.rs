@@ -1,25 +1,16 @@
 //! Warnings about the spec of a service that is created or changed.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
+use skep_ctl_operations::cluster::is_leader_stock;
 use skep_deployer::{losses, release::older_image_warning};
 use skep_objects::{
-    auto_update::has_data,
-    backups::BackupPolicy,
-    https_route::removed_protection,
-    labels,
-    settings::{SETTINGS, Since},
-    sticky,
-    update_phase::UpdatePhase,
-    volumes::of_slot,
-    warnings::of_spec,
+    auto_update::has_data, backups::BackupPolicy, https_route::removed_protection, labels,
+    settings::SETTINGS, sticky, update_phase::UpdatePhase, volumes::of_slot, warnings::of_spec,
     writers::may_add_writer,
 };
 use skep_placement::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use skep_proto::{
-    skep::{
-        ListImageUpdatesRequest, ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest,
-        PlanWritersRequest,
-    },
+    skep::{ListImageUpdatesRequest, ListLocalVolumesRequest, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
 use skep_resources::image_updates::image_of;
@@ -45,29 +36,22 @@ pub async fn print(connection: &Connection, service: &Service) {
     }
     print_cluster_volumes(connection, service).await;
     print_missing_repository(connection, service).await;
-    let mut ignored = Vec::new();
-    use Since::{Certificates, Moves, Projects, Repository, Volumes, Workloads};
-    for since in [Moves, Workloads, Volumes, Certificates, Repository, Projects] {
-        let used: Vec<&str> = SETTINGS
-            .iter()
-            .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
-            .map(|setting| setting.label)
-            .filter(|label| labels::has(service, label))
-            .collect();
-        if !used.is_empty() && leader_predates(connection, since).await {
-            ignored.extend(used);
-        }
-    }
-    if !ignored.is_empty() {
+    let ignored: Vec<&str> = SETTINGS
+        .iter()
+        .filter(|setting| !setting.without_skep.is_empty())
+        .map(|setting| setting.label)
+        .filter(|label| labels::has(service, label))
+        .collect();
+    if !ignored.is_empty() && is_leader_stock(connection).await.unwrap_or(false) {
         eprintln!(
-            "Warning: the leader is a stock or older manager, and ignores {}; upgrade all managers",
+            "Warning: the leader is a stock manager, and ignores {}; finish the takeover",
             ignored.join(", ")
         );
     }
 }
 
 /// Warns if `spec` makes a new or existing service write to a volume beside another one. Call it
-/// before the change. A stock or older leader gives no such warnings.
+/// before the change. A stock leader gives no such warnings.
 pub async fn print_second_writers(
     connection: &Connection,
     service: Option<&Service>,
@@ -179,40 +163,4 @@ pub fn print_new(service: &Service) {
     let old = Vec::from_iter(service.previous_spec.iter().flat_map(of_spec));
     let new = service.spec.iter().flat_map(of_spec).filter(|warning| !old.contains(warning));
     new.for_each(|warning| eprintln!("Warning: {}", one_line(&warning)));
-}
-
-/// Whether the leader lacks the gRPC service that was released with a setting.
-pub async fn leader_predates(connection: &Connection, since: Since) -> bool {
-    let error = match since {
-        Since::Moves => {
-            let probe = connection.request(ListMovesRequest::default());
-            connection.moves().list_moves(probe).await.err()
-        }
-        Since::Volumes => {
-            let probe = connection.request(Default::default());
-            connection.volumes().list_volume_operations(probe).await.err()
-        }
-        Since::Certificates => {
-            let probe = connection.request(Default::default());
-            connection.certificates().list_certificates(probe).await.err()
-        }
-        Since::Repository => {
-            let probe = connection.request(Default::default());
-            connection.repository().list_backup_runs(probe).await.err()
-        }
-        Since::Projects => {
-            let probe = connection.request(Default::default());
-            // A follower would answer `ListStackObstacles` itself.
-            connection.deployments().wait_one_off(probe).await.err()
-        }
-        Since::Maintenance => {
-            let probe = connection.request(Default::default());
-            connection.maintenance().list_image_updates(probe).await.err()
-        }
-        Since::Workloads => {
-            let probe = connection.request(ListRunsRequest::default());
-            connection.workloads().list_runs(probe).await.err()
-        }
-    };
-    error.is_some_and(|status| status.code() == Code::Unimplemented)
 }

@@ -45,7 +45,8 @@ pub async fn choose(
         }
     }
     if !stored_project.leader_changes_files() {
-        let why = "--in-place needs managers of version 0.7 or newer; upgrade all managers";
+        let why =
+            "--in-place does not work while the swarm has a stock manager; finish the takeover";
         return Err(Failure::Invalid(why.into()));
     }
     match resolve_node(connection, &here.hostname).await {

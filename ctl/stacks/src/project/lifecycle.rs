@@ -159,7 +159,7 @@ impl Options {
         all_done(failures)
     }
 
-    /// Returns the stopped service; `None` under an older leader, where it must be scaled.
+    /// Returns the stopped service; `None` under a stock leader, where it must be scaled.
     async fn stop(
         &self,
         connection: &Connection,

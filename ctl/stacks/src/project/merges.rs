@@ -3,7 +3,7 @@
 //! 1. Ask for each volume what would change. A file that a task has changed too refuses them all.
 //! 2. Stage the content there. The leader changes the files when the deployment has its turn.
 //!
-//! Older managers and nodes cannot do that. Their volumes get the files at once, and lose them
+//! Stock managers cannot do that. Their volumes get the files at once, and lose them
 //! again if the deployment fails before it has changed their services.
 
 use std::collections::BTreeSet;

@@ -20,7 +20,7 @@ pub const LOCAL_VARIABLES: [&str; 7] = [
     "PWD",
 ];
 
-/// `None` under a stock or older leader.
+/// `None` under a stock leader.
 #[derive(Default)]
 pub struct StoredProject(Option<GetProjectResponse>);
 

@@ -11,12 +11,10 @@ use skep_ctl_base::{
     session::Session,
     stored,
 };
-use skep_ctl_services::service::warnings::leader_predates;
 use skep_objects::{
     data_group::DataGroup,
     host_paths::{self, is_compose},
     labels::STACK,
-    settings::Since,
     sticky,
     volumes::{mounts, spec_name},
     writers::mounted_volumes,
@@ -32,15 +30,15 @@ use skep_stack::{is_anonymous_volume, is_path_volume};
 use tonic::{Code, Request, Status};
 
 use super::stored_project::StoredProject;
-use crate::stack::{deployments::Follower, list, steps::knows_projects};
+use crate::stack::{list, steps::knows_projects};
 
 /// The leader asks nodes, and a node that hangs takes this long to be given up.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2 * 60);
 /// A slow disk needs this long for millions of files.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-const OLD_LEADER: &str = "this manager or the leader is a stock or older one";
+const STOCK_LEADER: &str = "the leader is a stock manager";
 
-/// The stack's local volumes that have or had data. An older leader knows of none, and takes no
+/// The stack's local volumes that have or had data. A stock leader knows of none, and takes no
 /// seed either.
 pub async fn list(
     connection: &Connection,
@@ -155,7 +153,7 @@ pub async fn check_removable(connection: &Connection, stack: &str) -> Result<(),
         return Ok(());
     }
     Err(Failure::Invalid(one_line(&format!(
-        "cannot remove the volumes of {stack}: {OLD_LEADER}; upgrade all managers, or leave out --volumes"
+        "cannot remove the volumes of {stack}: {STOCK_LEADER}; finish the takeover, or leave out --volumes"
     ))))
 }
 
@@ -200,13 +198,13 @@ pub async fn remove(
 pub(super) fn failed(doing: String) -> impl FnOnce(Status) -> Failure {
     move |status| match status.code() {
         Code::Unimplemented => Failure::Invalid(one_line(&format!(
-            "cannot {doing}: {OLD_LEADER}; upgrade all managers"
+            "cannot {doing}: {STOCK_LEADER}; finish the takeover"
         ))),
         _ => Failure::call(doing)(status),
     }
 }
 
-/// A stock or older leader ignores the labels, and does not know the kinds of stacks.
+/// A stock leader ignores the labels, and does not know the kinds of stacks.
 async fn check_leader(
     connection: &Connection,
     stack: &str,
@@ -215,13 +213,10 @@ async fn check_leader(
     if knows_projects(connection).await? {
         return Ok(());
     }
-    // Under a stock leader, a follower answers the first of these calls itself.
-    let ignores_sticky = leader_predates(connection, Since::Workloads).await
-        || matches!(Follower::new(connection, stack, 0).has_controller().await, Ok(false));
     let has_data = |spec: &&&ServiceSpec| {
         DataGroup::of(spec).is_some()
             || !host_paths::of_spec(spec).is_empty()
-            || ignores_sticky && sticky::label(spec) == Some(true)
+            || sticky::label(spec) == Some(true)
     };
     let live = list::services(connection, stack).await?;
     let mut kinds = live.iter().filter_map(|service| service.spec.as_ref()).map(is_compose);
@@ -232,7 +227,7 @@ async fn check_leader(
         }
         None => return Ok(()),
     };
-    Err(Failure::Invalid(one_line(&format!("{OLD_LEADER}, and {why}; upgrade all managers"))))
+    Err(Failure::Invalid(one_line(&format!("{STOCK_LEADER}, and {why}; finish the takeover"))))
 }
 
 /// The local volumes that the specs create for the stack, and the external ones.

@@ -55,11 +55,9 @@ impl Kept {
             connection.deployments().get_deployment_files(connection.request(request)).await;
         let reply = reply.map_err(|status| match status.code() {
             Code::NotFound => Failure::Invalid(one_line(status.message())),
-            Code::Unimplemented => Failure::Invalid(
-                "this manager or the leader is a stock or older one, which keeps no files; \
-                 upgrade all managers"
-                    .into(),
-            ),
+            Code::Unimplemented => {
+                Failure::Invalid("a stock leader keeps no files; finish the takeover".into())
+            }
             _ => Failure::call("read the files")(status),
         })?;
         let GetDeploymentFilesResponse { number, files, has_changed_since } = reply.into_inner();

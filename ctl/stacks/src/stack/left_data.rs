@@ -24,7 +24,7 @@ pub async fn warn(connection: &Connection, stack: &str, services: &[Service]) {
     if services.iter().all(|service| local_mounts(service).next().is_none()) {
         return;
     }
-    // A stock or older leader has no such list. The nodes are unknown then.
+    // A stock leader has no such list. The nodes are unknown then.
     let request = connection.request(ListLocalVolumesRequest::default());
     let listed = connection.volumes().list_local_volumes(request).await;
     let listed = listed.map(|reply| reply.into_inner().volumes).unwrap_or_default();

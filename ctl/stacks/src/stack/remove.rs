@@ -265,7 +265,6 @@ async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Fa
             deployments::check_reachable(connection).await?;
             deployments::clear(connection, stack).await
         }
-        // Older daemons have no users.
         _ => Ok(()),
     }
 }

@@ -9,7 +9,10 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::machine::Machine;
 use skep_diagnosis::{Finding, Id, Risk, Severity, title};
-use skep_proto::skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse};
+use skep_proto::{
+    skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse},
+    version,
+};
 use tonic::{Code, Status};
 
 use super::{daemon_state, unit};
@@ -34,7 +37,7 @@ impl Diagnosis {
         request: DiagnoseRequest,
     ) -> Diagnosis {
         let asked = async {
-            let connection = target.open(timeout).await?;
+            let connection = target.open_any_version(timeout).await?;
             let request = connection.request(GetStatusRequest {});
             let status = connection.daemon().get_status(request).await;
             let status = status.map_err(Failure::call("read the state of the daemon"))?;
@@ -69,6 +72,14 @@ async fn diagnose_daemon(
     request: DiagnoseRequest,
 ) -> Diagnosis {
     let mut findings: Vec<Finding> = daemon_state::finding(&status).into_iter().collect();
+    if let Err(old) = version::check(&status.version) {
+        let advice = format!("Use the skep of its release, or {}.", version::upgrade_step());
+        let what = format!("the daemon {old}");
+        let finding = Finding::problem(Id::UnsupportedVersion, title!("skepd is too old"), what);
+        findings.push(finding.advice(Risk::None, advice));
+        return Diagnosis { findings, managers: Vec::new(), status: Some(status) };
+    }
+
     let answer = connection.diagnosis().diagnose(connection.request(request)).await;
     let managers = match answer.map(tonic::Response::into_inner) {
         Ok(answer) => {
@@ -85,12 +96,6 @@ async fn diagnose_daemon(
 
 fn undiagnosed(refusal: &Status) -> Finding {
     const ID: Id = Id::Diagnosis;
-    if refusal.code() == Code::Unimplemented {
-        let what = "this skepd cannot diagnose its swarm: it is older than skep";
-        let title = title!("skepd is too old for a diagnosis");
-        return Finding::new(ID, Severity::Unchecked, title, what)
-            .advice(Risk::None, "Upgrade it.");
-    }
     if matches!(refusal.code(), Code::PermissionDenied | Code::Unauthenticated) {
         let title = title!("the diagnosis is not permitted");
         return Finding::problem(ID, title, one_line(refusal.message()))

@@ -149,13 +149,11 @@ async fn cancel(mut session: Session) -> Result<(), Failure> {
 }
 
 fn failure(doing: &'static str) -> impl FnOnce(Status) -> Failure {
-    move |status| {
-        match status.code() {
-        Code::Unimplemented => Failure::Invalid(
-            "a manager is too old for this; run 'systemctl restart skepd' on each after its upgrade".into(),
-        ),
+    move |status| match status.code() {
+        Code::Unimplemented => {
+            Failure::Invalid("the leader is a stock manager; finish the takeover".into())
+        }
         _ => Failure::call(doing)(status),
-    }
     }
 }
 

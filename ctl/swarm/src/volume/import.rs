@@ -24,7 +24,7 @@ use tokio::{
 use super::{
     NodeOption,
     follow::{downtime, until_done},
-    slow_request, warn,
+    slow_request,
 };
 
 const PART_BYTES: u64 = 256 << 10;
@@ -174,16 +174,6 @@ impl Import {
             return Err(self.unreadable(error));
         }
         let reply = reply.map_err(Failure::call(format!("import {}", self.volume)))?.into_inner();
-        if !reply.is_checked {
-            if self.from_folder.is_some() {
-                return Err(self.refused(
-                    "skepd on this manager or on the volume's node is too old for --from-folder; upgrade it",
-                ));
-            }
-            warn(
-                "the archive may not have been checked, because skepd on this manager or on the volume's node is too old",
-            );
-        }
         Ok(reply.transfer_id)
     }
 

@@ -44,11 +44,6 @@ impl Remove {
         if let Some(kept) = &change.kept {
             kept::print_hint(kept);
         }
-        if purge && !change.is_purged {
-            return Err(Failure::Invalid(
-                "the leader is too old for --purge, so the node may keep the data; upgrade the managers, and repeat the command".into(),
-            ));
-        }
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! Stacks and settings of released versions, and their programs beside this version's.
+//! Stacks and settings of released versions, and the previous release's programs beside this
+//! version's.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -11,7 +12,7 @@ use skep_proto::{
 };
 use skep_resources::{Typed as _, settings};
 use skep_testkit::{
-    released::{Release, ReleasedState, releases_where, states},
+    released::{ReleasedState, previous_release, states},
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
 };
 use tokio::task::block_in_place;
@@ -21,11 +22,6 @@ use super::{
     managers::{Operator, skepd, succeeded, workers},
 };
 use crate::daemon::skepd::SKEP;
-
-/// The releases that have `skep stack`.
-fn with_stacks() -> impl Iterator<Item = Release> {
-    releases_where(ReleasedState::has_stacks).into_iter()
-}
 
 /// Checks the settings and the stack that were recorded with a release.
 async fn check_recorded(release: &ReleasedState, old_skep: &Path, manager: &Skepd) {
@@ -93,90 +89,74 @@ async fn a_released_state_and_its_backups_open_with_their_settings_and_roll_back
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_command_line_reads_the_migrated_settings_and_history() {
-    for release in with_stacks() {
-        open_and_restore(&release.state, &release.skep_program()).await;
-    }
+    let Some(release) = previous_release() else { return };
+    open_and_restore(&release.state, &release.skep_program()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_and_new_command_lines_share_one_history() {
-    for release in with_stacks() {
-        let cluster = SkepdCluster::form(&skepd(), 1).await.unwrap();
-        let _workers = workers(&cluster.managers).await;
-        let manager = &cluster.managers[0];
-        let (new, old) = (Operator::new(manager), Operator::with(&release.skep_program(), manager));
-        for (version, operator) in (1..).zip([&new, &old, &new, &old]) {
-            succeeded(block_in_place(|| operator.deploy("shop", version).output()));
-        }
-        assert_eq!(new.history("shop"), "4:complete 3:complete 2:complete 1:complete ");
-        assert_eq!(old.history("shop"), new.history("shop"));
-        new.run("stack rollback --quiet shop");
-        assert_eq!(new.version("shop"), 3);
-        old.run("stack rollback --quiet --to 1 shop");
-        assert_eq!(new.version("shop"), 1);
-        old.run("stack rm shop");
-        succeeded(block_in_place(|| new.deploy("shop", 5).output()));
-        assert_eq!(old.history("shop"), "1:complete ");
-
-        old.run("swarm update --dead-manager-after 1h --lost-nodes-at-once 3");
-        old.run("swarm update --dead-manager-after 0");
-        let swarm = new.run("swarm inspect");
-        assert!(swarm.contains("at-once") && !swarm.contains("dead-managers"), "{swarm}");
+    let Some(release) = previous_release() else { return };
+    let cluster = SkepdCluster::form(&skepd(), 1).await.unwrap();
+    let _workers = workers(&cluster.managers).await;
+    let manager = &cluster.managers[0];
+    let (new, old) = (Operator::new(manager), Operator::with(&release.skep_program(), manager));
+    for (version, operator) in (1..).zip([&new, &old, &new, &old]) {
+        succeeded(block_in_place(|| operator.deploy("shop", version).output()));
     }
+    assert_eq!(new.history("shop"), "4:complete 3:complete 2:complete 1:complete ");
+    assert_eq!(old.history("shop"), new.history("shop"));
+    new.run("stack rollback --quiet shop");
+    assert_eq!(new.version("shop"), 3);
+    old.run("stack rollback --quiet --to 1 shop");
+    assert_eq!(new.version("shop"), 1);
+    old.run("stack rm shop");
+    succeeded(block_in_place(|| new.deploy("shop", 5).output()));
+    assert_eq!(old.history("shop"), "1:complete ");
+
+    old.run("swarm update --dead-manager-after 1h --lost-nodes-at-once 3");
+    old.run("swarm update --dead-manager-after 0");
+    let swarm = new.run("swarm inspect");
+    assert!(swarm.contains("at-once") && !swarm.contains("dead-managers"), "{swarm}");
 }
 
-/// The first version whose leader keeps the data of a project together, and removes its volumes.
-const PROJECTS_SINCE: [u32; 2] = [0, 5];
-
-/// Projects with data are deployed and removed, or refused if the leader is too old for them.
-fn check_projects(operator: &Operator, leader: &Release) {
-    let is_supported = leader.is_at_least(PROJECTS_SINCE);
-    let check = |words: &str| {
-        let output = block_in_place(|| operator.command(words).output()).unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        let found = (output.status.success(), said.contains("upgrade all managers"));
-        assert_eq!(found, (is_supported, !is_supported), "{words}: {said}");
-    };
+/// Deploys projects with data, and removes the volumes of another.
+fn check_projects(operator: &Operator) {
     for (project, mount) in [("named", "data:/data"), ("bound", "/srv/data:/data")] {
         let service = format!("{{image: 'app:1', volumes: ['{mount}']}}");
         let file = format!("services: {{a: {service}, b: {service}}}\nvolumes: {{data: }}\n");
         operator.write("data.yaml", &file);
-        check(&format!("up --detach -f data.yaml -p {project}"));
-        if !is_supported {
-            assert_eq!(operator.run(&format!("service ls --quiet --filter name={project}_")), "");
-        }
+        operator.run(&format!("up --detach -f data.yaml -p {project}"));
     }
     operator.write("plain.yaml", "services: {a: {image: 'app:1'}}");
     operator.run("up --detach -f plain.yaml -p plain");
-    check("down --volumes -p plain");
+    operator.run("down --volumes -p plain");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn under_a_released_leader_commands_run_deployments_and_a_new_leader_continues() {
-    for release in with_stacks() {
-        let mut cluster = SkepdCluster::form(&release.skepd(), 3).await.unwrap();
-        let _workers = workers(&cluster.managers).await;
-        let leader = cluster.leader().await.unwrap();
-        let upgraded = &mut cluster.managers[(leader + 1) % 3];
-        upgraded.stop().await.unwrap();
-        upgraded.options().program = skepd();
-        upgraded.restart().await.unwrap();
-        upgraded.wait_until_active().await.unwrap();
-        let name = upgraded.name().to_owned();
-        let operator = Operator::new(upgraded);
-        deploy_pairs(&Operator::new(&cluster.managers[leader]), 5);
+async fn a_released_leader_runs_deployments_and_a_new_leader_continues() {
+    let Some(release) = previous_release() else { return };
+    let mut cluster = SkepdCluster::form(&release.skepd(), 3).await.unwrap();
+    let _workers = workers(&cluster.managers).await;
+    let leader = cluster.leader().await.unwrap();
+    let upgraded = &mut cluster.managers[(leader + 1) % 3];
+    upgraded.stop().await.unwrap();
+    upgraded.options().program = skepd();
+    upgraded.restart().await.unwrap();
+    upgraded.wait_until_active().await.unwrap();
+    let name = upgraded.name().to_owned();
+    let operator = Operator::new(upgraded);
+    deploy_pairs(&Operator::new(&cluster.managers[leader]), 5);
 
-        check_projects(&operator, &release);
-        check_projects(&Operator::new(&cluster.managers[leader]), &release);
+    check_projects(&operator);
+    check_projects(&Operator::new(&cluster.managers[leader]));
 
-        let mut client = operator.deploy("shop", 1).env("START", "500ms").spawn().unwrap();
-        let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
-        assert!(block_in_place(|| lines.any(|line| line.unwrap().ends_with("shop_db"))));
-        client.kill().unwrap();
-        client.wait().unwrap();
-        assert_eq!(operator.history("shop"), "1:started ");
-        operator.run(&format!("raft transfer {name}"));
-        operator.run("stack status --follow shop");
-        assert_eq!((operator.version("shop"), operator.history("shop")), (1, "1:complete ".into()));
-    }
+    let mut client = operator.deploy("shop", 1).env("START", "500ms").spawn().unwrap();
+    let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
+    assert!(block_in_place(|| lines.any(|line| line.unwrap().ends_with("shop_db"))));
+    client.kill().unwrap();
+    client.wait().unwrap();
+    assert_eq!(operator.history("shop"), "1:started ");
+    operator.run(&format!("raft transfer {name}"));
+    operator.run("stack status --follow shop");
+    assert_eq!((operator.version("shop"), operator.history("shop")), (1, "1:complete ".into()));
 }

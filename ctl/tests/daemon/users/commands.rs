@@ -7,7 +7,7 @@ use skep_proto::{
     swarmkit::{self, node_ca_client::NodeCaClient},
 };
 use skep_testkit::{
-    released::releases_where,
+    released::previous_release,
     skepd_process::{Skepd, SkepdOptions},
     wait,
 };
@@ -306,60 +306,24 @@ async fn a_context_outlives_its_manager_and_the_audit_log_is_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() {
-    for release in releases_where(|state| state.has_users()) {
-        let world = World::start(2).await;
-        let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
-        let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
-        older.join(first, &first.keys().await.unwrap().manager_join_token).await.unwrap();
-        first.wait_until_ready(3, 3).await.unwrap();
-        let addr = first.addr().to_string();
-        let user = [("SKEP_HOST", addr.as_str()), ("SKEP_TOKEN", token.expose())];
-        for leader in ["manager-2", "older"] {
-            let socket = first.control();
-            skep(&[], &format!("--socket {} raft transfer {leader}", socket.display())).unwrap();
-            let id = skep(&user, CREATE).unwrap();
-            skep(&user, &format!("service rm {}", id.trim())).unwrap();
-            assert!(skep(&user, "user create late").is_err());
-            let root = |words: &str| skep(&[], &format!("--socket {} {words}", socket.display()));
-            root("stack allow own sysctls").unwrap();
-            let is_refused = root("stack disallow own sysctls")
-                .is_err_and(|why| why.contains("skep raft transfer"));
-            assert_eq!(is_refused, leader == "older" && !release.is_at_least([0, 4]));
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn users_cannot_write_while_an_older_manager_is_a_member() {
-    for release in releases_where(|state| !state.has_users()) {
-        let world = World::start(2).await;
-        let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
-        world.objects("other").await;
-        let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
-        older.join(first, &first.keys().await.unwrap().manager_join_token).await.unwrap();
-        first.wait_until_ready(3, 3).await.unwrap();
-        let addr = first.addr().to_string();
-        let user = [("SKEP_HOST", addr.as_str()), ("SKEP_TOKEN", token.expose())];
-        let root =
-            |words: &str| skep(&[], &format!("--socket {} {words}", first.control().display()));
-        for leader in ["manager-2", "older"] {
-            root(&format!("raft transfer {leader}")).unwrap();
-            assert!(
-                skep(&user, CREATE).unwrap_err().contains("cannot enforce the rights of users"),
-                "{}",
-                release.name()
-            );
-            assert_eq!(skep(&user, "service ls -q").unwrap(), "");
-        }
-        assert!(root("user create late").unwrap_err().contains("stock or older"));
-        let refusal = root("user rm a-deployer").unwrap_err();
-        let advice =
-            refusal.split('\'').find_map(|part| part.strip_prefix("skep ")).expect(&refusal);
-        root(advice).unwrap();
-        root("user create late").unwrap();
-        root("node demote older").unwrap();
-        wait::until("a write", LIMIT, async || skep(&user, CREATE)).await.unwrap();
+async fn users_write_while_a_manager_of_the_previous_release_is_a_member_or_leads() {
+    let Some(release) = previous_release() else { return };
+    let world = World::start(2).await;
+    let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
+    let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
+    older.join(first, &first.keys().await.unwrap().manager_join_token).await.unwrap();
+    first.wait_until_ready(3, 3).await.unwrap();
+    let addr = first.addr().to_string();
+    let user = [("SKEP_HOST", addr.as_str()), ("SKEP_TOKEN", token.expose())];
+    for leader in ["manager-2", "older"] {
+        let socket = first.control();
+        skep(&[], &format!("--socket {} raft transfer {leader}", socket.display())).unwrap();
+        let id = skep(&user, CREATE).unwrap();
+        skep(&user, &format!("service rm {}", id.trim())).unwrap();
+        assert!(skep(&user, "user create late").is_err());
+        let root = |words: &str| skep(&[], &format!("--socket {} {words}", socket.display()));
+        root("stack allow own sysctls").unwrap();
+        root("stack disallow own sysctls").unwrap();
     }
 }
 

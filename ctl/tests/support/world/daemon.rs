@@ -3,11 +3,11 @@
 use prost::Message as _;
 use skep_proto::{
     skep::{
-        BackupFacts, BackupPart, DaemonState, DiagnoseRequest, DiagnoseResponse, GetKeysRequest,
-        GetKeysResponse, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest,
-        GetStatusResponse, InitRequest, InitResponse, JoinRequest, JoinResponse, LeaveRequest,
-        LeaveResponse, TransferLeadershipRequest, TransferLeadershipResponse, UnlockRequest,
-        UnlockResponse,
+        BackupFacts, BackupPart, DaemonState, DiagnoseRequest, DiagnoseResponse,
+        GetIdentityRequest, GetIdentityResponse, GetKeysRequest, GetKeysResponse,
+        GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest, GetStatusResponse, Grant,
+        InitRequest, InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, Role,
+        TransferLeadershipRequest, TransferLeadershipResponse, UnlockRequest, UnlockResponse,
     },
     swarmkit::{Node, Snapshot, StoreSnapshot},
 };
@@ -17,6 +17,10 @@ use super::World;
 
 pub fn get_status(world: &mut World, _: GetStatusRequest) -> Result<GetStatusResponse, Status> {
     Ok(world.status.clone())
+}
+
+pub fn get_identity(_: &mut World, _: GetIdentityRequest) -> Result<GetIdentityResponse, Status> {
+    Ok(GetIdentityResponse { grants: vec![Grant::new(Role::Admin, "")], ..Default::default() })
 }
 
 pub fn diagnose(world: &mut World, _: DiagnoseRequest) -> Result<DiagnoseResponse, Status> {

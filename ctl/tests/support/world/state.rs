@@ -85,7 +85,7 @@ impl World {
         let mut world = World::default();
         world.status = GetStatusResponse {
             state: DaemonState::Active.into(),
-            version: "0.1.0".into(),
+            version: "1.2.3".into(),
             node_id: "node1".into(),
             cluster_id: "cluster1".into(),
             role: "swarm-manager".into(),
@@ -129,7 +129,7 @@ impl World {
     pub fn in_state(state: DaemonState) -> World {
         let mut world = World::default();
         world.status.set_state(state);
-        world.status.version = "0.1.0".into();
+        world.status.version = "1.2.3".into();
         world
     }
 

@@ -66,6 +66,6 @@ impl<'p> Store<'p> {
     }
 
     fn path(&self, digest: &[u8]) -> PathBuf {
-        self.0.join(String::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))))
+        self.0.join(data_encoding::HEXLOWER.encode(digest))
     }
 }

@@ -11,7 +11,7 @@ pub mod container;
 use skep_objects::{backups::BackupPolicy, containers::service, quote::bare};
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, Drill, DrillOptions, ResticCommand,
-    StartDrillsRequest, backup,
+    StartDrillsRequest,
     backup_run::{Kind, Mode, Phase},
     volume_command::Action,
 };
@@ -133,20 +133,11 @@ impl Runner {
         })
         .await?;
         let files = command.files.clone();
-        let has_dump = command.backups.iter().any(|backup| backup.kind() == backup::Kind::Dump);
-        let needs_own_load = has_dump && command.options.iter().all(|it| it.load.is_empty());
         let part = ResticCommand { drill: Some(command), ..Default::default() };
         let command = self.command(Action::Drill, &self.drill_name(), part).await?;
         let Some(mut result) = self.transfer(command).await?.drill else {
             return refuse(format!("node {} has sent no result", self.run.hostname));
         };
-        // An older node has loaded nothing, and has checked an empty database.
-        if needs_own_load && !result.has_counted_rows {
-            return refuse(format!(
-                "node {} cannot load a dump by itself; upgrade it, or give the command with --load",
-                self.run.hostname
-            ));
-        }
         for text in [&mut result.failure, &mut result.proof] {
             container::hide_secrets(text, &files);
         }

@@ -19,7 +19,6 @@ use skep_docker::server::{
     error::ApiError,
 };
 use skep_proto::skep::{ImageCommand, NodeImages};
-use tokio::fs;
 use tracing::debug;
 
 use self::record::{Container, Image, Record};
@@ -81,9 +80,9 @@ impl Images {
         }
         let record = self.record.lock().clone();
         if record != *saved {
-            let unfinished = self.file.with_extension("new");
-            fs::write(&unfinished, serde_json::to_vec(&record)?).await?;
-            fs::rename(unfinished, &self.file).await?;
+            let (path, content) = (self.file.clone(), serde_json::to_vec(&record)?);
+            let write = move || skep_host::replace_file(&path, &content, 0o644);
+            skep_host::spawn_blocking(write).await.map_err(std::io::Error::other)??;
             *saved = record;
         }
         Ok(())

@@ -221,7 +221,7 @@ impl Follower {
             result = sent.map_err(|status| Problem::of_pairing(&status, &self.config.socket));
             membership.is_paired = result.is_ok();
         }
-        if matches!(result, Ok(()) | Err(Problem::OldLeader)) {
+        if matches!(result, Ok(()) | Err(Problem::StockLeader)) {
             membership.is_new = false;
             if membership.needs_activation {
                 join::activate(&self.daemon, id).await?;

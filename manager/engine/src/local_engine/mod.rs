@@ -170,7 +170,7 @@ impl PairedEngine {
             let result = follower.pass(&self.options, may_restart).await;
             let (delay, next) = match &result {
                 Ok(()) => (CHECK_INTERVAL, RETRY_DELAY),
-                Err(Problem::OldLeader) => (LEADER_CHECK_INTERVAL, RETRY_DELAY),
+                Err(Problem::StockLeader) => (LEADER_CHECK_INTERVAL, RETRY_DELAY),
                 Err(_) => (retry_delay, CHECK_INTERVAL.min(retry_delay * 2)),
             };
             retry_delay = next;

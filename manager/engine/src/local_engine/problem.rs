@@ -45,9 +45,9 @@ pub enum Problem {
     #[error("The Docker Engine cannot join yet: {0}")]
     Token(#[from] NodeError),
     #[error(
-        "This machine is listed as two nodes until a manager with Skep 0.3.0 or newer is the leader. Continue the takeover or the upgrade"
+        "This machine is listed as two nodes while a stock manager is the leader. Continue the takeover"
     )]
-    OldLeader,
+    StockLeader,
     #[error(
         "skepd needs to read the key of the Docker Engine to pair with it, {path}: {error}. Run skepd as root on the host"
     )]
@@ -70,7 +70,7 @@ impl Problem {
     /// Classifies an error of `Pair`.
     pub fn of_pairing(status: &Status, socket: &Path) -> Problem {
         match status.code() {
-            Code::Unimplemented => Problem::OldLeader,
+            Code::Unimplemented => Problem::StockLeader,
             // The engine itself does not notice that.
             Code::NotFound => Problem::Removed { socket: socket.to_owned() },
             _ => Problem::Leader(status.message().to_owned()),

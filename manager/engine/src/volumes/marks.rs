@@ -3,7 +3,7 @@
 
 use std::{
     fs::File,
-    io::{self, ErrorKind, Read as _, Write as _},
+    io::{self, ErrorKind, Read as _},
     path::{Path, PathBuf},
 };
 
@@ -87,13 +87,10 @@ fn replace(folder: &Path, expected: Option<&DataMark>, mark: &DataMark) -> io::R
 
 fn write(folder: &Path, mark: &DataMark) -> io::Result<()> {
     let (path, DataMark { id, generation, is_old }) = (path(folder), mark.clone());
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&serde_json::to_vec(&MarkFile { id, generation, old: is_old })?)?;
-    file.sync_all()?;
-    std::fs::rename(temporary, &path)?;
+    let content = serde_json::to_vec(&MarkFile { id, generation, old: is_old })?;
+    skep_host::replace_file(&path, &content, 0o644)?;
     // The engine does not sync the folder of a new volume.
-    path.ancestors().skip(1).take(2).try_for_each(|folder| File::open(folder)?.sync_all())
+    path.ancestors().nth(2).map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }
 
 fn path(folder: &Path) -> PathBuf {

@@ -17,24 +17,9 @@ mod stop;
 #[cfg(test)]
 mod tests;
 
-use skep_objects::node::{has_no_engine, manager_before};
-use skep_proto::swarmkit::{Node, NodeRole};
-use skep_store::{By, Tables};
-
 use crate::Maintenance;
-
-/// The first version whose leader lets a stopped machine return.
-const SINCE: (u32, u32) = (0, 6);
 
 /// Never returns; safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     tokio::join!(returns::run(maintenance), round::run(maintenance));
-}
-
-/// A manager that would leave a stopped machine drained if it became the leader.
-pub fn older_manager(tables: &Tables) -> Option<&Node> {
-    let is_stock =
-        |node: &&Node| node.description.is_some() && !has_no_engine(node.description.as_ref());
-    let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);
-    manager_before(tables, SINCE).or_else(|| managers.find(is_stock))
 }

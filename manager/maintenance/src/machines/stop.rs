@@ -33,7 +33,6 @@ use skep_store::{By, Tables, Tx};
 use tonic::Status;
 use tracing::info;
 
-use super::older_manager;
 use crate::Maintenance;
 
 /// A cloud turns a machine off this long after the beginning of its shutdown.
@@ -112,9 +111,9 @@ pub fn begin(
 
 /// Fails while a manager could not end a stop.
 pub fn check_managers(tables: &Tables) -> Result<(), ControlError> {
-    older_manager(tables).map_or(Ok(()), |manager| {
+    skep_objects::node::stock_manager(tables).map_or(Ok(()), |manager| {
         Err(ControlError::Precondition(format!(
-            "manager {} is older than this one, or Docker's; upgrade or demote it first",
+            "manager {} is a stock manager; finish the takeover, or demote it first",
             hostname(manager)
         )))
     })

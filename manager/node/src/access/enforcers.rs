@@ -1,4 +1,4 @@
-//! Whether every manager enforces the rights of users. A stock or older one that leads would store
+//! Whether every manager enforces the rights of users. A stock one that leads would store
 //! whatever it is sent.
 
 use std::{collections::HashMap, time::Duration};
@@ -6,7 +6,6 @@ use std::{collections::HashMap, time::Duration};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use skep_api::{has_feature, health};
-use skep_proto::skep::{BlockedSpecs, UpdatePolicyRequest};
 use skep_raft_group::MemberState;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -35,7 +34,7 @@ impl Access {
         let answers = join_all(others.iter().map(|member| self.enforces(member))).await;
         others.iter().zip(answers).try_for_each(|(member, answer)| match answer {
             Some(false) => Err(Status::failed_precondition(format!(
-                "the manager at {} is a stock or older one, and cannot enforce the rights of users; until it is upgraded or demoted, only administrators can make changes",
+                "the manager at {} is a stock manager, and cannot enforce the rights of users; until it is demoted, only administrators can make changes",
                 member.addr
             ))),
             None if member.leader => Err(Status::unavailable("the leader does not answer; try again")),
@@ -43,8 +42,8 @@ impl Access {
         })
     }
 
-    /// Fails if the leader is known to lack a feature, and so cannot do `what`.
-    pub async fn check_leader_has(&self, feature: &str, what: &str) -> Result<(), Status> {
+    /// Fails if the leader is known to be a stock manager, which cannot change users.
+    pub async fn check_leader_knows_users(&self) -> Result<(), Status> {
         let members = self.group.members();
         let own = members
             .iter()
@@ -52,25 +51,16 @@ impl Access {
         let Some((own, leader)) = own.zip(members.iter().find(|member| member.leader)) else {
             return Ok(());
         };
-        let answer = timeout(LEADER_TIMEOUT, has_feature(&self.pool, &leader.addr, feature)).await;
+        let answer =
+            timeout(LEADER_TIMEOUT, has_feature(&self.pool, &leader.addr, health::USERS)).await;
         if !matches!(answer, Ok(Ok(false))) {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "the leader at {} is a stock or older manager, and cannot {what}; make this manager \
+            "the leader at {} is a stock manager, and cannot change users; make this manager \
              the leader with 'skep raft transfer {}', then repeat the command",
             leader.addr, own.node_id
         )))
-    }
-
-    /// An older leader would store the policy, but neither block nor release the specs.
-    pub async fn check_policy_update(&self, request: &UpdatePolicyRequest) -> Result<(), Status> {
-        let has_blocked =
-            skep_resources::stored::<BlockedSpecs>(&self.store.view(), &[&request.stack]).is_some();
-        if request.remove.is_empty() && !has_blocked {
-            return Ok(());
-        }
-        self.check_leader_has(health::WITHDRAWALS, "enforce withdrawn exceptions").await
     }
 
     async fn enforces(&self, member: &MemberState) -> Option<bool> {

@@ -69,7 +69,7 @@ impl Audit for AuditService {
 enum MissingRecords {
     #[error(transparent)]
     Dial(#[from] skep_api::DialError),
-    #[error("it is a stock or older manager, and keeps no audit log")]
+    #[error("it is a stock manager, and keeps no audit log")]
     NoAuditLog,
     #[error("its records are missing: {}", .0.message())]
     Refused(Status),

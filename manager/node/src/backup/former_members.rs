@@ -7,12 +7,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use skep_agent::Remotes;
 use skep_objects::cluster;
 use skep_proto::{
     skep::{
-        AnnounceRestoreRequest, AnnounceRestoreResponse, ManagerPeer, TellRemovedRequest,
-        TellRemovedResponse, former_members_server::FormerMembers,
+        AnnounceRestoreRequest, AnnounceRestoreResponse, ManagerPeer,
+        former_members_server::FormerMembers,
     },
     swarmkit::{Cluster, RaftMember},
 };
@@ -69,12 +68,6 @@ pub fn set_former_members(cluster: &mut Cluster, members: &[FormerMember]) {
     annotations.labels.insert(LABEL.to_owned(), label);
 }
 
-/// Looks for former members. Runs on the leader; never returns.
-#[deprecated(note = "use `watch`, which also reports a duplicate swarm to its caller")]
-pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
-    watch(store, group, |_| {}).await;
-}
-
 /// Looks for former members, and reports after each round whether they have a leader. Runs on the
 /// leader; never returns.
 pub async fn watch(store: Store, group: Arc<dyn RaftGroup>, report: impl Fn(bool)) {
@@ -123,12 +116,6 @@ pub struct FormerMembersService {
 }
 
 impl FormerMembersService {
-    /// For this manager; the remotes are not used.
-    #[deprecated(note = "use `for_manager`")]
-    pub fn new(raft: NodeHandle, _remotes: Arc<Remotes>) -> FormerMembersService {
-        FormerMembersService::for_manager(raft)
-    }
-
     /// Creates the service of a running manager.
     pub fn for_manager(raft: NodeHandle) -> FormerMembersService {
         FormerMembersService { raft }
@@ -156,18 +143,6 @@ impl FormerMembers for FormerMembersService {
         request: Request<AnnounceRestoreRequest>,
     ) -> Result<Response<AnnounceRestoreResponse>, Status> {
         Ok(Response::new(self.receive(&request.get_ref().managers)))
-    }
-
-    async fn tell_removed(
-        &self,
-        request: Request<TellRemovedRequest>,
-    ) -> Result<Response<TellRemovedResponse>, Status> {
-        // After an answer the caller would not call again, and the report would end.
-        if self.receive(&request.get_ref().managers).is_member {
-            Ok(Response::new(TellRemovedResponse { removed: false }))
-        } else {
-            Err(Status::failed_precondition("only an operator takes this manager out of its swarm"))
-        }
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use skep_api::{ChannelPool, ManagerProcess};
+use skep_api::{ChannelPool, ManagerProcess, versions::check_manager};
 use skep_proto::{
     ids::NodeId,
     swarmkit::{
@@ -50,8 +50,9 @@ impl JoinedGroup {
     }
 }
 
-/// Checks that this manager can reach the leader, which needs its answers, and that the group keeps
-/// its quorum with another voter. Retries for a while. `own` may be a member already.
+/// Checks that this manager can reach the leader, which needs its answers, that the leader is not
+/// too old, and that the group keeps its quorum with another voter. Retries for a while. `own` may
+/// be a member already.
 pub async fn check(pool: &ChannelPool, remotes: &[String], own: NodeId) -> Result<(), NodeError> {
     let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;
     while let Err(error) = check_now(pool, remotes, own.as_str()).await {
@@ -82,6 +83,12 @@ async fn check_now(pool: &ChannelPool, remotes: &[String], own: &str) -> Result<
             return Ok(());
         }
         let managers: Vec<_> = nodes.iter().filter_map(|n| n.manager_status.as_ref()).collect();
+        if let Some(leader) = managers.iter().find(|manager| manager.leader) {
+            check_manager(pool, &leader.addr).await.map_err(|status| NodeError::Join {
+                code: status.code(),
+                message: status.message().to_owned(),
+            })?;
+        }
         let reachable =
             managers.iter().filter(|m| m.leader || m.reachability() == Reachability::Reachable);
         return Ok(check_join(managers.len(), reachable.count())?);

@@ -370,9 +370,7 @@ impl Manager {
         if self.has_leader() {
             return None;
         }
-        let refusals = self.refusals.borrow();
-        let Refusal { addr, reason } = refusals.values().next()?;
-        Some(format!("the manager at {addr} refuses this one: {reason}"))
+        self.refusals.borrow().values().next().map(Refusal::to_string)
     }
 
     /// Resolves when other members say that this manager's node was removed from the cluster.

@@ -228,9 +228,6 @@ impl Call {
         } else {
             None
         };
-        if let Some(update) = decoded.as_ref().and_then(Decoded::get) {
-            self.access.check_policy_update(update).await?;
-        }
         if let Some(decoded) = decoded
             && principal.as_ref().is_some_and(|principal| {
                 is_restricted

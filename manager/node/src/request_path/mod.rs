@@ -15,7 +15,6 @@
 mod authorize;
 mod log;
 mod messages;
-mod older_managers;
 mod switch;
 
 use std::{
@@ -68,7 +67,6 @@ impl RequestPath {
             .map_request(identify)
             .layer_fn(log::LogCalls)
             .layer_fn(|inner| authorize::Authorize { daemon: shared.clone(), inner })
-            .layer_fn(|inner| older_managers::CheckVersions { daemon: shared.clone(), inner })
             .layer(innermost)
             .service(Switch::new(daemon));
         RequestPath { daemon: shared, service: Layered::new(service) }

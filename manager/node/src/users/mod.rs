@@ -64,8 +64,7 @@ impl UsersService {
         match self.access.store.update(transaction).await.map_err(ControlError::from) {
             // A follower gets the call if the leader does not know the method.
             Err(refused @ ControlError::Refused(Refusal::NotLeader)) => {
-                let checked =
-                    self.access.check_leader_has(skep_api::health::USERS, "change users").await;
+                let checked = self.access.check_leader_knows_users().await;
                 Err(checked.err().unwrap_or_else(|| refused.into()))
             }
             written => Ok(Response::new(written?)),

@@ -3,6 +3,7 @@
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, errors::ErrorKind, jwk::Jwk,
 };
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Map, Value};
 use skep_objects::quote::bare;
 use skep_proto::skep::IdentityProvider;
@@ -10,6 +11,9 @@ use tonic::Status;
 
 /// The longest name of a group, or of a user at a provider.
 pub const CLAIM_BYTES_MAX: usize = 255;
+
+/// The bytes that are escaped in a name, besides those that are not ASCII.
+const NOT_VISIBLE: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The longest token. One with a thousand groups fits.
 const TOKEN_BYTES_MAX: usize = 64 << 10;
@@ -176,15 +180,8 @@ impl Claims {
         };
         let mut groups = self.texts(&provider.groups_claim);
         groups.retain(|_| is_trusted(&provider.groups_claim));
-        let visible = |byte: u8| {
-            if byte.is_ascii_graphic() && byte != b'%' {
-                char::from(byte).to_string()
-            } else {
-                format!("%{byte:02X}")
-            }
-        };
         Ok(Person {
-            name: name.bytes().map(visible).collect(),
+            name: utf8_percent_encode(&name, NOT_VISIBLE).to_string(),
             groups,
             is_unverified: !is_trusted(claim),
         })

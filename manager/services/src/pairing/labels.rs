@@ -1,6 +1,6 @@
 //! The labels that follow from pairs and roles.
 
-use skep_objects::node::{desired_role, ignores_pairs, is_paired_daemon};
+use skep_objects::node::{desired_role, is_engine, is_paired_daemon};
 use skep_proto::{
     pairing::{
         DAEMON_LABEL, ENGINE_LABEL, IMAGES_LABEL, IS_LABEL, IS_NOT_LABEL, MANAGER, OWN_PORT_LABEL,
@@ -27,7 +27,7 @@ pub fn is_or_becomes_manager(node: &Node) -> bool {
 /// The managers that would treat a manager's engine as a worker if they led.
 pub fn managers_without_pairs(tables: &Tables) -> impl Iterator<Item = &Node> {
     let nodes = tables.all::<Node>().map(|node| &**node);
-    nodes.filter(|node| is_or_becomes_manager(node) && ignores_pairs(node))
+    nodes.filter(|node| is_or_becomes_manager(node) && is_engine(node))
 }
 
 /// The form in which every possible leader reads role constraints correctly.

@@ -4,7 +4,7 @@
 //! manager that does not know pairs can become the leader after any of them without stopping a
 //! task.
 
-use skep_objects::{node::ignores_pairs, task};
+use skep_objects::{node::is_engine, task};
 use skep_proto::{
     pairing::{is_managers_engine, partner_id},
     role_constraint::Form,
@@ -63,8 +63,7 @@ fn affects_labels(change: &Change<Node>) -> bool {
     match (change.old.as_deref(), change.new.as_deref()) {
         (Some(old), Some(new)) => {
             (is_manager(old) || is_manager(new))
-                && (old.role, &old.spec, ignores_pairs(old))
-                    != (new.role, &new.spec, ignores_pairs(new))
+                && (old.role, &old.spec, is_engine(old)) != (new.role, &new.spec, is_engine(new))
         }
         (old, new) => old.or(new).is_some_and(|n| is_manager(n) || partner_id(n).is_some()),
     }

@@ -164,20 +164,18 @@ async fn an_existing_worker_stays_one_for_its_services_until_the_operator_switch
 #[tokio::test]
 async fn constraints_name_labels_while_a_manager_does_not_know_pairs() {
     let (written, translated) = ("node.role == manager", "node.labels.skep.pair.is == manager");
-    for version in [DOCKER, "skep-0.1.0"] {
-        let mut swarm = Swarm::new(written).await;
-        swarm.add(node("other", version, Manager)).await;
-        assert_eq!(swarm.constraints("web"), [written; 3]);
+    let mut swarm = Swarm::new(written).await;
+    swarm.add(node("other", DOCKER, Manager)).await;
+    assert_eq!(swarm.constraints("web"), [written; 3]);
 
-        assert!(swarm.pair("daemon", "engine", true).await);
-        swarm.add_service("new", written).await;
-        assert_eq!([swarm.constraints("web"), swarm.constraints("new")], [[translated; 3]; 2]);
-        for id in ["engine", "other"] {
-            assert_eq!(label(&swarm.node(id), IS_LABEL), Some("manager"));
-        }
-
-        swarm.change("other", |node| set_role(node, Worker)).await;
-        assert_eq!(swarm.constraints("web"), [written; 3]);
-        assert_eq!(label(&swarm.node("engine"), IS_LABEL), None);
+    assert!(swarm.pair("daemon", "engine", true).await);
+    swarm.add_service("new", written).await;
+    assert_eq!([swarm.constraints("web"), swarm.constraints("new")], [[translated; 3]; 2]);
+    for id in ["engine", "other"] {
+        assert_eq!(label(&swarm.node(id), IS_LABEL), Some("manager"));
     }
+
+    swarm.change("other", |node| set_role(node, Worker)).await;
+    assert_eq!(swarm.constraints("web"), [written; 3]);
+    assert_eq!(label(&swarm.node("engine"), IS_LABEL), None);
 }

@@ -13,6 +13,7 @@ use skep_testkit::{
     command::{CommandError, run},
     docker_hosts::{DockerHost, HostProcess, skipped_before},
     log_tail::log_tail,
+    released::Release,
     wait::until_blocking,
 };
 use tokio::task::block_in_place;
@@ -34,6 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct Machine {
     skepd: Mutex<Option<HostProcess>>,
+    /// The `skep` of the release whose `skepd` was started last; `None` for this version.
+    released_skep: Mutex<Option<PathBuf>>,
     number: usize,
     engines: Arc<Engines>,
 }
@@ -72,7 +75,12 @@ impl Machine {
         let engines = Arc::new(engines);
         let machines = engines.hosts().iter().enumerate().map(|(number, host)| {
             block_in_place(|| host.import_busybox(IMAGE)).unwrap();
-            Machine { skepd: Mutex::default(), number, engines: Arc::clone(&engines) }
+            Machine {
+                skepd: Mutex::default(),
+                released_skep: Mutex::default(),
+                number,
+                engines: Arc::clone(&engines),
+            }
         });
         machines.collect()
     }
@@ -91,11 +99,22 @@ impl Machine {
 
     /// Starts `skepd` with the engine and these arguments, and waits until it answers.
     pub fn start_skepd(&self, arguments: &[&str]) {
+        *self.released_skep.lock() = None;
         self.start_skepd_from(Path::new(env!("CARGO_BIN_EXE_skepd")), arguments);
     }
 
-    /// Like [`start_skepd`](Self::start_skepd), with another program such as a released one.
-    pub fn start_skepd_from(&self, program: &Path, arguments: &[&str]) {
+    /// Starts the `skepd` of a release. Commands use its `skep` until the next start.
+    pub fn start_release(&self, release: &Release) {
+        *self.released_skep.lock() = Some(release.skep_program());
+        self.start_skepd_from(&release.skepd(), &[]);
+    }
+
+    /// The `skep` that belongs to the machine's `skepd`.
+    pub fn skep_program(&self) -> PathBuf {
+        self.released_skep.lock().clone().unwrap_or_else(program)
+    }
+
+    fn start_skepd_from(&self, program: &Path, arguments: &[&str]) {
         let mut command = self.host().command(program);
         command.arg(format!("--engine=unix://{ENGINE_SOCKET}")).args(arguments);
         let process = HostProcess::spawn(&mut command, &self.skepd_log()).unwrap();
@@ -147,7 +166,7 @@ impl Machine {
 
     /// Runs `skep`.
     pub fn skep(&self, arguments: &[&str]) -> Result<String, CommandError> {
-        output(self.host().command(program()).args(arguments))
+        output(self.host().command(self.skep_program()).args(arguments))
     }
 
     /// Initializes a swarm with `skepd`, and waits until the engine is in it.

@@ -134,7 +134,7 @@ pub async fn an_upgrade_moves_no_container_until_the_operator_switches() {
     let Some(release) = release("2c7079a") else { return };
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
-    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.start_release(&release);
     machine.init();
     create_global(machine, "db", "node.role==worker");
     create_global(machine, "proxy", "node.role==manager");

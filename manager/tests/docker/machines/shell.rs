@@ -10,13 +10,15 @@ use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
 use super::machine::{IMAGE, Machine, SKEP_SOCKET, eventually};
-use crate::docker::services::command::program;
 
 impl Machine {
     fn shell(&self, line: &str) -> Command {
         let mut command = self.host().command("bash");
-        let path =
-            format!("{}:{}", program().parent().unwrap().display(), std::env::var("PATH").unwrap());
+        let path = format!(
+            "{}:{}",
+            self.skep_program().parent().unwrap().display(),
+            std::env::var("PATH").unwrap()
+        );
         command.args(["-o", "pipefail", "-c", &format!("cd /var/lib; exec 2>&1; {line}")]);
         command.env("PATH", path).env("DOCKER_HOST", format!("unix://{SKEP_SOCKET}"));
         command

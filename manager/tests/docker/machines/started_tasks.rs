@@ -109,7 +109,7 @@ async fn upgrade_from(commit: &str) {
     let Some(release) = release(commit) else { return };
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
-    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.start_release(&release);
     machine.init();
     let swarm = Swarm::new(machine, SKEP);
     swarm.create_starting("plain", "");
@@ -135,13 +135,18 @@ async fn a_start_continues_through_the_upgrade_from_0_6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_start_continues_through_the_upgrade_from_0_7() {
+    upgrade_from("af160687").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_finds_a_task_whose_start_an_older_release_has_interrupted() {
     let Some(release) = release("1cac41c7") else { return };
     let Some(machines) = Machine::start_stock_swarm(1).await else { return };
     let machine = &machines[0];
     let mut swarm = Swarm::new(machine, ENGINE);
     swarm.create_starting("hidden", ADDITIONS);
-    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.start_release(&release);
     machine.sh("skep takeover run --yes");
     swarm.docker = SKEP;
     machine.sh_until(&swarm.status("hidden"), "Running");

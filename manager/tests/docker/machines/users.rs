@@ -143,3 +143,29 @@ async fn docker_deploys_as_a_user_and_traefik_only_discovers() {
     skep("user rm operator");
     assert!(docker("-c operator service ls").unwrap_err().contains("revoked"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_cannot_write_while_a_stock_manager_is_a_member() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (manager, stock) = (&machines[0], &machines[1]);
+    manager.start_skepd(&[]);
+    manager.init();
+    manager.sh("skep user create ci && skep user grant ci deployer --stack own");
+    manager.sh("skep user token ci 2> /dev/null > ci.token");
+    let create = "SKEP_TOKEN=$(cat ci.token) skep service create --detach --no-resolve-image \
+                  --label com.docker.stack.namespace=own --name own_web --replicas 0 nginx";
+
+    stock.join_engine(manager, &manager.sh("skep swarm join-token --quiet manager"));
+    manager.sh_until("skep raft status", "(quorum 2)");
+    manager.refuses(create, 1, "cannot enforce the rights of users");
+
+    // Under a stock leader, the advice makes users changeable again.
+    manager.sh_until(&format!("skep raft transfer {} && echo done", stock.host().name()), "done");
+    let refusal = manager.sh_until("skep user create late", "is a stock manager");
+    let advice = refusal.split('\'').find(|part| part.starts_with("skep ")).expect(&refusal);
+    manager.sh(advice);
+    manager.sh("skep user create late");
+
+    manager.sh(&format!("skep node demote {}", stock.host().name()));
+    manager.sh_until(&format!("{create} && echo created"), "created");
+}

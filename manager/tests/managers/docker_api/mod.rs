@@ -164,3 +164,29 @@ async fn logs_and_events_go_on_when_the_leader_is_killed() {
     read_until(&mut events, r#""name":"after""#).await;
     read_until(&mut logs, "web.1 line 60\n").await;
 }
+
+#[tokio::test]
+async fn an_empty_name_matches_nothing() {
+    let manager = start("manager-1").await;
+    manager.init().await.unwrap();
+    for (kind, body) in [
+        ("services", r#"{"Name":"one","TaskTemplate":{"ContainerSpec":{"Image":"nginx"}}}"#),
+        ("secrets", r#"{"Name":"one","Data":"YQ=="}"#),
+        ("configs", r#"{"Name":"one","Data":"YQ=="}"#),
+    ] {
+        assert_eq!(ask(&manager, "POST", &format!("/{kind}/create"), body).await.0, 201, "{kind}");
+        assert_eq!(ask(&manager, "DELETE", &format!("/{kind}/"), "").await.0, 404, "{kind}");
+        assert_eq!(ask(&manager, "GET", &format!("/{kind}/one"), "").await.0, 200, "{kind}");
+    }
+
+    let filtered = |kind: &str, key: &str| format!("/{kind}?filters={{%22{key}%22:[%22%22]}}");
+    for kind in ["services", "secrets", "configs", "nodes", "networks", "tasks"] {
+        for key in ["id", "name"] {
+            let listed = ask(&manager, "GET", &filtered(kind, key), "").await;
+            assert_eq!(listed, (200, "[]".to_owned()), "{kind} by {key}");
+        }
+    }
+    for key in ["service", "node"] {
+        assert_eq!(ask(&manager, "GET", &filtered("tasks", key), "").await.0, 404, "{key}");
+    }
+}

@@ -13,7 +13,9 @@ use skep_testkit::{
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions},
 };
 
-use super::released::{ReleasedState, json_values, releases, run_skep, states, with_repository};
+use super::released::{
+    ReleasedState, json_values, previous_release, run_skep, states, with_repository,
+};
 use crate::managers::support::{create_surely, skepd, start};
 
 /// The recorded commands, and the fields that may differ: relative times, node states, which a new
@@ -150,12 +152,11 @@ async fn a_locked_state_folder_of_a_released_version_can_be_unlocked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_command_line_unlocks_and_reads_its_state_as_before() {
-    for release in releases() {
-        let client = Client::Released(release.skep_program());
-        check_open(&release.state, &client).await;
-        check_locked(&release.state, &client).await;
-    }
+async fn the_previous_command_line_unlocks_and_reads_its_state_as_before() {
+    let Some(release) = previous_release() else { return };
+    let client = Client::Released(release.skep_program());
+    check_open(&release.state, &client).await;
+    check_locked(&release.state, &client).await;
 }
 
 /// Each row that the release recorded of these lists is still there, apart from changing fields.

@@ -59,12 +59,9 @@ fn check_volume(
         }
     }
     if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
-        let effect = if target.keeps_data {
-            "replaces that data, and the node keeps it for 'skep volume restore --kept'"
-        } else {
-            "deletes that data, because skepd there is too old to keep it"
-        };
-        return refuse(format!("volume {name} on {to_hostname} has data; --replace {effect}"));
+        return refuse(format!(
+            "volume {name} on {to_hostname} has data; --replace replaces that data, and the node keeps it for 'skep volume restore --kept'"
+        ));
     }
     if source.id_mapping != target.id_mapping {
         return refuse(format!(

@@ -194,8 +194,7 @@ async fn kept_data_is_restored_only_into_an_idle_pinned_volume() {
         swarm.volumes.restore(&request, 1, None).await
     };
     assert_refused(restore("node2").await, "is pinned on another node than node2");
-    swarm.nodes.disk("node1").inspection =
-        Some(|facts| (facts.keeps_data, facts.kept) = (true, vec![Default::default()]));
+    swarm.nodes.disk("node1").inspection = Some(|facts| facts.kept = vec![Default::default()]);
     *swarm.nodes.fault.lock() = Some((Action::BeginRestore, Some(Status::internal("has begun"))));
     swarm.start_move().await.unwrap();
     assert_refused(restore("node1").await, "is busy");

@@ -20,7 +20,7 @@ use skep_proto::swarmkit::{
 pub(crate) use self::table::names;
 pub use self::{
     parse::{CpuTarget, Overlap},
-    row::{CliOption, Setting, Since, ValueForm},
+    row::{CliOption, Setting, ValueForm},
     table::{SETTINGS, ServiceSettings},
 };
 use crate::{labels::InvalidLabel, service::is_job_spec, volumes};

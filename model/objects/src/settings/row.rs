@@ -26,8 +26,6 @@ pub struct Setting {
     pub needs: Option<&'static str>,
     /// Completes "with stock managers these services …". It is empty if operators get no warning.
     pub without_skep: &'static str,
-    /// The first managers that know the label.
-    pub since: Since,
     /// Validates the label together with the rest of the spec. Without it, the value must parse.
     pub(super) validate: Option<Validate>,
     /// Decides whether a service uses the setting. Without it, the label's presence decides.
@@ -54,26 +52,6 @@ pub struct CliOption {
     pub heading: &'static str,
 }
 
-/// The gRPC service that was released together with a setting. Clients call it to find out
-/// whether the leader knows the setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Since {
-    /// `skep.v1.Moves`.
-    Moves,
-    /// `skep.v1.Workloads`.
-    Workloads,
-    /// `skep.v1.LocalVolumes`.
-    Volumes,
-    /// `skep.v1.Certificates`.
-    Certificates,
-    /// `skep.v1.Repository`.
-    Repository,
-    /// The method `WaitOneOff` of `skep.v1.Deployments`.
-    Projects,
-    /// `skep.v1.Maintenance`.
-    Maintenance,
-}
-
 impl Setting {
     /// The values of the columns that a row leaves out.
     pub(super) const BLANK: Setting = Setting {
@@ -85,7 +63,6 @@ impl Setting {
         option: None,
         needs: None,
         without_skep: "",
-        since: Since::Workloads,
         validate: None,
         used_if: None,
     };

@@ -15,7 +15,7 @@ use skep_proto::{
 };
 
 use super::{
-    CliOption, CpuTarget, Overlap, Setting, Since, Value,
+    CliOption, CpuTarget, Overlap, Setting, Value,
     ValueForm::{Named, SignedNumber, Switch},
     parse,
     row::settings,
@@ -43,7 +43,6 @@ settings! {
         help: "Serve these host names, or paths of them, over HTTPS from this port of the containers",
         form: Named("NAME[:PORT][/PATH],…"),
         option: option("https", "HTTPS"),
-        since: Since::Certificates,
         validate: Some(|settings| settings.check_https()),
         without_skep: "get no renewed certificates, and lose their route when a task is replaced",
     }
@@ -52,7 +51,6 @@ settings! {
         form: Switch,
         option: option("https-strip", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_REDIRECT = "skep.https-redirect", https_redirect: Vec<Redirect> = https_route::parse_redirects {
@@ -60,7 +58,6 @@ settings! {
         form: Named("FROM=TO,…"),
         option: option("https-redirect", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_PASSWORD = "skep.https-password", https_password: String = https_route::parse_secret_name {
@@ -68,7 +65,6 @@ settings! {
         form: Named("SECRET"),
         option: option("https-password", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_ALLOW = "skep.https-allow", https_allow: Vec<IpNet> = https_route::parse_allowed {
@@ -76,7 +72,6 @@ settings! {
         form: Named("ADDRESS,…"),
         option: option("https-allow", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_STICKY = "skep.https-sticky", https_sticky: bool = parse::boolean {
@@ -84,7 +79,6 @@ settings! {
         form: Switch,
         option: option("https-sticky", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_BACKEND = "skep.https-backend", https_backend: Backend = https_route::parse_backend {
@@ -93,14 +87,12 @@ settings! {
         default: "http",
         option: option("https-backend", "HTTPS"),
         needs: Some(names::HTTPS),
-        since: Since::Certificates,
         validate: Some(route_options),
     }
     HTTPS_CHECK = "skep.https-check", https_check: Option<String> = https::check_path {
         help: "Request this path to check the service's host names through each proxy",
         form: Named("PATH|off"),
         default: "/",
-        since: Since::Certificates,
     }
     STICKY = "skep.sticky", sticky: bool = parse::boolean {
         help: "Keep each slot on the node that has its data",
@@ -115,7 +107,6 @@ settings! {
         help: "Run all tasks of the stack's services with this value on the one node that has \
             their data",
         form: Named("NAME"),
-        since: Since::Projects,
         validate: Some(crate::data_group::check),
         without_skep: "may run on different nodes, each with its own copy of the data; first \
             add a constraint on the node",
@@ -125,7 +116,6 @@ settings! {
         help: "Give bind mounts and the restart condition on-failure the meaning that they have \
             in Compose; set by skep up",
         form: Switch,
-        since: Since::Projects,
         without_skep: "may get a node that lacks their host paths, and are no longer protected \
             from docker stack deploy",
     }
@@ -133,7 +123,6 @@ settings! {
         help: "Run only on this major version of Docker Engine or a newer one; set by skep up for \
             fields that older ones ignore",
         form: Named("NUMBER"),
-        since: Since::Projects,
         without_skep: "may run on an older engine",
     }
 
@@ -145,7 +134,6 @@ settings! {
     LOST_AFTER = LOST_AFTER_LABEL, lost_after: Duration = parse::duration {
         help: "Time for which a node must be down before its tasks are replaced",
         form: Named("DURATION"),
-        since: Since::Moves,
         without_skep: "have their tasks replaced as soon as a node is down",
     }
 
@@ -153,14 +141,12 @@ settings! {
         help: "Tasks that may be away at a time because they move, in place of the update's \
             parallelism",
         form: Named("NUMBER|SHARE"),
-        since: Since::Moves,
         without_skep: "have no limit on the tasks that a drain stops at a time",
     }
 
     REBALANCE = REBALANCE_LABEL, rebalance: () = parse::rebalance {
         help: "Spread the tasks evenly again when nodes have come back",
         form: Named("on-return"),
-        since: Since::Moves,
         without_skep: "are not spread evenly again when nodes have come back",
     }
 
@@ -365,7 +351,6 @@ settings! {
         form: Switch,
         option: option("backup", "Schedule"),
         needs: Some(names::CRON),
-        since: Since::Volumes,
         validate: Some(|settings| settings.check_backup()),
         without_skep: "may run on another node than their volumes, and save empty ones",
     }
@@ -373,7 +358,6 @@ settings! {
         help: "Stop the other tasks that use the job's volumes while it runs, for at most this time",
         form: Named("DURATION"),
         option: option("stop-volume-users", "Schedule"),
-        since: Since::Volumes,
         validate: Some(|settings| settings.stop_limit().map(drop)),
         without_skep: "run while other tasks use their volumes",
     }
@@ -383,7 +367,6 @@ settings! {
             tasks run, with a short pause or stop, or as a dump; makes the service sticky",
         form: Named("files|pause|stop|postgres|mysql|mariadb|command|off"),
         option: option("volume-backup", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
         used_if: Some(|_, service| backup_mode(service).is_some() && !has_dump_command(service)),
         without_skep: "get no backups of their volumes",
@@ -393,7 +376,6 @@ settings! {
         help: "Run this shell command in the task, and back up its output if it exits with 0",
         form: Named("COMMAND"),
         option: option("volume-backup-command", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
         used_if: Some(|_, service| backup_mode(service).is_some() && has_dump_command(service)),
         without_skep: "get no backups of their command's output",
@@ -403,7 +385,6 @@ settings! {
         help: "Mounts whose data the dump has; the other ones are then saved as files",
         form: Named("PATH,…"),
         option: option("volume-backup-dump-of", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -412,7 +393,6 @@ settings! {
         form: Named("SCHEDULE"),
         default: "0 3 * * *",
         option: option("volume-backup-schedule", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -421,7 +401,6 @@ settings! {
         form: Named("COUNTS"),
         default: "last=3,daily=7,weekly=4,monthly=6",
         option: option("volume-backup-keep", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -429,7 +408,6 @@ settings! {
         help: "Back up only the mounts at these paths, instead of all writable ones",
         form: Named("PATH,…"),
         option: option("volume-backup-only", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -438,7 +416,6 @@ settings! {
         form: Named("DURATION"),
         default: "12h",
         option: option("volume-backup-timeout", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -447,7 +424,6 @@ settings! {
         form: Named("DURATION"),
         default: "15m",
         option: option("volume-backup-max-downtime", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -455,7 +431,6 @@ settings! {
         help: "Schedule of drills, which start the image on a restored backup, without a network",
         form: Named("SCHEDULE"),
         option: option("volume-backup-drill", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -463,7 +438,6 @@ settings! {
         help: "Shell command that must succeed in a drill, instead of the health check",
         form: Named("COMMAND"),
         option: option("volume-backup-drill-command", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -471,7 +445,6 @@ settings! {
         help: "Shell command that loads the dump from its standard input in a drill",
         form: Named("COMMAND"),
         option: option("volume-backup-drill-load", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -480,7 +453,6 @@ settings! {
         form: Named("DURATION"),
         default: "2m",
         option: option("volume-backup-drill-timeout", "Backups"),
-        since: Since::Repository,
         validate: Some(volume_backups),
     }
 
@@ -488,7 +460,6 @@ settings! {
         help: "Deploy a new image of the same tag within 2 hours after these times; true is '0 4 * * *'",
         form: Named("SCHEDULE"),
         option: option("auto-update", "Updates"),
-        since: Since::Maintenance,
         validate: Some(auto_update::check),
         used_if: Some(|_, service| service.spec.as_ref().and_then(auto_update::schedule).is_some()),
         without_skep: "get no new images by themselves",
@@ -498,7 +469,6 @@ settings! {
         help: "Allow that although the service has data, and its tag names no version",
         form: Switch,
         needs: Some(names::AUTO_UPDATE),
-        since: Since::Maintenance,
     }
 }
 

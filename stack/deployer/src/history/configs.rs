@@ -1,8 +1,8 @@
 //! Deployments in configs of the stack, such as `shop.deployment-2`.
 //!
-//! Older command lines store their deployments so, and read no others. So these are read and
-//! migrated, and each deployment that starts gets a copy in this form. `docker stack rm` removes
-//! the copies, which shows that the stack is gone.
+//! Each deployment that starts gets such a config as a marker. `docker stack rm` removes the
+//! markers, which shows that the stack is gone. Releases before 0.8 stored the content there too,
+//! and 0.1 nowhere else, so that is still read.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,9 @@ const NUMBER_LABEL: &str = "skep.stack.deployment";
 const PART_LABEL: &str = "skep.stack.part";
 const STATE_LABEL: &str = "skep.stack.state";
 const ORIGIN_LABEL: &str = "skep.stack.origin";
-/// The states that older command lines know, besides `started`.
+/// A config cannot be empty.
+const MARKER_TEXT: &str = "Marks a deployment; see 'skep stack history'.\n";
+/// The states in those labels, besides `started`.
 const STATES: [DeploymentState; 3] =
     [DeploymentState::Complete, DeploymentState::Failed, DeploymentState::Detached];
 
@@ -46,7 +48,7 @@ impl Configs {
         groups
     }
 
-    /// Their content. `None` if a part is missing: an interrupted command leaves such.
+    /// Their content. `None` for a marker, and if a part is missing.
     pub fn packed(&self) -> Option<Packed> {
         let count = self.0.len();
         let is_whole =
@@ -87,67 +89,37 @@ impl Configs {
     }
 }
 
-/// Whether a config holds a deployment.
+/// Whether a config marks or holds a deployment.
 pub fn is_copy(payload: &Payload) -> bool {
     payload.labels.contains_key(NUMBER_LABEL)
 }
 
 /// The first config of a deployment.
 pub fn first(tables: &Tables, deployment: &Deployment) -> Option<StoredPayload> {
-    let found = tables.find_one::<Config>(By::Name(name(deployment, 1)))?;
+    let found = tables.find_one::<Config>(By::Name(name(deployment)))?;
     Some(Config::clone(found).into())
 }
 
-/// Brings the state of a deployment's copy up to date. An older command line may have taken the
-/// name for other content.
-pub fn relabel(tables: &Tables, deployment: &Deployment, packed: &Packed) -> Option<Write> {
-    let first =
-        first(tables, deployment).filter(|first| packed.0.first() == Some(&first.payload.data))?;
-    let mut labels = first.payload.labels.clone();
-    labels.insert(STATE_LABEL.to_owned(), state_label(deployment));
-    (labels != first.payload.labels).then(|| Write::Relabel(first, labels).optional())
-}
-
-fn state_label(deployment: &Deployment) -> String {
-    match deployment.state() {
-        DeploymentState::Cancelled => state_word(DeploymentState::Failed).to_owned(),
-        state => state_word(state).to_owned(),
-    }
-}
-
-/// Creates the copy of a deployment, or brings its state up to date.
-pub fn copy(tables: &Tables, deployment: &Deployment, packed: &Packed) -> Vec<Write> {
+/// Creates the marker of a deployment, unless it has one.
+pub fn mark(tables: &Tables, deployment: &Deployment) -> Option<Write> {
     if first(tables, deployment).is_some() {
-        return relabel(tables, deployment, packed).into_iter().collect();
+        return None;
     }
-    let create = |(part, data): (usize, &bytes::Bytes)| {
-        let labels = [
-            (STACK_LABEL, deployment.stack.clone()),
-            (NUMBER_LABEL, deployment.number.to_string()),
-            (PART_LABEL, format!("{part}/{}", packed.0.len())),
-            (STATE_LABEL, state_label(deployment)),
-            (ORIGIN_LABEL, deployment.origin.clone()),
-        ];
-        let payload = Payload {
-            kind: Kind::Config,
-            name: name(deployment, part),
-            labels: labels.map(|(key, value)| (key.to_owned(), value)).into(),
-            data: data.clone(),
-            templating: None,
-            driver: None,
-        };
-        Write::CreatePayload(payload).optional()
+    let labels =
+        [(STACK_LABEL, deployment.stack.clone()), (NUMBER_LABEL, deployment.number.to_string())];
+    let payload = Payload {
+        kind: Kind::Config,
+        name: name(deployment),
+        labels: labels.map(|(key, value)| (key.to_owned(), value)).into(),
+        data: MARKER_TEXT.into(),
+        templating: None,
+        driver: None,
     };
-    (1..).zip(&packed.0).map(create).collect()
+    Some(Write::CreatePayload(payload).optional())
 }
 
-fn name(deployment: &Deployment, part: usize) -> String {
-    let number = deployment.number;
-    let suffix = match part {
-        1 => format!(".deployment-{number}"),
-        part => format!(".deployment-{number}.{part}"),
-    };
-    with_suffix(&deployment.stack, &suffix)
+fn name(deployment: &Deployment) -> String {
+    with_suffix(&deployment.stack, &format!(".deployment-{}", deployment.number))
 }
 
 /// Which part a config is, and of how many.

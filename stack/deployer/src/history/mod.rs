@@ -1,4 +1,4 @@
-//! The deployments of a stack: typed objects, and what older command lines have stored in configs.
+//! The deployments of a stack: typed objects, and what release 0.1 has stored in configs.
 
 pub(crate) mod configs;
 mod packed;
@@ -38,7 +38,7 @@ pub fn is_rollback(deployment: &Deployment) -> bool {
 /// A deployment in the history.
 pub struct Record {
     pub deployment: Deployment,
-    /// Whether it is stored as a typed object. If not, an older command line has made it.
+    /// Whether it is stored as a typed object. If not, it is new or was read from configs.
     pub is_typed: bool,
     /// The configs.
     configs: Vec<StoredPayload>,
@@ -87,7 +87,7 @@ pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment
     Ok(deployments)
 }
 
-/// Whether the services of a stack and the copies of its deployments were removed.
+/// Whether the services of a stack and the markers of its deployments were removed.
 pub(crate) fn is_removed(tables: &Tables, stack: &str, deployments: &[Deployment]) -> bool {
     deployments.iter().any(|deployment| deployment.has_copy)
         && deployments.iter().all(|deployment| configs::first(tables, deployment).is_none())
@@ -130,8 +130,8 @@ impl Record {
         self.is_typed && is_unfinished(&self.deployment)
     }
 
-    /// Whether it has yet to be stored as a typed object. An older command line may still be
-    /// running one that has only started.
+    /// Whether it has yet to be stored as a typed object. One that has only started is left
+    /// in its configs, or the leader would run it.
     pub(crate) fn can_migrate(&self) -> bool {
         !self.is_typed && !is_unfinished(&self.deployment)
     }
@@ -202,8 +202,6 @@ impl History {
                         .is_none_or(|digest| *digest == record.deployment.content_digest)
             });
             if let Some(record) = original {
-                // An older command line may have deployed the same content again.
-                record.deployment.has_worked |= group.state() == DeploymentState::Complete;
                 record.configs = group.0;
             } else if let Some((content, packed)) = packed.and_then(|p| Some((p.unpack()?, p))) {
                 let record = Record::of_packed(group.deployment(stack, number), packed, content);
@@ -217,8 +215,8 @@ impl History {
         Ok(history)
     }
 
-    /// Adds the deployments of older command lines. If their numbers do not continue ours, the
-    /// copies were removed, and the history has begun again.
+    /// Adds the deployments that are only in configs. If their numbers do not continue ours, the
+    /// markers were removed, and the history has begun again.
     fn add_older(&mut self, older: Vec<Record>) {
         let Some(first) = older.iter().map(|record| record.deployment.number).min() else { return };
         let is_cleared = |record: &Record| {

@@ -347,7 +347,6 @@ fn from_file(
             .insert(STACK_LABEL.to_owned(), stack.to_owned());
         rename(spec, &secrets, &configs);
         skep_resources::swarm_images::pin(tables, spec);
-        skep_objects::https_route::hide_from_older_leaders(spec);
     }
     let names = |kind| of_kind(kind).map(|version| version.payload.name.clone()).collect();
     let (secrets, configs) = (names(Kind::Secret), names(Kind::Config));

@@ -44,7 +44,7 @@ pub fn queue(
     let tables = swarm.tables;
     let stack = new.deployment.stack.clone();
     let mut changed: BTreeSet<u64> = BTreeSet::new();
-    let mut copies = Vec::new();
+    let mut marker = None;
     let is_idle = !history.records.iter().any(Record::is_active);
     if is_idle && options.changes_services {
         let is_detached_and_live = history.records.first().is_some_and(|last| {
@@ -57,12 +57,7 @@ pub fn queue(
             changed.insert(last.number);
         }
         if let Some(found) = changed_by_others(swarm, &stack, history, now) {
-            copies.extend(
-                found
-                    .packed(tables)
-                    .iter()
-                    .flat_map(|p| configs::copy(tables, &found.deployment, p)),
-            );
+            marker = configs::mark(tables, &found.deployment);
             history.records.insert(0, found);
         }
     }
@@ -117,12 +112,6 @@ pub fn queue(
         for record in earlier.iter_mut().filter(|record| !is_running_update(record)) {
             let error = format!("it was cancelled by a rollback (deployment {number})");
             finished(&mut record.deployment, DeploymentState::Cancelled, error, now);
-            copies.extend(
-                record
-                    .packed(tables)
-                    .iter()
-                    .flat_map(|p| configs::relabel(tables, &record.deployment, p)),
-            );
             changed.insert(record.deployment.number);
         }
     } else if earlier.len() >= DEPLOYMENTS_MAX {
@@ -138,7 +127,7 @@ pub fn queue(
             writes.extend(record.writes(tables, &mut known)?);
         }
     }
-    writes.extend(copies);
+    writes.extend(marker);
     Ok(writes)
 }
 

@@ -7,15 +7,12 @@ use std::collections::{BTreeMap, HashSet};
 
 use prost::Message as _;
 use skep_objects::{
-    labels::FILES_DIGEST,
-    node::{has_no_engine, manager_before},
-    settings::ServiceSettings,
-    update_phase::UpdatePhase,
-    volumes::mounts,
+    labels::FILES_DIGEST, node::stock_manager, settings::ServiceSettings,
+    update_phase::UpdatePhase, volumes::mounts,
 };
 use skep_proto::{
     skep::{Deployment, FileChange, StackService, VolumeFile, VolumeFiles, volume_file::Kind},
-    swarmkit::{Node, NodeRole, Service, ServiceSpec, TaskSpec},
+    swarmkit::{Service, ServiceSpec, TaskSpec},
 };
 use skep_resources::{
     ReadResult as _,
@@ -57,10 +54,7 @@ pub fn label(task: Option<&TaskSpec>) -> Option<&String> {
 
 /// Whether each manager would change files when it leads. If not, clients must do that themselves.
 pub fn all_managers_can(tables: &Tables) -> bool {
-    let is_stock =
-        |node: &Node| node.description.is_some() && !has_no_engine(node.description.as_ref());
-    manager_before(tables, (0, 7)).is_none()
-        && !tables.find::<Node>(By::Role(NodeRole::Manager)).any(|node| is_stock(node))
+    stock_manager(tables).is_none()
 }
 
 /// What a deployment has yet to do with files.

@@ -431,5 +431,5 @@ fn digest_of_files(
     if !has_files {
         return None;
     }
-    Some(hasher.finish().as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect())
+    Some(data_encoding::HEXLOWER.encode(&hasher.finish().as_ref()[..8]))
 }

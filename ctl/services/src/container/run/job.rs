@@ -58,7 +58,7 @@ impl<'c> Job<'c> {
         {
             Ok(reply) => Ok(reply.into_inner().job_id),
             Err(status) if status.code() == Code::Unimplemented => Err(Failure::Invalid(
-                "a stock or older manager cannot run one-off tasks; upgrade all managers".into(),
+                "a stock leader cannot run one-off tasks; finish the takeover".into(),
             )),
             Err(status) => Err(Failure::call(format!("run {}", service.name()))(status)),
         };

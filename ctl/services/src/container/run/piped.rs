@@ -76,9 +76,6 @@ pub async fn run(
         Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
         Err(status) => return Ok(Outcome::Impossible(one_line(status.message()))),
     };
-    if image.get("ImageCmd").is_none() {
-        return Ok(Outcome::Impossible("skepd on its node is too old".to_owned()));
-    }
     let spec = service.task_spec().and_then(|task| task.container()).cloned().unwrap_or_default();
     let exec = ExecOptions {
         command: command_line(options, &spec, &image),

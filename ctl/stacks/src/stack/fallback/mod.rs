@@ -1,4 +1,4 @@
-//! Runs deployments in this process, while a stock or older manager leads.
+//! Runs deployments in this process, while a stock manager leads.
 //!
 //! It is the leader's code on listed objects, and it stores the same resources. So deployments of
 //! several commands still take turns, and a leader that knows them continues where a command has

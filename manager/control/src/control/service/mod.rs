@@ -125,7 +125,6 @@ pub fn new_service(
     let mut spec = spec.clone();
     pin_image(tables, None, &mut spec)?;
     skep_objects::autoscale::keep_replicas(&mut spec, None);
-    skep_objects::https_route::hide_from_older_leaders(&mut spec);
     let mut service = Service {
         id,
         spec: Some(spec),

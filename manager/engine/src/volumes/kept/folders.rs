@@ -6,7 +6,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     os::unix::fs::MetadataExt as _,
     path::Path,
 };
@@ -87,12 +87,11 @@ pub fn sync(folder: &Path) -> io::Result<()> {
 }
 
 fn write(kept: &Path, record: &Record) -> io::Result<()> {
-    let path = kept.with_file_name(RECORD_FILE);
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&serde_json::to_vec(record)?)?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
+    skep_host::replace_file(
+        &kept.with_file_name(RECORD_FILE),
+        &serde_json::to_vec(record)?,
+        0o644,
+    )?;
     sync(kept)
 }
 

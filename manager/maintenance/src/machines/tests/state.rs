@@ -130,7 +130,7 @@ impl Writer<'_> {
             }
             "window" => self.label(REBOOT_WINDOW_LABEL, "0 7 * * *"),
             "closed-window" => self.label(REBOOT_WINDOW_LABEL, "0 4 * * *"),
-            "skep-0.5" | "skep-0.6" | "docker-28" => self.node(&|node| {
+            "skep-0.7" | "docker-28" => self.node(&|node| {
                 node.spec.get_or_insert_default().set_desired_role(NodeRole::Manager);
                 let engine =
                     node.description.get_or_insert_default().engine.get_or_insert_default();

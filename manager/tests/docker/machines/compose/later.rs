@@ -34,17 +34,13 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     let machine = &machines[0];
     let inside = |line: &str| machine.sh(&format!("skep exec shop_app sh -c '{line}'"));
     let wait_for_reports = || machine.sh_until("skep volume ls 2>&1 | grep -c Warning", "0");
-    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.start_release(&release);
     machine.init();
     wait_for_reports();
     machine.sh("mkdir -p shop/{data,conf,large} && cd shop && echo old | tee key {data,conf,large}/a && chmod 600 key");
     save(machine, "");
-    machine.sh(&format!(
-        "cd shop && {} up --quiet --pull never --seed ./large",
-        release.skep_program().display()
-    ));
+    machine.sh(&format!("{UP} --seed ./large"));
     inside("echo rows > /data/a");
-    assert!(machine.sh("skep exec shop_app true < shop/key").contains("add -i or -T"));
     let before = machine.sh(CONTAINERS);
 
     machine.stop_skepd();

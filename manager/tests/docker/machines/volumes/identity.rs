@@ -29,7 +29,7 @@ async fn a_database_never_starts_on_other_data() {
     let Some(release) = release("dbdec68") else { return };
     let Some(machines) = Machine::start(2).await else { return };
     let (manager, worker) = (&machines[0], &machines[1]);
-    manager.start_skepd_from(&release.skepd(), &[]);
+    manager.start_release(&release);
     manager.init();
     let shop = Shop::deploy(manager, worker);
 

@@ -139,9 +139,9 @@ pub fn shop(number: u64, release: Release, order: Order, observer_url: &str) -> 
         "environment": { "PGDATA": "/data" },
         "stop_signal": "SIGINT",
         "volumes": Vec::from_iter(mounts),
-        // The ingress mesh needs IPVS, which the kernel may lack.
+        // The ingress mesh and virtual IPs need IPVS, which the kernel may lack.
         "ports": [{ "target": DATABASE_PORT, "published": DATABASE_PORT, "mode": "host" }],
-        "deploy": { "labels": {
+        "deploy": { "endpoint_mode": "dnsrr", "labels": {
             "skep.volume-backup": "stop",
             "skep.volume-backup.schedule": BACKUP_SCHEDULE,
         } },

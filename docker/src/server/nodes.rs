@@ -14,8 +14,8 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::RequestBody, error::ApiError, find::find, list, own_labels, parameters::Parameters,
-    reply::Json, version::ApiVersion,
+    Context, body::RequestBody, error::ApiError, find::find, list, own_labels,
+    parameters::Parameters, reply::Json, version::ApiVersion,
 };
 use crate::{
     json, machines,

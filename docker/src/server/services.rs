@@ -29,8 +29,7 @@ use super::{
     error::ApiError,
     find::find,
     list::{self, Array, PageWriter},
-    names,
-    own_labels,
+    names, own_labels,
     parameters::Parameters,
     pull,
     reply::Json,
@@ -131,8 +130,9 @@ fn shapes(
     mut statuses: Statuses,
     version: ApiVersion,
 ) -> impl Iterator<Item = Service<'_>> {
-    services.iter().map(move |service| {
-        Service { service_status: statuses.remove(&service.id), ..shape(service, version) }
+    services.iter().map(move |service| Service {
+        service_status: statuses.remove(&service.id),
+        ..shape(service, version)
     })
 }
 

@@ -20,6 +20,7 @@ mod health;
 mod https;
 mod image_updates;
 mod images;
+mod ipvs;
 mod machines;
 mod managers;
 mod name_conflicts;
@@ -117,6 +118,7 @@ const CHECKS: &[Check] = &[
     pairs::mixed_managers,
     engine_versions::known_faults,
     overlays::overlays,
+    ipvs::missing,
     networks::addresses,
     name_conflicts::name_conflicts,
     task_names::unnamed_tasks,

@@ -54,6 +54,7 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     let paused = crate::paused_tasks::all(facts).into_iter();
     let paused = BTreeSet::from_iter(paused.map(|(task, _)| &task.service_id));
     let applications = skep_resources::image_updates::Applications::new(tables);
+    let ipvs = skep_objects::ipvs::support(tables);
     let all = tables.all::<Service>().map(|service| {
         let updates = crate::image_updates::summary(&applications, service, now);
         let mut health = ServiceHealth { updates, ..service_health(tables, service, facts.now) };
@@ -61,6 +62,7 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
             health.set_level(Level::Problem);
             "paused".clone_into(&mut health.summary);
         }
+        crate::ipvs::add_to_health(&mut health, service, ipvs);
         let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
             let key = (name.as_str(), service.id.as_str());
             let evidence = Evidence {

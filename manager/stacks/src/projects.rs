@@ -54,6 +54,7 @@ pub fn get(
         volume_files,
         changes_files: files::all_managers_can(tables),
         newest_engine: versions.max().unwrap_or(0),
+        ipvs: Some(skep_objects::ipvs::support(tables)),
         has_plain_workers: workers().any(|node| pairing::label(node, DAEMON_LABEL).is_none()),
     })
 }

@@ -47,6 +47,7 @@ string_enum! {
         ImageUnchecked = "image-unchecked",
         ImageUpdateFailed = "image-update-failed",
         IpamDriver = "ipam-driver",
+        Ipvs = "ipvs",
         JobFailed = "job-failed",
         LargeLog = "large-log",
         ManagerConstraint = "manager-constraint",

@@ -16,6 +16,9 @@ pub const FILES_DIGEST: &str = "org.skep.files";
 pub const OWN_NAMES: &str = "org.skep.own-names";
 /// A label of services of `skep up`; see [`crate::host_names`].
 pub const HOST_NAMES: &str = "org.skep.host-names";
+/// A label of services that `skep up` has adapted to a swarm without IPVS. Its value lists the
+/// published ports that it has changed to host mode, with commas.
+pub const WITHOUT_IPVS: &str = "org.skep.without-ipvs";
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

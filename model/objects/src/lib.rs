@@ -29,6 +29,7 @@ pub mod htpasswd;
 pub mod https;
 pub mod https_route;
 pub mod image_cleanup;
+pub mod ipvs;
 pub mod labels;
 pub mod names;
 pub mod network;

@@ -5,16 +5,28 @@ use std::collections::HashMap;
 
 use skep_objects::{
     https::is_proxy,
+    ipvs::replaces_ingress,
     ports::{asked, conflict, held, key},
 };
-use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec};
+use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
 use skep_store::Tables;
 
 use crate::{Refused, content::name, swarm::name_of};
 
+/// Returns the ports that a spec needs. One that replaces an ingress port belongs to one service
+/// like that port: otherwise its task could wait for ever for a node on which the port is free.
+fn needed(spec: &ServiceSpec) -> impl Iterator<Item = PortConfig> {
+    asked(spec).cloned().map(|mut port| {
+        if replaces_ingress(spec, &port) {
+            port.set_publish_mode(PublishMode::Ingress);
+        }
+        port
+    })
+}
+
 /// Whether a service has a port that `spec` needs.
 pub fn blocks(service: &Service, spec: &ServiceSpec) -> bool {
-    held(service).any(|port| asked(spec).any(|other| conflict(port, other)))
+    held(service).any(|port| needed(spec).any(|other| conflict(port, &other)))
 }
 
 /// The spec of `service` without the ports that `spec` needs. `None` if it names none of them.
@@ -22,7 +34,7 @@ pub fn released(service: &Service, spec: &ServiceSpec) -> Option<ServiceSpec> {
     let mut own = service.spec.clone()?;
     let ports = &mut own.endpoint.as_mut()?.ports;
     let before = ports.len();
-    ports.retain(|port| !asked(spec).any(|other| conflict(port, other)));
+    ports.retain(|port| !needed(spec).any(|other| conflict(port, &other)));
     (ports.len() < before).then_some(own)
 }
 
@@ -34,12 +46,12 @@ pub fn check<'s>(
     wanted: &[&'s ServiceSpec],
     changes: impl Fn(&Service) -> bool,
 ) -> Result<Vec<(&'s str, &'s str)>, Refused> {
-    let mut claims: HashMap<_, Vec<(&str, &PortConfig)>> = HashMap::new();
+    let mut claims: HashMap<_, Vec<(&str, PortConfig)>> = HashMap::new();
     for spec in wanted {
         let own = name(Some(spec));
-        for port in asked(spec) {
-            let others = claims.entry(key(port)).or_default();
-            if let Some((other, _)) = others.iter().find(|(n, p)| *n != own && conflict(port, p)) {
+        for port in needed(spec) {
+            let others = claims.entry(key(&port)).or_default();
+            if let Some((other, _)) = others.iter().find(|(n, p)| *n != own && conflict(&port, p)) {
                 return Err(Refused(format!(
                     "services {other} and {own} both publish port {}; change one of them",
                     port.published_port

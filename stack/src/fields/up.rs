@@ -49,7 +49,10 @@ const TRANSLATED: &[(&str, &str)] = &[
     ("services.*.env_file", "read as a `.env` file"),
     ("services.*.environment", "`{{` is text, not a template"),
     ("services.*.hostname", "also a name that resolves"),
-    ("services.*.labels", "those of Skep count for the service"),
+    (
+        "services.*.labels",
+        "those of Skep count for the service, and behind its proxy those of Traefik",
+    ),
     ("services.*.links", "names that resolve, and the order of the start"),
     ("services.*.network_mode", "`host`, `bridge` and `none`; others are refused"),
     ("services.*.ports", "not published if bound to loopback; refused if bound to another address"),

@@ -3,7 +3,8 @@
 //! First `fields`, `networks`, `ports` and `restart` rewrite the files to what `stack deploy` would
 //! need. From the specs of those files, `volumes`, `binds` or `in_place`, `aliases` and `groups`
 //! then make the final ones, and `starts`, `servers`, `payload_modes`, `updates` and `engines` add
-//! what a swarm needs to behave like Compose.
+//! what a swarm needs to behave like Compose. `ipvs` and `traefik` adapt services to the swarm's
+//! kernels and to its proxy.
 //! `record` and `variables` compare the project with its last deployment.
 //! `report` collects what each step has to say, so a user sees all causes at once.
 
@@ -17,6 +18,7 @@ mod fields;
 mod groups;
 mod images;
 mod in_place;
+mod ipvs;
 mod losses;
 mod networks;
 mod payload_modes;
@@ -26,6 +28,7 @@ mod report;
 mod restart;
 mod servers;
 mod starts;
+mod traefik;
 mod updates;
 mod variables;
 mod volumes;
@@ -40,7 +43,7 @@ use skep_objects::{
     labels::{self, COMPOSE},
 };
 use skep_proto::{
-    skep::{ProjectRecord, VolumeFiles, project_record::Folder},
+    skep::{IpvsSupport, ProjectRecord, VolumeFiles, project_record::Folder},
     swarmkit::{ContainerSpec, ServiceSpec},
 };
 
@@ -103,6 +106,8 @@ pub struct Context {
     pub has_plain_workers: bool,
     /// The major version of the newest engine, if that is known.
     pub newest_engine: Option<u32>,
+    /// How many nodes lack IPVS.
+    pub ipvs: IpvsSupport,
     /// The running services whose tasks are replaced anyway.
     pub restarting: BTreeSet<String>,
     /// The services of the stack, by name.
@@ -124,6 +129,8 @@ pub struct Context {
     pub host_names: BTreeMap<String, HostNames>,
     /// Set if the deployment takes over the containers of Compose: their anonymous volumes.
     pub adopted: Option<Vec<AdoptedVolume>>,
+    /// The host name of the machine that has these containers.
+    pub adopted_from: Option<String>,
 }
 
 /// An anonymous volume of a container of Compose.
@@ -291,6 +298,8 @@ impl ComposeProject {
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
         aliases::add(&mut drafts, &objects.external_networks, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
+        traefik::copy_labels(&mut drafts, context, report)?;
+        ipvs::adapt(&mut drafts, objects, context, report)?;
         groups::assign(&mut drafts, report);
         for draft in &mut drafts {
             let host_names = servers::host_names(draft, context);

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, net::IpAddr};
 
-use skep_proto::swarmkit::port_config::PublishMode;
+use skep_objects::service::is_ingress_port;
 
 use super::{edit, networks::is_on_host, report::Report};
 use crate::{
@@ -30,13 +30,7 @@ pub fn rewrite(
         let Some(first) = published.first() else { continue };
         match address(&entry)?.filter(|address| !address.is_unspecified()) {
             // Files name `0.0.0.0` and `[::]` in two entries.
-            None if seen.insert(published.clone()) => {
-                if first.publish_mode() == PublishMode::Ingress {
-                    let what = "is open on all nodes over IPv4; for IPv6, give it 'mode: host'";
-                    report.change(&entry, format!("port {} {what}", first.target_port));
-                }
-                kept.push(entry.node.clone());
-            }
+            None if seen.insert(published.clone()) => kept.push(entry.node.clone()),
             None => {}
             Some(address) if address.to_canonical().is_loopback() => {
                 let target = first.target_port;
@@ -55,6 +49,24 @@ pub fn rewrite(
     }
     edit::set(node, &["ports"], edit::list(&ports, kept));
     Ok(())
+}
+
+/// Returns the entries of a service that publish ports in ingress mode, each with its first target.
+pub fn ingress_entries<'t>(service: &Entry<'t>) -> Result<Vec<(Entry<'t>, u32)>, Error> {
+    let Some(ports) = service.get("ports").filter(|_| !is_on_host(service)) else {
+        return Ok(Vec::new());
+    };
+    let (mut found, mut seen) = (Vec::new(), HashSet::new());
+    for entry in ports.items()? {
+        let published = port::published(&entry)?;
+        let is_open = address(&entry)?.is_none_or(|address| address.is_unspecified());
+        if let Some(first) = published.first().filter(|first| is_open && is_ingress_port(first))
+            && seen.insert(published.clone())
+        {
+            found.push((entry, first.target_port));
+        }
+    }
+    Ok(found)
 }
 
 fn address(entry: &Entry) -> Result<Option<IpAddr>, Error> {

@@ -6,6 +6,7 @@
 mod deadline;
 mod display;
 mod follow;
+mod ingress;
 mod last_lines;
 mod lost_data;
 
@@ -13,6 +14,7 @@ pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
+    ingress::check_ingress,
     last_lines::{LastLines, print_last_lines},
 };
 
@@ -110,7 +112,8 @@ impl WaitOptions {
             print_last_lines(connection, service, service.meta.and_then(|meta| meta.updated_at))
                 .await;
         }
-        outcome
+        outcome?;
+        check_ingress(connection, std::slice::from_ref(service), &self.start()).await
     }
 
     async fn follow(

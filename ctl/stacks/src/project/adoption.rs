@@ -140,6 +140,11 @@ impl Adoption {
         names
     }
 
+    /// Returns the host name of the machine that has the containers.
+    pub fn hostname(&self) -> &str {
+        &self.machine.hostname
+    }
+
     pub fn volumes(&self) -> Vec<AdoptedVolume> {
         let mut volumes = Vec::new();
         for container in &self.containers {

@@ -98,6 +98,7 @@ impl ComposeOptions {
             host_names,
             in_place: self.in_place.clone(),
             adopted: self.adoption.as_ref().map(|adoption| adoption.volumes()),
+            adopted_from: self.adoption.as_ref().map(|adoption| adoption.hostname().to_owned()),
             ignored: self.ignored.clone(),
             seeded: self.seed.clone(),
             code: self.code.clone(),

@@ -15,7 +15,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
-    wait::{Display, WaitOptions},
+    wait::{Display, WaitOptions, check_ingress},
 };
 use skep_ctl_services::certificate;
 use skep_deployer::{
@@ -233,8 +233,12 @@ pub async fn follow(
         Ok(wait::Progress::Streaming)
     };
     let why = match wait.start().poll(poll).await {
-        Ok(()) if is_unfinished(&last) => return Ok(()),
-        Ok(()) => return outcome(&session.connection, &last, &mut causes, &mut display).await,
+        Ok(()) => {
+            if !is_unfinished(&last) {
+                outcome(&session.connection, &last, &mut causes, &mut display).await?;
+            }
+            return check_ports(&session.connection, stack, wait).await;
+        }
         Err(Stop::Failed(failure)) => return Err(failure),
         Err(Stop::Interrupted) => "interrupted".to_owned(),
         Err(Stop::TimedOut(limit)) => {
@@ -287,6 +291,20 @@ async fn held_canaries(connection: &Connection, deployment: &Deployment) -> Opti
         }
     }
     underway().next().map(|_| news)
+}
+
+/// Returns an error if no node can serve an ingress port of the stack.
+async fn check_ports(
+    connection: &Connection,
+    stack: &str,
+    options: &WaitOptions,
+) -> Result<(), Failure> {
+    if options.is_detached() {
+        return Ok(());
+    }
+    let wait = options.start();
+    let services = wait.retry(async || list::services(connection, stack).await).await?;
+    check_ingress(connection, &services, &wait).await
 }
 
 /// Reports how a deployment has ended.

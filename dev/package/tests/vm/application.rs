@@ -36,6 +36,7 @@ fn an_application_is_built_saved_and_restored() {
     upload_project(&guest);
     deploy(&guest, "first");
     deploy(&guest, "second");
+    check_ipvs(&guest);
     lab.step("backup and restore");
     back_up(&guest);
     restore(&guest);
@@ -125,6 +126,12 @@ fn upload_project(guest: &Guest) {
 fn deploy(guest: &Guest, release: &str) {
     guest.run(&format!("cd shop; echo {release} > release; skep up --quiet"));
     guest.wait_for(&format!("{SHOP}/release"), release);
+}
+
+/// Checks that the project has a virtual IP and an ingress port, since the kernel can load IPVS.
+fn check_ipvs(guest: &Guest) {
+    let modes = "{{.Spec.EndpointSpec.Mode}} {{range .Endpoint.Ports}}{{.PublishMode}}{{end}}";
+    guest.expect(&format!("skep service inspect --format '{modes}' shop_web"), "vip ingress");
 }
 
 fn write_order(guest: &Guest, text: &str) {

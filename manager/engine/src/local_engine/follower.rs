@@ -17,7 +17,9 @@ use skep_proto::skep::{GetStatusResponse, PairRequest};
 use tracing::info;
 
 use super::{
-    EngineConfig, Problem, join, pair,
+    EngineConfig, Problem,
+    ipvs::IpvsCheck,
+    join, pair,
     repair::{Repair, Restart},
     step::{self, EngineInfo, Step},
     unit,
@@ -40,6 +42,8 @@ struct Membership {
     is_paired: bool,
     /// As in the last request for the pair.
     has_unlimited_logs: bool,
+    /// As in the last request for the pair.
+    lacks_ipvs: bool,
 }
 
 /// Makes the engine follow the daemon.
@@ -50,6 +54,7 @@ pub struct Follower {
     membership: Membership,
     repair: Repair,
     dockerd: Option<Dockerd>,
+    ipvs: IpvsCheck,
     opt_in_hint: Once,
 }
 
@@ -63,6 +68,7 @@ impl Follower {
             membership: Membership::default(),
             repair: Repair::default(),
             dockerd: None,
+            ipvs: IpvsCheck::default(),
             opt_in_hint: Once::new(),
         }
     }
@@ -70,6 +76,11 @@ impl Follower {
     /// The engine's node ID, if it is in the daemon's swarm.
     pub fn node_id(&self) -> Option<String> {
         self.membership.engine_id.clone()
+    }
+
+    /// Whether the engine could not use IPVS in the last pass that has paired it.
+    pub fn lacks_ipvs(&self) -> bool {
+        self.ipvs.is_missing()
     }
 
     /// With `may_restart`, the operator allows a restart of the engine and its containers.
@@ -199,13 +210,19 @@ impl Follower {
         let is_same_engine = membership.engine_id.replace(id.clone()).as_ref() == Some(id);
         let api_socket = pair::socket_for_tasks(&self.config).await.unwrap_or_default();
         let has_unlimited_logs = pair::has_unlimited_logs(info, &mut self.dockerd).await;
-        let is_same_request = is_same_engine && membership.has_unlimited_logs == has_unlimited_logs;
-        membership.has_unlimited_logs = has_unlimited_logs;
+        self.ipvs.update(self.dockerd).await;
+        let lacks_ipvs = self.ipvs.is_missing();
+        let is_same_request = is_same_engine
+            && membership.has_unlimited_logs == has_unlimited_logs
+            && membership.lacks_ipvs == lacks_ipvs;
+        (membership.has_unlimited_logs, membership.lacks_ipvs) = (has_unlimited_logs, lacks_ipvs);
+
         let mut request = PairRequest {
             engine_node_id: id.clone(),
             api_socket,
             is_new: membership.is_new,
             has_unlimited_logs,
+            lacks_ipvs,
             ..Default::default()
         };
         // A worker cannot read the store, so it relies on the leader's answer.

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod follower;
+mod ipvs;
 mod join;
 mod names;
 mod pair;
@@ -117,6 +118,7 @@ struct Outcome {
     /// The engine's node ID, if it is in the daemon's swarm.
     node_id: Option<String>,
     problem: Option<String>,
+    lacks_ipvs: bool,
 }
 
 /// Keeps one engine paired.
@@ -186,7 +188,8 @@ impl PairedEngine {
             if problem.is_some() && problem != self.problem() {
                 warn!(problem, "the Docker Engine of this machine is not paired");
             }
-            self.outcome.send_replace(Outcome { requests, node_id: follower.node_id(), problem });
+            let (node_id, lacks_ipvs) = (follower.node_id(), follower.lacks_ipvs());
+            self.outcome.send_replace(Outcome { requests, node_id, problem, lacks_ipvs });
             tokio::select! {
                 () = pace.wait(delay, idle_delay) => {}
                 _ = requested.changed() => {}
@@ -260,10 +263,11 @@ impl LocalEngine for PairedEngine {
 
     fn describe(&self, status: &mut GetStatusResponse) {
         status.engine_socket = self.config.socket.display().to_string();
-        let Outcome { node_id, problem, .. } = self.outcome.borrow().clone();
+        let Outcome { node_id, problem, lacks_ipvs, .. } = self.outcome.borrow().clone();
         status.engine_problem = problem.unwrap_or_default();
         if let Some(node_id) = node_id.filter(|_| !status.node_id.is_empty()) {
             status.engine_node_id = node_id;
+            status.engine_lacks_ipvs = lacks_ipvs;
         }
     }
 }

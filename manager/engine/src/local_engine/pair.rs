@@ -70,6 +70,7 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
         is_pair(daemon, engine)
             && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
             && label(engine, UNLIMITED_LOGS_LABEL).is_some() == request.has_unlimited_logs
+            && skep_objects::ipvs::is_missing_on(engine) == request.lacks_ipvs
     }))
 }
 

@@ -1,6 +1,6 @@
 //! The engine's process, and those of its options that its API does not show.
 
-use std::{fs, io::ErrorKind};
+use std::{fs, io::ErrorKind, path::PathBuf};
 
 use serde_json::Value;
 
@@ -42,6 +42,11 @@ impl Dockerd {
         let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
         fs::read(format!("/proc/{}/comm", self.pid)).is_ok_and(|name| name == b"dockerd\n")
             && namespace(&self.pid.to_string()).is_some_and(|its| Some(its) == namespace("self"))
+    }
+
+    /// Returns the folder of the process in `/proc`.
+    pub fn proc_folder(self) -> PathBuf {
+        format!("/proc/{}", self.pid).into()
     }
 
     /// `None` if they cannot be read.

@@ -5,8 +5,8 @@ use skep_control::control::{errors::ControlError, wanted};
 use skep_objects::node::{desired_role, is_paired_daemon};
 use skep_proto::{
     pairing::{
-        DAEMON_LABEL, ENGINE_LABEL, PLACEMENT_ROLE_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL,
-        WORKER, is_managers_engine, is_pair, label, labels_mut, partner_id,
+        DAEMON_LABEL, ENGINE_LABEL, NO_IPVS_LABEL, PLACEMENT_ROLE_LABEL, SOCKET_LABEL,
+        UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair, label, labels_mut, partner_id,
     },
     skep::PairRequest,
     swarmkit::{Node, NodeRole, Service, node_status::State},
@@ -49,6 +49,7 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     labels::set(&mut engine, DAEMON_LABEL, Some(&daemon.id));
     labels::set(&mut engine, SOCKET_LABEL, socket);
     labels::set(&mut engine, UNLIMITED_LOGS_LABEL, request.has_unlimited_logs.then_some("true"));
+    labels::set(&mut engine, NO_IPVS_LABEL, request.lacks_ipvs.then_some("true"));
     labels::write(tx, daemon)?;
     labels::write(tx, engine)?;
     Ok(affected.iter().try_for_each(|id| labels::update_pair(tx, id))?)

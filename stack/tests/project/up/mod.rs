@@ -7,12 +7,14 @@ mod data;
 mod edits;
 mod fields;
 mod histories;
+mod ipvs;
 mod kinds;
 mod merges;
 mod payload_modes;
 mod removals;
 mod search;
 mod starts;
+mod traefik;
 mod variables;
 
 use skep_objects::{labels, volumes::spec_name};

@@ -1,11 +1,12 @@
 //! The same projects give the same answers under `docker compose` on one engine, and under
-//! `skep up` on three machines. The kernel may lack IPVS, so the files ask for `dnsrr`.
+//! `skep up` on three machines. The files ask for `dnsrr`, so that any kernel runs them alike.
 
 mod adoption;
 mod applications;
 mod databases;
 pub mod histories;
 mod image;
+mod ipvs;
 mod later;
 mod migration;
 mod ports;

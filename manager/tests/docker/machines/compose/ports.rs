@@ -25,8 +25,10 @@ async fn a_deployment_explains_ports_and_names_that_do_not_work() {
     );
     let said = machine.sh("skep up --quiet -p shop");
     assert!(said.contains("Warning: shop_next listens only on "), "{said}");
-    assert!(said.contains("does not serve these published ports: 3000, 8080"), "{said}");
-    assert_eq!(said.matches("Warning").count(), 2, "{said}");
+    // Without IPVS the ports are in host mode, which serves IPv6 too.
+    let has_ingress = !said.contains("lacks IPVS");
+    assert_eq!(said.contains("not serve these published ports: 3000, 8080"), has_ingress, "{said}");
+    assert_eq!(said.matches("Warning").count(), 1 + usize::from(has_ingress), "{said}");
     assert_eq!(machine.sh("skep up --quiet -p shop"), "");
 
     save(

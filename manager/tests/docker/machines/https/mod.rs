@@ -1,5 +1,6 @@
 //! HTTPS with real engines, Traefik and Pebble.
 
+mod container_labels;
 mod dashboard;
 mod dns;
 mod failover;

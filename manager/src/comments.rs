@@ -5,6 +5,8 @@
 
 use std::{env, io, os::unix::process::CommandExt as _, path::Path, process::Command};
 
+use skep_host::errln;
+
 const PREFIX: &str = "SKEP_";
 const ADVICE: &str = "in /etc/default/skepd, put each comment on a line of its own";
 
@@ -26,7 +28,7 @@ pub fn restart_without_comments() -> io::Result<()> {
     }
     let mut command = Command::new(env::current_exe()?);
     for Commented { name, bare_value, .. } in found {
-        eprintln!("skepd: warning: ignoring the comment behind the value of {name}; {ADVICE}");
+        errln!("skepd: warning: ignoring the comment behind the value of {name}; {ADVICE}");
         command.env(name, bare_value);
     }
     Err(command.args(env::args_os().skip(1)).exec())

@@ -9,6 +9,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use skep_backups::state::Schedule;
 use skep_ca::Clock;
 use skep_engine::local_engine;
+use skep_host::errln;
 use skep_manager::{
     comments::{kept_comments, restart_without_comments},
     dev, docker_api,
@@ -44,13 +45,13 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 fn main() -> ExitCode {
     // This comes first, while the sockets of systemd can still be inherited.
     if let Err(error) = restart_without_comments() {
-        eprintln!("skepd: cannot restart without the comments in its variables: {error}");
+        errln!("skepd: cannot restart without the comments in its variables: {error}");
         return ExitCode::from(2);
     }
     let activated = match ActivatedSockets::from_env() {
         Ok(activated) => activated,
         Err(error) => {
-            eprintln!("skepd: {error:#}");
+            errln!("skepd: {error:#}");
             return ExitCode::from(2);
         }
     };
@@ -78,7 +79,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
     let logger = match logging::install(format, level) {
         Ok(logger) => logger,
         Err(error) => {
-            eprintln!("skepd: {error}");
+            errln!("skepd: {error}");
             return ExitCode::from(2);
         }
     };
@@ -100,7 +101,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("skepd: {error:#}");
+            errln!("skepd: {error:#}");
             ExitCode::FAILURE
         }
     }

@@ -11,7 +11,7 @@ use skep_ca::Clock;
 use skep_proto::{
     ids::TaskId,
     swarmkit::{
-        Assignment, AssignmentChange, LogMessage, LogSelector, LogSubscriptionOptions,
+        Assignment, AssignmentChange, LogMessage, LogSelector, LogSubscriptionOptions, Node,
         NodeDescription, Task, TaskState, assignment::Item, assignment_change::AssignmentAction,
         update_task_status_request::TaskStatusUpdate,
     },
@@ -207,6 +207,10 @@ impl SimulatedNode {
 impl Executor for SimulatedNode {
     fn describe(&self) -> NodeDescription {
         self.config.description.clone()
+    }
+
+    fn configure(&self, node: &Node) {
+        self.config.witness.configured(self, node);
     }
 
     fn assign(&self, assignments: Assignments, reporter: &Reporter) {

@@ -1,6 +1,6 @@
 //! The [`Witness`] trait: observes simulated nodes, for measurements and tests.
 
-use skep_proto::swarmkit::{TaskState, update_task_status_request::TaskStatusUpdate};
+use skep_proto::swarmkit::{Node, TaskState, update_task_status_request::TaskStatusUpdate};
 
 use super::{node::SimulatedNode, task::TaskInfo};
 use crate::executor::Assignments;
@@ -16,6 +16,11 @@ pub trait Witness: Send + Sync + 'static {
     /// The session has had a message. A leader sends one when it opens or resumes the session.
     fn session_message_received(&self, node: &SimulatedNode) {
         let _ = node;
+    }
+
+    /// The stored node has changed, as the managers have sent it.
+    fn configured(&self, node: &SimulatedNode, stored: &Node) {
+        let _ = (node, stored);
     }
 
     /// New assignments, before the node acts on them.

@@ -5,13 +5,14 @@ use skep_ca::{
     JoinToken, RootCa,
     root::LEAF_LIFETIME_DEFAULT,
     rotation::{
-        ROTATE_BATCH, RotationPlan, RotationRefusal, RotationStep, WhichRoot, begin, decide,
-        finish, needs_renewal, rotate_batch, signs_locally, target_issuer,
+        ExpectedTls, ROTATE_BATCH, RotationPlan, RotationRefusal, RotationStep, TlsStatus,
+        WhichRoot, begin, decide, finish, needs_renewal, rotate_batch, signs_locally,
+        target_issuer,
     },
 };
 use skep_proto::swarmkit::{
     CaConfig, Certificate, ExternalCa, IssuanceStatus, JoinTokens, Node, NodeDescription,
-    NodeTlsInfo, RootCa as StoredRoot, issuance_status::State,
+    NodeTlsInfo, RootCa as StoredRoot, issuance_status::State, node_status,
 };
 
 use crate::support::*;
@@ -249,6 +250,38 @@ fn nodes_are_asked_in_batches_until_all_report_the_new_issuer() {
     }
     let many = vec![node(old_reports, State::Issued); 100];
     assert_eq!(rotate_batch(&many, &target).len(), ROTATE_BATCH);
+}
+
+#[test]
+fn a_node_is_late_until_it_trusts_the_new_root() {
+    use node_status::State::{Down, Ready};
+    let cluster = Cluster::new();
+    let [old, next] = [0; 2].map(|_| RootCa::generate(cluster.clock.now()).unwrap());
+    let before = stored(&old, true);
+    let during = with_rotation(&before, &next);
+    let after = finish(&during, false).unwrap();
+
+    for (root, trusted, issuer, state, expected) in [
+        (&before, &old, &old, Down, TlsStatus::UpToDate),
+        // The rotation was cancelled.
+        (&before, &old, &next, Ready, TlsStatus::UpToDate),
+        (&during, &old, &old, Ready, TlsStatus::OldCertificate),
+        (&during, &old, &next, Down, TlsStatus::Disconnected),
+        (&during, &old, &next, Ready, TlsStatus::UpToDate),
+        (&after, &old, &next, Ready, TlsStatus::OldRoot),
+        (&after, &next, &next, Down, TlsStatus::UpToDate),
+    ] {
+        let issuer = &issuer.certificates()[0];
+        let mut node = node(Some((&issuer.subject, &issuer.public_key)), State::Issued);
+        let reported = node.description.as_mut().unwrap().tls_info.as_mut().unwrap();
+        reported.trust_root = trusted.pem().clone();
+        node.status.get_or_insert_default().set_state(state);
+
+        assert_eq!(ExpectedTls::of(root).status(&node), expected);
+        assert_eq!(ExpectedTls::of(root).is_late(&node), expected != TlsStatus::UpToDate);
+    }
+    assert!(ExpectedTls::of(&during).is_late(&Node::default()));
+    assert!(!ExpectedTls::of(&after).is_late(&Node::default()));
 }
 
 #[test]

@@ -244,7 +244,7 @@ pub fn state_hint(daemon: &GetStatusResponse) -> Option<String> {
         DaemonState::Error => {
             format!("the daemon stopped with an error: {}; {advice}", daemon.error)
         }
-        DaemonState::Active if !is_worker(daemon) => format!("{}; {advice}", daemon.error),
+        DaemonState::Active if !daemon.error.is_empty() => format!("{}; {advice}", daemon.error),
         _ => advice,
     })
 }
@@ -263,18 +263,34 @@ pub fn advice(daemon: &GetStatusResponse) -> Option<String> {
         }
         DaemonState::Pending => "this daemon is still joining the swarm; wait".into(),
         DaemonState::Locked => "this manager is locked; use 'skep swarm unlock'".into(),
-        DaemonState::Active if is_worker(daemon) => {
+        DaemonState::Active if is_worker(daemon) && daemon.error.is_empty() => {
             "this node is a worker; run the command on a manager".into()
         }
-        DaemonState::Error => remedy(&daemon.error).into(),
-        DaemonState::Active if !daemon.error.is_empty() => remedy(&daemon.error).into(),
-        DaemonState::Active | DaemonState::Unspecified => return None,
+        DaemonState::Active if is_worker(daemon) => {
+            remedy(&daemon.error).map_or_else(|| cut_off_advice(daemon), str::to_owned)
+        }
+        DaemonState::Active if daemon.error.is_empty() => return None,
+        DaemonState::Active | DaemonState::Error => {
+            remedy(&daemon.error).unwrap_or("fix the cause, then restart skepd").into()
+        }
+        DaemonState::Unspecified => return None,
     };
     Some(advice)
 }
 
+/// Says what to check on a worker that has no session with a manager.
+fn cut_off_advice(worker: &GetStatusResponse) -> String {
+    let addresses: Vec<&str> =
+        worker.managers.iter().map(|manager| manager.addr.as_str()).collect();
+    format!(
+        "this worker cannot reach a manager, and keeps trying {}; check that the managers run and \
+         have a leader, and that no firewall blocks these addresses",
+        addresses.join(", ")
+    )
+}
+
 /// What helps against an error of a daemon, by the words that the system and skepd have for it.
-fn remedy(error: &str) -> &'static str {
+fn remedy(error: &str) -> Option<&'static str> {
     let table: [(&[&str], &str); 9] = [
         (&["No space left", "quota exceeded"], "free disk space; skepd then continues by itself"),
         (&["File too large"], "raise the limit on the size of files, then restart skepd"),
@@ -296,7 +312,7 @@ fn remedy(error: &str) -> &'static str {
         ),
     ];
     let known = table.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
-    known.map_or("fix the cause, then restart skepd", |(_, remedy)| remedy)
+    known.map(|(_, remedy)| *remedy)
 }
 
 /// Whether an update failed because of a conflicting update of the same object.
@@ -410,7 +426,8 @@ mod tests {
             (&skep_ca::Distrust::Manager.to_string(), "run 'skep swarm leave --force'"),
             (&skep_ca::Distrust::Node.to_string(), "run 'skep swarm leave --force'"),
         ] {
-            assert!(remedy(error).starts_with(expected), "{error}: {}", remedy(error));
+            let remedy = remedy(error).unwrap_or_default();
+            assert!(remedy.starts_with(expected), "{error}: {remedy}");
         }
     }
 }

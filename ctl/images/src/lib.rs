@@ -6,6 +6,10 @@
 
 #![forbid(unsafe_code)]
 
+// Replaces `eprint!` and `eprintln!`, so that the dashboard can capture a command's messages.
+#[macro_use]
+extern crate skep_ctl_base;
+
 mod archive;
 pub mod build;
 mod docker;

@@ -23,6 +23,27 @@ fn the_first_command_works_as_it_is_printed() {
 }
 
 #[test]
+fn no_command_panics_on_a_closed_pipe() {
+    let daemon = Daemon::with_workers(1);
+    for (command, code) in [
+        ("skepd dev call-as-worker", 0),
+        ("skepd dev remove nothing", 1),
+        ("skepd --log-level nothing", 2),
+        ("skepd --help", 0),
+        ("skep node ls", 0),
+        ("skep node rm nothing", 1),
+        ("skep completion bash", 0),
+    ] {
+        // Descriptor 4 is a pipe whose only reader has been closed.
+        let closed = "mkfifo pipe; exec 3<>pipe 4>pipe 3<&-; rm pipe";
+
+        let ended = daemon.run(&format!("{closed}; {command} >&4 2>&4"));
+
+        assert_eq!(ended.status.code(), Some(code), "{command}");
+    }
+}
+
+#[test]
 fn ctrl_c_prints_no_warning_and_no_stop_leaves_the_folder() {
     for (options, signal) in [
         ("--managers 1", "INT"),

@@ -86,6 +86,21 @@ fn commands_on_a_worker_point_to_a_manager() {
 }
 
 #[test]
+fn a_worker_that_is_cut_off_names_the_managers_that_it_tries() {
+    let mut world = World::active();
+    world.status.role = "swarm-worker".into();
+    world.status.error = "cannot reach the manager at 192.0.2.2:2377: timed out".into();
+    let peer =
+        |addr: &str| skep_proto::skep::ManagerPeer { addr: addr.into(), ..Default::default() };
+    world.status.managers = vec![peer("192.0.2.1:2377"), peer("192.0.2.2:2377")];
+
+    let shown = FakeDaemon::start(world).skep(&["status"]);
+
+    let advice = "cannot reach a manager, and keeps trying 192.0.2.1:2377, 192.0.2.2:2377; check";
+    assert!(shown.contains(advice) && !shown.contains("run the command"), "{shown}");
+}
+
+#[test]
 fn error_texts_of_the_daemon_are_printed() {
     let daemon = FakeDaemon::start(World::active());
     let text = "The swarm does not have a leader. It's possible that too few managers are online. \

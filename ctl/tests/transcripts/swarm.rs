@@ -188,12 +188,12 @@ fn the_root_is_shown_and_rotated() {
                 rotation has finished.\n";
     assert_eq!(
         daemon.skep(&["swarm", "ca", "--rotate"]),
-        format!("ROOT TWO\n{note}! rotated node certificates: 0/1\n")
+        format!("ROOT TWO\n{note}! rotated node certificates: 0/1; waiting for m1\n")
     );
     assert_eq!(
         daemon.skep(&["swarm", "ca", "--rotate", "--quiet", "--wait", "50ms"]),
         "! Error: the root rotation did not finish within 50ms; still in progress; it waits for nodes that are down \
-         until they return or are removed ('skep node ls')\nexit 3\n"
+         until they return or are removed ('skep doctor' names them)\nexit 3\n"
     );
     assert_eq!(daemon.skep(&["swarm", "ca", "--rotate", "--detach"]), note);
     assert!(daemon.skep(&["swarm", "ca", "--detach"]).ends_with("exit 2\n"));

@@ -197,7 +197,7 @@ async fn remove(
 }
 
 /// The network that the engine knows by this name or id.
-async fn named(engine: &Engine, given: &str) -> Option<Value> {
+pub(super) async fn named(engine: &Engine, given: &str) -> Option<Value> {
     let path = utf8_percent_encode(given, NON_ALPHANUMERIC);
     engine.ask(engine::get(&format!("/networks/{path}"))).await.ok()
 }

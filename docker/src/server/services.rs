@@ -189,7 +189,7 @@ async fn create(
 ) -> Result<Response, ApiError> {
     let mut asked = read_spec(&body, version)?;
     let mut swarm = context.swarm().await?;
-    swarm_networks::take_ids(&mut swarm, &mut asked).await?;
+    swarm_networks::take_ids(&mut swarm, context.engine.as_ref(), &mut asked).await?;
     let mut spec = swarmkit::ServiceSpec::try_from(asked)?;
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
@@ -288,7 +288,7 @@ async fn update(
     }
     let version = parameters.version("service")?;
     let mut swarm = context.swarm().await?;
-    swarm_networks::take_ids(&mut swarm, &mut asked).await?;
+    swarm_networks::take_ids(&mut swarm, context.engine.as_ref(), &mut asked).await?;
     let service = find::<swarmkit::Service>(&mut swarm, &id).await?;
     let mut spec =
         asked.replacing_for_version(service.spec.as_ref().unwrap_or(&Default::default()), api.0)?;

@@ -17,8 +17,10 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
+    engine::Engine,
     error::ApiError,
     find::{Named as _, find},
+    networks::named,
     parameters::Filters,
 };
 use crate::{
@@ -183,11 +185,42 @@ fn is_excluded(network: &swarmkit::Network, filters: &Filters) -> bool {
 }
 
 /// Replaces network names with the IDs that managers expect.
-pub async fn take_ids(swarm: &mut Swarm, spec: &mut ServiceSpec<'_>) -> Result<(), ApiError> {
+pub async fn take_ids(
+    swarm: &mut Swarm,
+    engine: Option<&Engine>,
+    spec: &mut ServiceSpec<'_>,
+) -> Result<(), ApiError> {
     for attachment in spec.task_template.networks.iter_mut().chain(&mut spec.networks) {
-        attachment.target = find::<swarmkit::Network>(swarm, &attachment.target).await?.id.into();
+        attachment.target = find_for_service(swarm, engine, &attachment.target).await?.id.into();
     }
     Ok(())
+}
+
+/// Finds the network that a service names. Clients that list networks know `host` and `bridge` only
+/// by the engine's IDs, which stand for the swarm's placeholders.
+async fn find_for_service(
+    swarm: &mut Swarm,
+    engine: Option<&Engine>,
+    target: &str,
+) -> Result<swarmkit::Network, ApiError> {
+    let not_found = match find(swarm, target).await {
+        Err(error) if error.status() == StatusCode::NOT_FOUND => error,
+        found => return found,
+    };
+    let Some(engine) = engine else { return Err(not_found) };
+    let local = named(engine, target).await.filter(|network| network["Scope"] == "local");
+    let Some(name) = local.as_ref().and_then(|network| network["Name"].as_str()) else {
+        return Err(not_found);
+    };
+
+    let namesakes = swarmkit::Network::select(swarm, vec![name.to_owned()], vec![]).await?;
+    namesakes.into_iter().find(is_placeholder).ok_or_else(|| {
+        let text = format!(
+            "The network {name} cannot be used with services. Only networks scoped to the swarm can \
+             be used, such as those created with the overlay driver."
+        );
+        ApiError::new(StatusCode::FORBIDDEN, text)
+    })
 }
 
 /// Whether it is a placeholder for a network that every engine has, so that services can refer to

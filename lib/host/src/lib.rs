@@ -9,6 +9,7 @@ mod boot;
 mod file_lock;
 mod memory;
 pub mod net;
+mod print;
 pub mod simulated;
 mod threads;
 

@@ -107,8 +107,14 @@ impl TxAllocator<'_> {
     }
 
     /// Writes the node with a load balancer in each network that needs one. Returns what blocks the
-    /// others. `used` are the networks of the node's tasks.
-    pub fn node(&mut self, id: NodeId, used: &[NetworkId]) -> Result<Vec<BlockReason>, StoreError> {
+    /// others. `used` are the networks of the node's tasks, and `expired` those in which its
+    /// released address can be freed.
+    pub fn node(
+        &mut self,
+        id: NodeId,
+        used: &[NetworkId],
+        expired: &[NetworkId],
+    ) -> Result<Vec<BlockReason>, StoreError> {
         let Some(node) = self.tx.get::<Node>(&id).cloned() else { return Ok(Vec::new()) };
         let mut blocked = Vec::new();
         let mut wanted = Vec::new();
@@ -122,7 +128,7 @@ impl TxAllocator<'_> {
                 Err(AllocError::Store(error)) => return Err(error),
             }
         }
-        let kept = nodes::keep(self.tx, id, &node, &wanted);
+        let kept = nodes::keep(self.tx, id, &node, &wanted, expired);
         let mut attachments = kept.attachments;
         for (network_id, network) in &wanted {
             if attachments.iter().any(|a| nodes::network_of(a) == Some(*network_id)) {

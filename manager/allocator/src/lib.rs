@@ -25,6 +25,7 @@ mod network;
 mod nodes;
 mod pass;
 pub mod ports;
+mod released;
 mod room;
 mod status;
 #[cfg(test)]
@@ -48,7 +49,7 @@ use skep_resources::routed_addresses;
 use skep_store::{
     By, Change, Commit, Event, Kind, Select, Selector, Store, StoreError, Tables, Tx, Watcher,
 };
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 pub use block_reason::BlockReason;
 use block_reason::WakeCondition;
@@ -59,6 +60,8 @@ pub use endpoint::with_static_ports;
 pub use network::{engine_load_balancer_address, with_local_plugin};
 pub use nodes::{network_without_address, overlays};
 use pass::{AllocationPass, Item, PassOutcome, WorkItem};
+use released::ReleasedAddresses;
+pub use released::is_released;
 pub use room::{NetworkRoom, REPLACE_INGRESS};
 pub use status::AllocatorStatus;
 pub use view::{AllocationView, check_network, is_node_local, network_state};
@@ -113,6 +116,7 @@ struct Allocator {
     status: AllocatorStatus,
     cache: AllocationCache,
     in_use: nodes::InUse,
+    released: ReleasedAddresses,
     dirty: Dirty,
     blocked: BlockedItems,
     /// Blocked services, and services queued because one of their tasks is blocked, with their last
@@ -138,6 +142,7 @@ impl Allocator {
             cache: status.cache(),
             status,
             in_use: nodes::InUse::of(tables),
+            released: ReleasedAddresses::of(tables),
             dirty,
             blocked: BlockedItems::default(),
             last_conditions: HashMap::new(),
@@ -147,6 +152,8 @@ impl Allocator {
     /// Works until the watcher has fallen behind.
     async fn follow(mut self, mut watcher: Watcher) {
         let mut passes = FuturesUnordered::new();
+        let mut ticks = interval(released::TICK_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let cache = &self.cache;
             let woken = self.blocked.wake(|network, family| cache.free_addresses(network, family));
@@ -163,6 +170,9 @@ impl Allocator {
             tokio::select! {
                 biased;
                 Some((begun, results)) = passes.next() => self.settle(begun, results),
+                _ = ticks.tick(), if !self.released.is_empty() => {
+                    self.dirty.nodes.extend(self.released.tick());
+                }
                 commit = watcher.next() => {
                     let Ok(commit) = commit else { return };
                     self.observe(&commit);
@@ -185,18 +195,7 @@ impl Allocator {
             match event {
                 Event::Network(change) => self.network_changed(change, &mut freed),
                 Event::Service(change) => self.service_changed(change, &mut freed),
-                Event::Node(change) => match (&change.old, &change.new) {
-                    (None, Some(_)) => {
-                        self.dirty.nodes.insert(change.id.into());
-                    }
-                    (Some(old), None) => {
-                        self.cache.node_removed(old, &mut freed);
-                        self.status.node_waits(change.id.into(), &[]);
-                        self.forget(Item::Node(change.id.into()));
-                    }
-                    (Some(old), Some(new)) => nodes::add_freed(old, new, &mut freed),
-                    (None, None) => {}
-                },
+                Event::Node(change) => self.node_changed(change, &mut freed),
                 Event::Task(change) => self.task_changed(change, &mut freed),
                 Event::Resource(_) => freed.extend(self.routed_addresses_freed()),
                 _ => {}
@@ -215,6 +214,23 @@ impl Allocator {
         ids.flat_map(of_network).collect()
     }
 
+    fn node_changed(&mut self, change: &Change<Node>, freed: &mut BTreeSet<WakeCondition>) {
+        let id: NodeId = change.id.into();
+        self.released.follow(id, change.new.as_deref());
+        match (&change.old, &change.new) {
+            (None, Some(_)) => {
+                self.dirty.nodes.insert(id);
+            }
+            (Some(old), None) => {
+                self.cache.node_removed(old, freed);
+                self.status.node_waits(id, &[]);
+                self.forget(Item::Node(id));
+            }
+            (Some(old), Some(new)) => nodes::add_freed(old, new, freed),
+            (None, None) => {}
+        }
+    }
+
     fn network_changed(&mut self, change: &Change<Network>, freed: &mut BTreeSet<WakeCondition>) {
         let id: NetworkId = change.id.into();
         freed.insert(WakeCondition::Network(id));
@@ -227,6 +243,7 @@ impl Allocator {
                 self.cache.network_removed(id, freed);
                 self.forget(Item::Network(id));
                 freed.extend(self.blocked.of_network(id));
+                self.dirty.nodes.extend(self.released.nodes_in(id));
             }
         }
         let on_every_node =
@@ -306,11 +323,11 @@ impl Allocator {
         let items = std::iter::from_fn(|| self.dirty.pop()).take(PASS_ITEMS_MAX);
         let work = items.map(|item| {
             self.blocked.remove(&item);
-            let used = match item {
-                Item::Node(id) => self.in_use.on(&id),
-                _ => Vec::new(),
+            let (used, expired) = match item {
+                Item::Node(id) => (self.in_use.on(&id), self.released.expired(&id)),
+                _ => Default::default(),
             };
-            WorkItem { item, used }
+            WorkItem { item, used, expired }
         });
         let work: Vec<WorkItem> = work.collect();
         if work.is_empty() {

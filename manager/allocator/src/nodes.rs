@@ -18,6 +18,7 @@ use super::{
     block_reason::WakeCondition,
     cache::{add_freed_address, addresses, node_addresses},
     network::{self, Kind},
+    released::{is_released, marked},
 };
 
 /// The networks in use on each node, with the number of tasks. Follows the commits.
@@ -99,27 +100,29 @@ pub(super) struct Kept {
     pub freed: Vec<(NetworkId, IpAddr)>,
 }
 
-/// Splits a node's attachments. It keeps those in `wanted` networks, and those that a task uses
-/// whose assignment is not committed yet.
+/// Splits a node's attachments. It needs those in `wanted` networks, and those that a task uses
+/// whose assignment is not committed yet. The others are [released](super::released), and stay
+/// until their network is in `expired` or is removed.
 pub(super) fn keep(
     tables: &Tables,
     id: NodeId,
     node: &Node,
     wanted: &[(NetworkId, Arc<Network>)],
+    expired: &[NetworkId],
 ) -> Kept {
     let mut kept = Kept { attachments: Vec::new(), freed: Vec::new() };
     // Managers before 18.09 put the ingress attachment there.
     let had = node.attachments.iter().chain(&node.attachment);
-    for attachment in had {
-        let network = network_of(attachment);
-        let known = kept.attachments.iter().any(|a| network_of(a) == network);
-        let needed = |network: NetworkId| {
-            wanted.iter().any(|(id, _)| *id == network) || is_used(tables, id, network)
-        };
-        let usable = !known && !attachment.addresses.is_empty();
-        if usable && network.is_some_and(needed) {
-            kept.attachments.push(attachment.clone());
-        } else if !known {
+    for attachment in had.filter(|attachment| !attachment.addresses.is_empty()) {
+        let Some(network) = network_of(attachment) else { continue };
+        if kept.attachments.iter().any(|known| network_of(known) == Some(network)) {
+            continue;
+        }
+        let is_needed = wanted.iter().any(|(id, _)| *id == network) || is_used(tables, id, network);
+        let has_expired = is_released(attachment) && expired.contains(&network);
+        if is_needed || (!has_expired && tables.get::<Network>(&network).is_some()) {
+            kept.attachments.push(marked(attachment, !is_needed));
+        } else {
             kept.freed.extend(addresses(std::slice::from_ref(attachment)));
         }
     }

@@ -65,6 +65,8 @@ pub(super) struct WorkItem {
     pub item: Item,
     /// Of a node: the networks that its tasks use.
     pub used: Vec<NetworkId>,
+    /// Of a node: the networks in which its released address can be freed.
+    pub expired: Vec<NetworkId>,
 }
 
 impl AllocationPass {
@@ -110,7 +112,7 @@ impl AllocationPass {
         let result = match work.item {
             Item::Network(id) => network(&mut allocator, id),
             Item::Service(id) => service(&mut allocator, id),
-            Item::Node(id) => node(&mut allocator, id, &work.used, &self.status),
+            Item::Node(id) => node(&mut allocator, id, work, &self.status),
             Item::Task(id) => task(&mut allocator, id),
         };
         if result.is_err() {
@@ -155,10 +157,10 @@ fn service(allocator: &mut TxAllocator<'_>, id: ServiceId) -> Result<PassOutcome
 fn node(
     allocator: &mut TxAllocator<'_>,
     id: NodeId,
-    used: &[NetworkId],
+    work: &WorkItem,
     status: &AllocatorStatus,
 ) -> Result<PassOutcome, StoreError> {
-    let blocked = allocator.node(id, used)?;
+    let blocked = allocator.node(id, &work.used, &work.expired)?;
     status.node_waits(id, &blocked);
     for reason in &blocked {
         // Thousands of nodes may wait for one network, which is warned about as a whole.

@@ -8,7 +8,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use skep_allocator::overlays;
+use skep_allocator::{is_released, overlays};
 use skep_objects::task::is_attachment;
 use skep_proto::{
     ids::{NetworkId, TaskId},
@@ -31,7 +31,8 @@ impl LoadBalancers {
     /// Records the load balancers that were sent to the node.
     pub fn announce(&mut self, node: &Node) {
         let now = Instant::now();
-        let networks = node.attachments.iter().filter_map(|a| a.network.as_ref()?.id.parse().ok());
+        let sent = node.attachments.iter().filter(|attachment| !is_released(attachment));
+        let networks = sent.filter_map(|a| a.network.as_ref()?.id.parse().ok());
         let announced = |id: NetworkId| (id, self.announced.get(&id).copied().unwrap_or(now));
         self.announced = networks.map(announced).collect();
     }

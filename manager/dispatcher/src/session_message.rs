@@ -44,11 +44,13 @@ impl ClusterInfo {
         }
     }
 
-    /// The message to one node in its session.
+    /// The message to one node in its session. It lacks the addresses that the engine is to drop.
     pub fn message(&self, session: &SessionId, node: &Node) -> SessionMessage {
+        let mut node = node.clone();
+        node.attachments.retain(|attachment| !skep_allocator::is_released(attachment));
         SessionMessage {
             session_id: session.to_string(),
-            node: Some(node.clone()),
+            node: Some(node),
             managers: self.managers.clone(),
             network_bootstrap_keys: self.keys.clone(),
             root_ca: self.root_ca.clone(),

@@ -138,7 +138,7 @@ mod tests {
     async fn a_manager_that_cannot_be_asked_is_not_removed_for_its_lost_address() {
         let (managers, reports) = ([silent_manager("a"), manager("b")], Reports::default());
         let offered = commands(&managers, pair(), &reports).await;
-        assert!(offered.contains(&"skep node rm --force id-a".to_owned()), "{offered:?}");
+        assert!(offered.contains(&"skep node rm --force id-engine".to_owned()), "{offered:?}");
 
         let report = NodeReport { lost_address: Some(address()), ..Default::default() };
         reports.put(id("a").into(), report);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use humantime::format_rfc3339_seconds;
+use skep_ca::rotation::ExpectedTls;
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
@@ -13,7 +14,7 @@ use skep_diagnosis::{
     title,
 };
 use skep_objects::names;
-use skep_proto::swarmkit::Node;
+use skep_proto::swarmkit::{Cluster, Node};
 
 use super::{Facts, name, objects};
 
@@ -104,20 +105,8 @@ fn not_valid_yet(nodes: &[&Validity<'_>], now: SystemTime) -> Finding {
 pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::RootCertificate;
     let Some(cluster) = facts.cluster() else { return Vec::new() };
-    let show = Action::skep(
-        Risk::None,
-        ActionKind::ListNodes,
-        ["node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"],
-    );
-    if root_rotates(cluster) {
-        let what = "the root certificate is being replaced, and waits for nodes that have not renewed theirs";
-        let advice = "Start nodes that are down,";
-        return vec![
-            Finding::warning(Id::RootRotation, title!("the root rotation waits for nodes"), what)
-                .advice(Risk::None, advice)
-                .advice(Risk::StopsTasks, "or remove them.")
-                .actions([show]),
-        ];
+    if let Some(finding) = rotation(facts, cluster) {
+        return vec![finding];
     }
     let digests: BTreeSet<&String> =
         facts.reports().map(|(_, report)| &report.root_digest).collect();
@@ -157,6 +146,36 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
     }]
 }
 
+/// Reports a root rotation that is in progress, or whose end a node has missed.
+fn rotation(facts: &Facts<'_>, cluster: &Cluster) -> Option<Finding> {
+    let expected = ExpectedTls::of(cluster.root_ca.as_ref()?);
+    let nodes = facts.tables?.all::<Node>().map(|node| &**node);
+    let late: Vec<&Node> = nodes.filter(|node| expected.is_late(node)).collect();
+    let names = shortened(&names::hostnames(late.iter().copied()));
+    let what = match (root_rotates(cluster), late.is_empty()) {
+        (false, true) => return None,
+        (true, true) => {
+            return Some(Finding::fine(Id::RootRotation, "the root rotation is about to end"));
+        }
+        (true, false) => format!(
+            "the root rotation waits for nodes that are down or have not renewed their certificates: {names}"
+        ),
+        (false, false) => format!(
+            "the root cannot be rotated again until these nodes trust the current one: {names}"
+        ),
+    };
+    let advice = "Start these nodes, with both skepd and Docker if they have them.";
+    let last_resort = "If one is gone for good, remove it, after demoting it if it is a manager.";
+    let show = ["node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"];
+    Some(
+        Finding::warning(Id::RootRotation, title!("the root rotation waits for nodes"), what)
+            .advice(Risk::None, advice)
+            .advice(Risk::StopsTasks, last_resort)
+            .actions([Action::skep(Risk::None, ActionKind::ListNodes, show)])
+            .objects(objects::nodes(&late)),
+    )
+}
+
 /// Whether the keys on disk are encrypted as the swarm's settings say.
 pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::Autolock;
@@ -190,7 +209,7 @@ pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{Cluster, ClusterSpec, EncryptionConfig, RootCa, RootRotation};
+    use skep_proto::swarmkit::{ClusterSpec, EncryptionConfig, NodeTlsInfo, RootCa, RootRotation};
 
     use super::{super::samples::*, *};
 
@@ -243,7 +262,26 @@ mod tests {
 
         let (_store, view) = stored([cluster(true, true)]).await;
         let rotating = Facts { tables: Some(&view), ..facts(&managers) };
-        assert_eq!(brief(root(&rotating)), ["root-rotation Warning"]);
+        assert_eq!(brief(root(&rotating)), ["root-rotation Fine"]);
         assert_eq!(with_objects(keys(&rotating)), ["autolock Warning: id-a"]);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_missed_the_end_of_a_rotation_is_named() {
+        let (managers, cluster) = ([manager("a")], cluster(false, false));
+        let current = cluster.root_ca.as_ref().unwrap().ca_cert.clone();
+        let store = skep_store::Store::system();
+        let _solo = skep_store::solo::lead_alone(&store);
+        store.update(|tx| tx.create(cluster)).await.unwrap();
+        for (name, trust_root) in [("b", current), ("c", "an earlier root".into())] {
+            let mut node = engine(name);
+            node.description.get_or_insert_default().tls_info =
+                Some(NodeTlsInfo { trust_root, ..Default::default() });
+            store.update(|tx| tx.create(node)).await.unwrap();
+        }
+
+        let found = root(&Facts { tables: Some(&store.view()), ..facts(&managers) });
+
+        assert_eq!(with_objects(found), ["root-rotation Warning: id-c"]);
     }
 }

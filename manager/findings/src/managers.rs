@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, HashSet};
 
 use skep_diagnosis::{
-    Action, ActionKind, Finding, Id, Risk, Severity,
+    Action, ActionKind, Finding, Id, Object, Risk, Severity,
     finding::{counted, shortened},
     quorum::{margin, quorum as needed},
     title,
 };
-use skep_proto::skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer};
+use skep_proto::{
+    pairing::{is_pair, partner_id},
+    skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer},
+    swarmkit::Node,
+};
 
 use super::{Facts, actions, addresses, name, objects};
 
@@ -125,7 +129,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         let advice = "Start or unlock it, and check its log.";
         let last_resort = "If the machine is gone for good, remove it while there is a quorum:";
         let on_node =
-            |kind, args| actions::on_node(Risk::StopsTasks, kind, args, objects::manager(manager));
+            |kind, args| actions::on_node(Risk::StopsTasks, kind, args, machine(facts, manager));
         let demote = on_node(ActionKind::DemoteNode, &["demote"]);
         let remove = on_node(ActionKind::ForceRemoveNode, &["rm", "--force"]);
         Finding::problem(Id::ManagerUnreachable, title!("the manager does not answer"), what)
@@ -144,6 +148,16 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let unsupported = Finding::new(Id::ManagerUnsupported, Severity::Unchecked, title, what)
         .objects(other.iter().copied().map(objects::manager));
     of_silent.chain((!names.is_empty()).then_some(unsupported)).collect()
+}
+
+/// Returns the node that stands for a manager's whole machine. The ID of a paired daemon would
+/// remove only the daemon, and leave its engine listed.
+fn machine(facts: &Facts<'_>, manager: &DiagnosisManager) -> Object {
+    let engine = facts.tables.and_then(|tables| {
+        let daemon = tables.get_text::<Node>(&manager.node_id)?;
+        tables.get_text::<Node>(partner_id(daemon)?).filter(|engine| is_pair(daemon, engine))
+    });
+    engine.map_or_else(|| objects::manager(manager), |engine| objects::node(engine))
 }
 
 /// Managers that answer here, but do not store what the leader sends.

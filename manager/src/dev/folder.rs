@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use skep_host::errln;
+
 use crate::{config::CONTROL_SOCKET_NAME, docker_api};
 
 /// Has a folder for each manager, and links to the sockets of one of them. It is deleted when it is
@@ -50,7 +52,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("{} is left behind: {error}", self.0.display());
+            errln!("{} is left behind: {error}", self.0.display());
         }
     }
 }

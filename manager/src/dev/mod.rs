@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_ca::{JoinToken, SecurityConfig};
+use skep_host::outln;
 use skep_proto::skep::{PairRequest, pairing_client::PairingClient};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -60,7 +61,7 @@ pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::R
         result = run_swarm(options, &mut group) => result,
         _ = terminal_closed.recv() => Ok(()),
         () = shutdown.cancelled() => {
-            println!("stopping");
+            outln!("stopping");
             Ok(())
         }
     };
@@ -112,7 +113,7 @@ async fn join_workers(group: &Group, count: usize) -> anyhow::Result<Workers> {
 async fn introduce(group: &Group, workers: &Workers, options: &DevOptions) -> anyhow::Result<()> {
     let mut compose_file = None;
     if options.demo {
-        println!("Deploying the sample project, which takes about 10 s.\n");
+        outln!("Deploying the sample project, which takes about 10 s.\n");
         let backend = group.managers[0].backend();
         let started = timeout(DEMO_TIMEOUT, demo::start(&backend, group.folder.path()));
         let started = async { started.await? };

@@ -2,6 +2,8 @@
 
 use std::{env, ffi::OsStr, path::Path};
 
+use skep_host::outln;
+
 use super::{Workers, demo, group::Group, usage};
 use crate::docker_api;
 
@@ -22,7 +24,7 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
     let socket = &group.folder.control_socket();
     let [engines, others] = workers.fleets.each_ref().map(|fleet| fleet.workers().len());
     let count = engines + others;
-    println!(
+    outln!(
         "A swarm of {count} nodes is up on loopback, {others} of them simulated workers. In another \
          terminal:\n\n    \
          export SKEP_SOCKET={}\n    \
@@ -30,14 +32,14 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
         quoted(socket)
     );
     if let Some(file) = compose_file {
-        println!("    export COMPOSE_FILE={}", quoted(file));
+        outln!("    export COMPOSE_FILE={}", quoted(file));
     }
     let program = group.launcher.program.with_file_name("skep");
     let search = env::var_os("PATH").unwrap_or_default();
     if let Some(line) = client_setup(&program, &search, env::var_os("CARGO").is_some()) {
-        println!("    {line}");
+        outln!("    {line}");
     }
-    println!(
+    outln!(
         "    skep node ls\n\n\
          or with Docker's own client:\n\n    \
          export DOCKER_HOST=unix://{docker}\n    \
@@ -50,18 +52,18 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
         addr = workers.addr,
     );
     for manager in &group.managers {
-        println!("    {}", manager.control_socket().display());
+        outln!("    {}", manager.control_socket().display());
     }
     if count > usage::NODES_MAX {
-        println!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
+        outln!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
     }
     if group.managers.len() > 1 {
-        print!("\n{MANAGER_STEPS}");
+        outln!("\n{}", MANAGER_STEPS.trim_end());
     }
     if compose_file.is_some() {
-        print!("\n{}", demo::NEXT_STEPS);
+        outln!("\n{}", demo::NEXT_STEPS.trim_end());
     }
-    println!("\nCtrl-C stops it and deletes its folder.");
+    outln!("\nCtrl-C stops it and deletes its folder.");
 }
 
 /// The line that lets a shell find the `skep` that belongs to this program, if it needs one.

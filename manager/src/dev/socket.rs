@@ -6,6 +6,7 @@ use std::{env, io, path::PathBuf, time::Duration};
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use skep_agent::fleet::Fleet;
+use skep_host::outln;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{UnixListener, UnixStream},
@@ -90,7 +91,7 @@ pub async fn request(action: &DevAction) -> anyhow::Result<()> {
     let mut reply = Vec::new();
     stream.read_to_end(&mut reply).await?;
     match serde_json::from_slice(&reply).with_context(has_ended)? {
-        Reply::Done(text) => println!("{text}"),
+        Reply::Done(text) => outln!("{text}"),
         Reply::Failed(text) => bail!(text),
     }
     Ok(())

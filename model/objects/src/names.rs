@@ -1,11 +1,23 @@
 //! Names that people know objects by, for texts that would otherwise show ids.
 
+use std::collections::BTreeSet;
+
 use skep_proto::swarmkit::{Network, Node, Service, Task};
 use skep_store::{Object as _, Tables};
 
 /// The host name that the node reported; empty if it has not reported one.
 pub fn hostname(node: &Node) -> &str {
     node.description.as_ref().map_or("", |description| &description.hostname)
+}
+
+/// Returns the sorted host names of the nodes, each once, because the two nodes of a pair share
+/// theirs. A node that has not reported one has its ID there.
+pub fn hostnames<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<&'a str> {
+    let name = |node: &'a Node| match hostname(node) {
+        "" => node.id.as_str(),
+        name => name,
+    };
+    nodes.into_iter().map(name).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// The service's name.

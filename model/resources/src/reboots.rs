@@ -1,9 +1,12 @@
 //! Machines that stop in an orderly way, and the round of reboots.
 
-use skep_proto::skep::{MachineStop, RebootRound, RebootedMachine, reboot_round::Phase};
-use skep_store::Tables;
+use skep_proto::{
+    skep::{MachineStop, RebootRound, RebootedMachine, reboot_round::Phase},
+    swarmkit::node_spec::Availability,
+};
+use skep_store::{Tables, Tx};
 
-use crate::{ReadError, Typed};
+use crate::{ReadError, RecordError, Typed};
 
 /// After a machine is back, its tasks have this long to start before they count as missing.
 const START_SECONDS: i64 = 3 * 60;
@@ -31,6 +34,20 @@ impl Typed for RebootRound {
 /// The stop of a machine that has not returned yet.
 pub fn open_stop(tables: &Tables, node_id: &str) -> Result<Option<MachineStop>, ReadError> {
     Ok(crate::get::<MachineStop>(tables, &[node_id])?.filter(|stop| stop.returned_at == 0))
+}
+
+/// Makes an open stop keep the availability that an operator has just chosen, instead of restoring
+/// the earlier one. The stop continues after a drain, and ends after any other choice.
+pub fn keep_availability(
+    tx: &mut Tx,
+    mut stop: MachineStop,
+    availability: Availability,
+) -> Result<(), RecordError> {
+    (stop.availability, stop.drain_label) = (availability.into(), None);
+    if availability != Availability::Drain {
+        stop.returned_at = tx.now().seconds;
+    }
+    crate::save(tx, &stop)
 }
 
 /// Whether the machine is stopping or away. An unreadable record counts, so that data stays.

@@ -191,8 +191,11 @@ pub struct GetStatusResponse {
     #[prost(message, optional, tag = "18")]
     pub lost_address: ::core::option::Option<LostAddress>,
     /// Set if this machine is a clone: the address of the machine that has its identity. The state is then ERROR.
-    #[prost(string, tag = "30")]
+    #[prost(string, tag = "19")]
     pub original: ::prost::alloc::string::String,
+    /// Whether the paired engine cannot use IPVS. False if that is unknown.
+    #[prost(bool, tag = "20")]
+    pub engine_lacks_ipvs: bool,
 }
 /// An advertised IP address that the machine had, and no longer has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,6 +10,7 @@ mod device;
 mod dial;
 pub mod login;
 pub mod ssh;
+mod ssh_process;
 
 use std::{env, time::Duration};
 

@@ -3,20 +3,15 @@
 //! `ssh` runs `skep dial-stdio` there, which copies between its standard streams and the socket.
 //! The user's settings of SSH apply, and `ssh` prints its own questions and errors.
 
-use std::{
-    io,
-    os::{fd::OwnedFd, unix::net::UnixStream as BlockingStream},
-    path::Path,
-    time::Duration,
-};
+use std::{io, os::unix::net::UnixStream as BlockingStream, path::Path, time::Duration};
 
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
-    process::Command,
 };
 
+use super::ssh_process;
 use crate::{
     connect::{Connection, endpoint},
     errors::{Failure, one_line},
@@ -26,8 +21,17 @@ const SCHEME: &str = "ssh://";
 /// `dial-stdio` prints this when it is connected. A shell's profile may print other text before.
 const GREETING: &[u8] = b"skep dial-stdio 1\n";
 const TEXT_BEFORE_GREETING_BYTES_MAX: usize = 64 << 10;
-/// Without this option, `ssh` waits for minutes for a machine that is down.
-const CONNECT_TIMEOUT_OPTION: &str = "ConnectTimeout=30";
+/// Options that override the user's settings for the host.
+const OPTIONS: [&str; 4] = [
+    // A terminal would change the bytes.
+    "-T",
+    // By default, `ssh` waits for minutes for a machine that is down.
+    "-oConnectTimeout=30",
+    // `ssh` refuses a command beside a configured one.
+    "-oRemoteCommand=none",
+    // The user's own session may have the forwarded ports already.
+    "-oClearAllForwardings=yes",
+];
 
 /// An address of the form `ssh://[USER@]HOST[:PORT][/SOCKET]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,9 +114,7 @@ impl SshHost {
     /// may have to type a password.
     async fn dial(&self) -> io::Result<UnixStream> {
         let (ours, theirs) = BlockingStream::pair()?;
-        let (input, output) = (OwnedFd::from(theirs.try_clone()?), OwnedFd::from(theirs));
-        let started =
-            Command::new("ssh").args(self.arguments()).stdin(input).stdout(output).spawn();
+        let started = ssh_process::start(&self.arguments(), theirs.into());
         started.map_err(|error| io::Error::other(format!("cannot run ssh: {error}")))?;
         ours.set_nonblocking(true)?;
         let mut stream = UnixStream::from_std(ours)?;
@@ -125,7 +127,7 @@ impl SshHost {
     }
 
     fn arguments(&self) -> Vec<String> {
-        let mut words = Vec::from(["-T", "-o", CONNECT_TIMEOUT_OPTION].map(str::to_owned));
+        let mut words = Vec::from(OPTIONS.map(str::to_owned));
         if let Some(user) = &self.user {
             words.extend(["-l".to_owned(), user.clone()]);
         }
@@ -189,7 +191,7 @@ mod tests {
             ("ssh://[::1]:22/a b;c", "-p 22 -- ::1 skep dial-stdio --socket '/a b;c'"),
         ] {
             let arguments = SshHost::parse(address).unwrap().unwrap().arguments();
-            assert_eq!(arguments[3..].join(" "), expected);
+            assert_eq!(arguments[OPTIONS.len()..].join(" "), expected);
         }
         assert_eq!(SshHost::parse("manager-1:2377").unwrap(), None);
     }

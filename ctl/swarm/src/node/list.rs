@@ -1,9 +1,10 @@
 //! `skep node ls`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::{Value, json};
-use skep_client::machines;
+use skep_ca::rotation::{ExpectedTls, TlsStatus};
+use skep_client::machines::{self, StoredNodes as _};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
@@ -16,12 +17,13 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::{cluster::cluster, moves};
+use skep_objects::node::desired_role;
 use skep_proto::{
     dead_managers::demoted_after,
     lost_nodes::held_reason,
-    pairing::{PLACEMENT_ROLE_LABEL, WORKER, label},
+    pairing::{ENGINE_LABEL, PLACEMENT_ROLE_LABEL, WORKER, label},
     skep::GetRaftStatusRequest,
-    swarmkit::{Cluster, Node, NodeRole, list_nodes_request::Filters, node_spec::Membership},
+    swarmkit::{Node, NodeRole, list_nodes_request::Filters, node_spec::Membership},
 };
 use skep_shapes::words;
 
@@ -57,9 +59,16 @@ impl List {
         nodes.sort_by_cached_key(|node| (natural(node.name()), node.id().to_owned()));
         let own = own_node_id(connection).await?;
         let cluster = if self.needs_cluster() { Some(cluster(connection).await?) } else { None };
+        let root = cluster.and_then(|cluster| cluster.root_ca);
+        let needs_daemons = root.is_some() || nodes.iter().any(lacks_vote);
+        let daemons = if needs_daemons { daemons(connection).await? } else { HashMap::new() };
 
-        let mut rows: Vec<Value> =
-            nodes.iter().map(|node| row(node, node.id == own, cluster.as_ref())).collect();
+        let mut rows: Vec<Value> = nodes.iter().map(|node| row(node, node.id == own)).collect();
+        if let Some(expected) = root.as_ref().map(ExpectedTls::of) {
+            for (row, node) in rows.iter_mut().zip(&nodes) {
+                row["TLSStatus"] = tls_status(&expected, node, daemons.get(&node.id)).into();
+            }
+        }
         let waiting = shortages::ask(connection).await.waiting;
         let waits: HashSet<&String> = waiting.iter().flat_map(|nodes| &nodes.node_ids).collect();
         for (row, node) in rows.iter_mut().zip(&nodes) {
@@ -72,9 +81,10 @@ impl List {
         if self.options.format == Format::Table && !self.options.quiet {
             let learners = learners(connection, &nodes).await;
             for (row, node) in rows.iter_mut().zip(&nodes) {
+                let pending = pending(node, daemons.get(&node.id));
                 format_for_table(
                     row,
-                    if learners.contains(&node.id) { "Learner" } else { pending(node) },
+                    if learners.contains(&node.id) { "Learner" } else { pending },
                 );
             }
         }
@@ -111,13 +121,23 @@ impl List {
     }
 }
 
+/// Returns the nodes of paired daemons, by the ID of their engine. The list of machines has only
+/// the engines' certificates.
+async fn daemons(mut connection: &Connection) -> Result<HashMap<String, Node>, Failure> {
+    let node_labels = [(ENGINE_LABEL.to_owned(), String::new())].into();
+    let reply = connection.list_stored(Filters { node_labels, ..Filters::default() }).await;
+    let daemons = reply.map_err(Failure::call("list nodes"))?.into_iter();
+    let by_engine = |daemon: Node| Some((label(&daemon, ENGINE_LABEL)?.to_owned(), daemon));
+    Ok(daemons.filter_map(by_engine).collect())
+}
+
 /// The new managers that receive the raft log, and do not vote yet.
 async fn learners(connection: &Connection, nodes: &[Node]) -> HashSet<String> {
-    if nodes.iter().all(|node| pending(node) != PROMOTED) {
+    if !nodes.iter().any(lacks_vote) {
         return HashSet::new();
     }
     let request = connection.request(GetRaftStatusRequest {});
-    // An answer is not needed: without it, the promotion is pending.
+    // An answer is not needed: without it, they are listed as not being members.
     let Ok(status) = connection.raft().get_raft_status(request).await else {
         return HashSet::new();
     };
@@ -129,7 +149,7 @@ async fn learners(connection: &Connection, nodes: &[Node]) -> HashSet<String> {
     learners
 }
 
-fn row(node: &Node, own: bool, cluster: Option<&Cluster>) -> Value {
+fn row(node: &Node, own: bool) -> Value {
     let engine = node.description.as_ref().and_then(|d| d.engine.as_ref());
     json!({
         "ID": node.id,
@@ -139,7 +159,7 @@ fn row(node: &Node, own: bool, cluster: Option<&Cluster>) -> Value {
         "Availability": words::capitalized(words::availability(node)),
         "ManagerStatus": manager_status(node),
         "EngineVersion": engine.map_or("", |e| &e.engine_version),
-        "TLSStatus": cluster.map_or("", |cluster| tls_status(node, cluster)),
+        "TLSStatus": "",
     })
 }
 
@@ -165,27 +185,28 @@ fn format_for_table(row: &mut Value, pending: &str) {
     .into();
 }
 
-const PROMOTED: &str = "promotion pending";
-
-/// The change of the node's role that was asked for and has not taken effect; it does when the node
-/// can be reached.
-fn pending(node: &Node) -> &'static str {
-    let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
-    match (desired, &node.manager_status) {
-        // It was a manager until a restore or a recovery.
-        (NodeRole::Manager, None) if node.role() == NodeRole::Manager && is_down(node) => {
-            "not a member"
-        }
-        (NodeRole::Manager, None) => PROMOTED,
-        (NodeRole::Worker, Some(_)) => "demotion pending",
-        _ => "",
-    }
+/// Returns whether the node should be a manager, and is not a voting member of the raft group.
+fn lacks_vote(node: &Node) -> bool {
+    desired_role(node) == NodeRole::Manager && node.manager_status.is_none()
 }
 
-fn is_down(node: &Node) -> bool {
-    node.status
-        .as_ref()
-        .is_some_and(|status| status.state() != skep_proto::swarmkit::node_status::State::Ready)
+/// Describes how the node's membership differs from its desired role. `daemon` is the node of its
+/// paired daemon.
+fn pending(node: &Node, daemon: Option<&Node>) -> &'static str {
+    if desired_role(node) == NodeRole::Worker && node.manager_status.is_some() {
+        return "demotion pending";
+    }
+    if !lacks_vote(node) {
+        return "";
+    }
+    // With a manager's certificate, the promotion is over. The node has left since, or a restore or
+    // a recovery has dropped it.
+    let certificate = daemon.unwrap_or(node).certificate.as_ref();
+    if certificate.is_some_and(|certificate| certificate.role() == NodeRole::Manager) {
+        "not a member"
+    } else {
+        "promotion pending"
+    }
 }
 
 fn manager_status(node: &Node) -> String {
@@ -196,13 +217,13 @@ fn manager_status(node: &Node) -> String {
     }
 }
 
-fn tls_status<'s>(node: &Node, cluster: &Cluster) -> &'s str {
-    let tls = node.description.as_ref().and_then(|d| d.tls_info.as_ref());
-    let Some((tls, ca)) = tls.zip(cluster.root_ca.as_ref()) else { return "Unknown" };
-    if tls.trust_root == ca.ca_cert && ca.root_rotation.is_none() {
-        "Ready"
-    } else {
-        "Needs Rotation"
+/// Returns Docker's word for the TLS status of a machine. Its engine and its daemon both count.
+fn tls_status(expected: &ExpectedTls<'_>, node: &Node, daemon: Option<&Node>) -> &'static str {
+    let mut statuses = [node].into_iter().chain(daemon).map(|node| expected.status(node));
+    match statuses.find(|status| *status != TlsStatus::UpToDate) {
+        None => "Ready",
+        Some(TlsStatus::Unknown) => "Unknown",
+        Some(_) => "Needs Rotation",
     }
 }
 
@@ -234,7 +255,7 @@ fn filters(given: &[String]) -> Result<Filters, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ManagerStatus, NodeSpec};
+    use skep_proto::swarmkit::{ManagerStatus, NodeSpec, RootCa};
 
     use super::*;
 
@@ -251,11 +272,41 @@ mod tests {
             let leader = ManagerStatus { leader: true, ..ManagerStatus::default() };
             let manager_status = member.then_some(leader);
             let node = Node { spec: Some(spec), manager_status, ..Node::default() };
-            let mut row = row(&node, false, None);
+            let mut row = row(&node, false);
             row["Drain"] = "".into();
             assert_eq!(row["ManagerStatus"], status, "programs read on what they read before");
-            format_for_table(&mut row, pending(&node));
+            format_for_table(&mut row, pending(&node, None));
             assert_eq!(row["ManagerStatus"], shown);
         }
+    }
+
+    #[test]
+    fn a_manager_that_has_left_is_not_waiting_for_a_promotion() {
+        let with_certificate = |role: NodeRole| {
+            let mut node = Node { role: NodeRole::Manager.into(), ..Node::default() };
+            node.spec.get_or_insert_default().set_desired_role(NodeRole::Manager);
+            node.certificate.get_or_insert_default().set_role(role);
+            node
+        };
+        let [worker, manager] = [NodeRole::Worker, NodeRole::Manager].map(with_certificate);
+
+        assert_eq!(pending(&worker, None), "promotion pending");
+        assert_eq!(pending(&manager, None), "not a member");
+        assert_eq!(pending(&worker, Some(&manager)), "not a member", "the daemon counts");
+    }
+
+    #[test]
+    fn a_machine_needs_a_rotation_if_only_its_daemon_does() {
+        let root = RootCa { ca_cert: "new".into(), ..RootCa::default() };
+        let [current, late] = ["new", "old"].map(|trusted| {
+            let mut node = Node::default();
+            let description = node.description.get_or_insert_default();
+            description.tls_info.get_or_insert_default().trust_root = trusted.into();
+            node
+        });
+        let expected = ExpectedTls::of(&root);
+
+        assert_eq!(tls_status(&expected, &current, Some(&current)), "Ready");
+        assert_eq!(tls_status(&expected, &current, Some(&late)), "Needs Rotation");
     }
 }

@@ -1,16 +1,19 @@
 //! `skep swarm ca`.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
+use skep_ca::rotation::ExpectedTls;
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     input::{self, wire_duration},
     session::Session,
     wait::{Messages, Progress, Wait},
 };
 use skep_ctl_operations::cluster::{cluster, update_cluster};
+use skep_diagnosis::{certificates::root_rotates, finding::shortened};
+use skep_objects::names::hostnames;
 use skep_proto::swarmkit::{
     CaConfig, Cluster, ExternalCa, KeyRotation, ListNodesRequest, Node, external_ca::CaProtocol,
 };
@@ -55,7 +58,6 @@ impl Ca {
             return output.raw(&root(&cluster(connection).await?)?);
         }
         let change = self.read()?;
-        let before = issuers(connection).await?;
         update_cluster(connection, KeyRotation::default(), |spec| {
             change.apply(spec.ca_config.get_or_insert_default());
         })
@@ -74,13 +76,13 @@ impl Ca {
             return Ok(());
         }
         let hint = "still in progress; it waits for nodes that are down until they return or are removed \
-                    ('skep node ls')";
+                    ('skep doctor' names them)";
         let messages = Messages {
             timed_out: "the root rotation did not finish".into(),
             hint: hint.into(),
             interrupted: format!("interrupted; the root rotation is {hint}"),
         };
-        let poll = async || self.progress(connection, &before).await;
+        let poll = async || self.progress(connection).await;
         let rotated = Wait::new(self.wait, self.quiet).until(messages, poll).await?;
         output.raw(&root(&rotated)?)
     }
@@ -95,23 +97,31 @@ impl Ca {
         })
     }
 
-    /// A node is done when its certificate is signed by another key than `before`.
-    async fn progress(
-        &self,
-        connection: &Connection,
-        before: &Issuers,
-    ) -> Result<Progress<Cluster>, Failure> {
+    /// Reads the state of the rotation. It is done when all nodes trust the new root.
+    async fn progress(&self, connection: &Connection) -> Result<Progress<Cluster>, Failure> {
         let cluster = cluster(connection).await?;
-        if cluster.root_ca.as_ref().is_none_or(|ca| ca.root_rotation.is_none()) {
-            return Ok(Progress::Done(cluster));
-        }
         // The list of nodes can be large.
-        if self.quiet {
+        if self.quiet && root_rotates(&cluster) {
             return Ok(Progress::Running(String::new()));
         }
-        let now = issuers(connection).await?;
-        let done = now.iter().filter(|(id, key)| before.get(*id) != Some(*key)).count();
-        Ok(Progress::Running(format!("rotated node certificates: {done}/{}", now.len())))
+
+        let request = connection.request(ListNodesRequest::default());
+        let reply = connection.control().list_nodes(request).await;
+        let nodes = reply.map_err(Failure::call("list nodes"))?.into_inner().nodes;
+        let root = cluster.root_ca.clone().unwrap_or_default();
+        let expected = ExpectedTls::of(&root);
+        let late: Vec<&Node> = nodes.iter().filter(|node| expected.is_late(node)).collect();
+        if late.is_empty() && !root_rotates(&cluster) {
+            return Ok(Progress::Done(cluster));
+        }
+
+        let what =
+            if root_rotates(&cluster) { "rotated node certificates" } else { "installed new root" };
+        let mut line = format!("{what}: {}/{}", nodes.len() - late.len(), nodes.len());
+        if !late.is_empty() {
+            line = format!("{line}; waiting for {}", shortened(&hostnames(late)));
+        }
+        Ok(Progress::Running(one_line(&line)))
     }
 }
 
@@ -171,18 +181,4 @@ fn root(cluster: &Cluster) -> Result<Bytes, Failure> {
         missing: "root certificate",
     };
     certificate.filter(|c| !c.is_empty()).ok_or_else(missing)
-}
-
-/// The key that signed each node's certificate, by node id.
-type Issuers = BTreeMap<String, Bytes>;
-
-async fn issuers(connection: &Connection) -> Result<Issuers, Failure> {
-    let request = connection.request(ListNodesRequest::default());
-    let reply = connection.control().list_nodes(request).await;
-    let nodes = reply.map_err(Failure::call("list nodes"))?.into_inner().nodes;
-    let issuer = |node: Node| {
-        let tls = node.description.and_then(|d| d.tls_info);
-        (node.id, tls.map(|t| t.cert_issuer_public_key).unwrap_or_default())
-    };
-    Ok(nodes.into_iter().map(issuer).collect())
 }

@@ -15,6 +15,10 @@ pub fn list_clusters(
             let ca = world.cluster.root_ca.as_mut().unwrap();
             ca.root_rotation = None;
             ca.ca_cert = "ROOT TWO\n".into();
+            for node in &mut world.nodes {
+                let description = node.description.get_or_insert_default();
+                description.tls_info.get_or_insert_default().trust_root = ca.ca_cert.clone();
+            }
         }
     }
     Ok(ListClustersResponse { clusters: vec![world.cluster.clone()] })

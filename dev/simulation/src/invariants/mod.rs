@@ -17,6 +17,7 @@ mod https;
 mod jobs;
 mod leaving;
 mod liveness;
+mod node_addresses;
 mod placement;
 mod quorum_margin;
 mod releases;
@@ -106,6 +107,7 @@ impl Invariants {
         named("slots", self.slots.check(change))?;
         named("stops", stops::check(change))?;
         named("addresses", addresses::check(change))?;
+        named("node_addresses", node_addresses::check(change))?;
         named("placement", placement::check(change))?;
         named("sticky", self.sticky.check(change, &self.ledger.lock()))?;
         named("data_groups", self.data_groups.check(change, &self.ledger.lock()))?;

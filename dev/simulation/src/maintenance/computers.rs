@@ -39,6 +39,8 @@ pub struct Computer {
     pub worker: HostId,
     pub daemon: Option<HostId>,
     pub reboots: u64,
+    /// That of its last report.
+    pub run_id: u64,
     /// The end of its last reboot.
     pub off_until: Duration,
     reporting: Option<JoinHandle<()>>,
@@ -54,6 +56,7 @@ pub fn pair(simulation: &mut Simulation, managers: usize) -> Result<Vec<Computer
             worker: machine.host.id,
             daemon: (index < managers).then_some(index),
             reboots: 0,
+            run_id: 0,
             off_until: Duration::ZERO,
             reporting: None,
             has_command: Arc::default(),
@@ -99,6 +102,7 @@ impl Computer {
             return;
         }
         let run_id = world.now().as_millis() as u64;
+        self.run_id = run_id;
         let report = NodeReport {
             access: ContainerAccess::All.into(),
             machine: Some(MachineReport {

@@ -1,7 +1,9 @@
 //! Histories in which tags get new digests and machines need reboots, while managers fail. All
-//! windows are open. `computers` report and obey, and `rules` has what their user expects.
+//! windows are open. `computers` report and obey, and `rules` has what their user expects. At the
+//! end, the user reboots a machine by hand (`patch_run`).
 
 mod computers;
+mod patch_run;
 mod rules;
 
 use std::time::Duration;
@@ -75,7 +77,9 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
         }
         history.tick()?;
     }
-    Ok(())
+
+    timeline::record("phase", "a reboot by hand");
+    history.patch_run()
 }
 
 /// Each has its own registry, because a check asks one that is down for no further tag.

@@ -10,6 +10,7 @@ pub mod disk;
 mod host;
 pub mod load;
 pub mod network;
+pub mod overlays;
 pub mod plugins;
 pub mod proxies;
 pub mod registry;
@@ -73,6 +74,13 @@ impl Machine {
         match &self.program {
             Program::Daemon(_) => None,
             Program::Worker(process) => process.get(),
+        }
+    }
+
+    pub fn overlays(&self) -> Option<&overlays::Overlays> {
+        match &self.program {
+            Program::Daemon(_) => None,
+            Program::Worker(process) => Some(&process.overlays),
         }
     }
 

@@ -13,8 +13,8 @@ use skep_objects::node::GOSSIP_PORT;
 use skep_proto::swarmkit::{NodeCsiInfo, NodeDescription};
 
 use super::{
-    daemon::manager_addr, host::Host, load::Load, network::ip, plugins::PLUGIN, proxies::ProxyNode,
-    volumes::Disk,
+    daemon::manager_addr, host::Host, load::Load, network::ip, overlays::Overlays, plugins::PLUGIN,
+    proxies::ProxyNode, volumes::Disk,
 };
 
 /// The memory of each worker.
@@ -26,12 +26,13 @@ pub struct WorkerProcess {
     load: Option<Load>,
     pub disk: Option<Disk>,
     pub proxy: Option<ProxyNode>,
+    pub overlays: Arc<Overlays>,
 }
 
 impl WorkerProcess {
     /// With a load, it also reports usage, and with a disk its volume.
     pub fn new(load: Option<Load>, disk: Option<Disk>, proxy: Option<ProxyNode>) -> WorkerProcess {
-        WorkerProcess { fleet: Arc::default(), load, disk, proxy }
+        WorkerProcess { fleet: Arc::default(), load, disk, proxy, overlays: Arc::default() }
     }
 
     /// Joins the swarm of the first machine, before any fault.
@@ -40,7 +41,7 @@ impl WorkerProcess {
         host: &Host,
         token: JoinToken,
     ) -> impl Future<Output = anyhow::Result<()>> + use<> {
-        self.run(host, Fleet::join(options(host, &host.name, token), 1))
+        self.run(host, Fleet::join(self.options(host, &host.name, token), 1))
     }
 
     /// Starts with the certificate, the managers and this host name of another worker.
@@ -52,7 +53,7 @@ impl WorkerProcess {
         token: JoinToken,
     ) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let managers = original.known_managers();
-        let options = FleetOptions { managers, ..options(host, hostname, token) };
+        let options = FleetOptions { managers, ..self.options(host, hostname, token) };
         let security = original.security().clone();
         self.run(host, async move { Fleet::clone_of(options, &security) })
     }
@@ -62,7 +63,7 @@ impl WorkerProcess {
         host: &Host,
         starting: F,
     ) -> impl Future<Output = anyhow::Result<()>> + use<F> {
-        let (WorkerProcess { fleet, load, disk, proxy }, gossip) =
+        let (WorkerProcess { fleet, load, disk, proxy, .. }, gossip) =
             (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
             let joined = starting.await?;
@@ -87,15 +88,16 @@ impl WorkerProcess {
     pub fn get(&self) -> Option<&Worker> {
         self.fleet.get()?.workers().first()
     }
-}
 
-fn options(host: &Host, hostname: &str, token: JoinToken) -> FleetOptions {
-    FleetOptions {
-        hostname: format!("{hostname}."),
-        seed: rand::random(),
-        clock: host.clock(),
-        describe,
-        ..FleetOptions::new(vec![manager_addr(0)], token)
+    fn options(&self, host: &Host, hostname: &str, token: JoinToken) -> FleetOptions {
+        FleetOptions {
+            hostname: format!("{hostname}."),
+            seed: rand::random(),
+            clock: host.clock(),
+            describe,
+            witness: self.overlays.clone(),
+            ..FleetOptions::new(vec![manager_addr(0)], token)
+        }
     }
 }
 

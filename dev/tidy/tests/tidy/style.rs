@@ -52,3 +52,27 @@ fn errors_have_a_type() {
         .collect();
     assert!(found.is_empty(), "use an error type, such as InvalidValue: {found:#?}");
 }
+
+/// The standard library's macros panic when their stream is a closed pipe.
+#[test]
+fn no_program_prints_with_a_macro_that_can_panic() {
+    let to_either = Regex::new(r"\be?print(ln)?!\(").unwrap();
+    let to_stdout = Regex::new(r"\bprint(ln)?!\(|std::eprint(ln)?!\(").unwrap();
+    let mut found = Vec::new();
+    for one in crates().into_iter().filter(|one| one.is_shipped()) {
+        let mut sources = one.product_sources();
+        // Only tests run the simulation of Raft.
+        sources.retain(|source| !source.path.starts_with("raft/src/sim/"));
+        let has_own_eprint = sources.iter().any(|source| {
+            source.text.contains("\n#[macro_use]\nextern crate skep_ctl_base;")
+                || source.path == "ctl/base/src/console.rs"
+        });
+        let panics = if has_own_eprint { &to_stdout } else { &to_either };
+        let is_wrong = |line: &str| line.contains("print") && panics.is_match(line);
+        found.extend(sources.iter().flat_map(|source| source.find(is_wrong)));
+    }
+    assert!(
+        found.is_empty(),
+        "use outln! or errln! of skep-host, or in skep the output and macros of skep-ctl-base: {found:#?}"
+    );
+}

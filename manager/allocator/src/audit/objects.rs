@@ -121,7 +121,7 @@ impl<'a> Holders<'a> {
                     continue;
                 }
                 wanted.remove(&network);
-                if !may_use.contains(&network) {
+                if !may_use.contains(&network) && !crate::is_released(attachment) {
                     self.findings.push(Finding::NodeNeedsNoAddress { network, node: id });
                 }
             }

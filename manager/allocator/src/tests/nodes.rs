@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// Longer than a node keeps a released address.
+pub(super) const UNTIL_FREE: Duration = Duration::from_secs(40);
+
 fn node(id: &str) -> Node {
     Node { id: id.into(), ..Default::default() }
 }
@@ -40,13 +43,65 @@ async fn a_node_is_in_the_ingress_network_and_in_those_of_its_tasks() {
     running.settle().await;
     assert_eq!(of_node(&running.store.view(), "node-1"), both, "the other one is still there");
     running.remove::<Task>("t-2").await;
-    running.settle().await;
+    sleep(UNTIL_FREE).await;
     assert_eq!(of_node(&running.store.view(), "node-1"), "n-ingress 10.0.0.2/24");
     let free = |name: &str| running.cache.free_addresses(&name.parse().unwrap(), ipam::Family::V4);
     assert_eq!((free("n-span"), free("n-ingress")), (Some(253), Some(251)));
     running.remove::<Node>("node-2").await;
     running.settle().await;
     assert_eq!(free("n-ingress"), Some(252));
+}
+
+/// Assigns a new task in the network `span` to node-1.
+async fn start_task(running: &Running, id: &str) {
+    running.create_tasks(vec![task(id, "", &["span"])]).await;
+    running.settle().await;
+    running.change::<Task>(id, |task| assigned(task, "node-1")).await;
+    running.settle().await;
+}
+
+/// Returns a swarm in which node-1 has just released 10.0.1.3 in the network `span`.
+async fn with_released_address() -> Running {
+    let running = Running::begin().await;
+    running.put(node("node-1")).await;
+    start_task(&running, "t-1").await;
+    running.report("t-1", TaskState::Failed).await;
+    running.settle().await;
+    assert_eq!(released(&running), "n-span 10.0.1.3/24");
+    running
+}
+
+fn released(running: &Running) -> String {
+    let mut all = running.store.view().get_text::<Node>("node-1").unwrap().attachments.clone();
+    all.retain(is_released);
+    attachments(&all)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_its_released_address_back_from_the_next_leader() {
+    let mut running = with_released_address().await;
+    sleep(Duration::from_secs(20)).await;
+    running.task.abort();
+    running.settle().await;
+    running.task = tokio::spawn(run(running.store.clone(), running.status.clone()));
+    sleep(Duration::from_secs(20)).await;
+
+    start_task(&running, "t-2").await;
+    sleep(UNTIL_FREE).await;
+
+    let both = "n-ingress 10.0.0.2/24, n-span 10.0.1.3/24";
+    assert_eq!(of_node(&running.store.view(), "node-1"), both);
+    assert_eq!(released(&running), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_released_address_is_dropped_with_its_network() {
+    let running = with_released_address().await;
+
+    running.remove::<Network>("n-span").await;
+    running.settle().await;
+
+    assert_eq!(of_node(&running.store.view(), "node-1"), "n-ingress 10.0.0.2/24");
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,6 +20,7 @@ use skep_node::{
     request_path::RequestPath,
 };
 use skep_proto::{
+    moves::DRAIN_LABEL,
     skep::GetStatusResponse,
     swarmkit::{NodeSpec, node_spec::Availability},
 };
@@ -63,11 +64,13 @@ pub async fn join(
     joined.map(drop).map_err(Problem::Join)
 }
 
-/// Activates the node of an engine that joined as paused.
+/// Activates the node of an engine that joined as paused, unless a drain has begun since.
 pub async fn activate(daemon: &Daemon, id: &str) -> Result<(), Problem> {
     let mut control = RequestPath::from(daemon.clone()).backend(Entrance::Daemon).control();
     let activate = |spec: &mut NodeSpec| {
-        if spec.availability() == Availability::Pause {
+        let annotations = spec.annotations.as_ref();
+        let is_draining = annotations.is_some_and(|all| all.labels.contains_key(DRAIN_LABEL));
+        if spec.availability() == Availability::Pause && !is_draining {
             spec.set_availability(Availability::Active);
         }
     };

@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::Value;
 use skep_docker::server::engine::{self, Engine};
+use skep_host::errln;
 use skep_objects::stop_time::{self, ENGINE_DEFAULT, StopTime};
 use skep_proto::skep::{
     GetStatusRequest, PrepareShutdownRequest, PrepareShutdownResponse, daemon_client::DaemonClient,
@@ -43,7 +44,7 @@ pub async fn run(control: &Path) -> anyhow::Result<()> {
     if let Some((mut daemon, _)) = daemon {
         match daemon.prepare_shutdown(request).await {
             Ok(answer) => prepared = answer.into_inner(),
-            Err(status) => eprintln!("skepd has not emptied the machine: {}", status.message()),
+            Err(status) => errln!("skepd has not emptied the machine: {}", status.message()),
         }
     }
     stop_tasks(&engine, &prepared).await
@@ -97,7 +98,7 @@ pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> 
         let Some(time) = grace_period(&container["Labels"], prepared) else { return Ok(()) };
         let id = checked_id(container["Id"].as_str().unwrap_or_default())?;
         let name = container["Names"][0].as_str().unwrap_or(id).trim_start_matches('/');
-        eprintln!("stopping {name}, which may take {time:?}");
+        errln!("stopping {name}, which may take {time:?}");
         let path = format!("/containers/{id}/stop?t={}", time.as_secs());
         let stopped = engine.call(engine::post(&path, &Value::Null), time + KILL_TIMEOUT).await;
         match stopped {

@@ -1,13 +1,14 @@
 //! Probes other nodes through the overlay networks, as the leader plans it, and reports what fails.
 //! While all probes pass, the engine is not called.
 
+mod engine_view;
 mod probe;
 mod sandbox;
 
 use std::{collections::HashMap, io, thread, time::Duration};
 
 use futures::future::join_all;
-use skep_docker::server::engine::{Engine, get};
+use skep_docker::server::engine::Engine;
 use skep_proto::skep::{
     NodeReport, OverlayFailure, OverlayPlan, OverlayProbes, OverlayReport, OverlayTarget,
     overlay_failure::Kind,
@@ -17,8 +18,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use self::probe::{Reach, Reply};
-use crate::{local_engine::unit, net_namespace};
+use self::{
+    engine_view::EngineView,
+    probe::{Reach, Reply},
+};
+use crate::net_namespace;
 
 /// The leader repeats a plan every minute or two. Without one, the last results are dropped.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -84,12 +88,15 @@ impl Unreachable {
 }
 
 async fn check(engine: &Engine, probes: &OverlayProbes) -> OverlayReport {
-    let reaches = measure(engine, probes).await.unwrap_or_else(|error| {
-        tracing::debug!(network = probes.network_id, %error, "cannot probe an overlay network");
-        vec![None; probes.targets.len()]
-    });
-    let needs_peers = reaches.iter().any(|reach| matches!(reach, None | Some(Reach::Nothing)));
-    let peers = if needs_peers { peers(engine, &probes.network_id).await } else { None };
+    let mut reaches = measure(engine, probes).await;
+    let has_failed = reaches.iter().any(|reach| matches!(reach, None | Some(Reach::Nothing)));
+    let view = if has_failed { EngineView::read(engine, &probes.network_id).await } else { None };
+    let corrected = view.as_ref().map(|view| view.with_addresses_in_use(probes));
+    if let Some(corrected) = corrected.filter(|corrected| corrected != probes) {
+        reaches = measure(engine, &corrected).await;
+    }
+
+    let peers = view.as_ref().and_then(EngineView::peers);
     let mut report = OverlayReport::default();
     for (target, reach) in probes.targets.iter().zip(reaches) {
         let is_peer = peers.as_deref().map(|peers| is_peer(peers, probes, target));
@@ -117,7 +124,14 @@ async fn check(engine: &Engine, probes: &OverlayProbes) -> OverlayReport {
 }
 
 /// A result for each target; `None` if its probe could not be sent.
-async fn measure(engine: &Engine, probes: &OverlayProbes) -> io::Result<Vec<Option<Reach>>> {
+async fn measure(engine: &Engine, probes: &OverlayProbes) -> Vec<Option<Reach>> {
+    send_probes(engine, probes).await.unwrap_or_else(|error| {
+        tracing::debug!(network = probes.network_id, %error, "cannot probe an overlay network");
+        vec![None; probes.targets.len()]
+    })
+}
+
+async fn send_probes(engine: &Engine, probes: &OverlayProbes) -> io::Result<Vec<Option<Reach>>> {
     let namespace = sandbox::open(engine, probes).await.ok_or(io::ErrorKind::NotFound)?;
     let (from, bytes) = (probes.address, probes.packet_bytes);
     let targets: Vec<u32> = probes.targets.iter().map(|target| target.address).collect();
@@ -130,18 +144,6 @@ async fn measure(engine: &Engine, probes: &OverlayProbes) -> io::Result<Vec<Opti
         threads.into_iter().map(|thread| thread.ok()?.join().ok()?.ok()).collect()
     })
     .await
-}
-
-/// The addresses of the engine's peers in a network, including its own.
-async fn peers(engine: &Engine, network_id: &str) -> Option<Vec<String>> {
-    if !network_id.bytes().all(|byte| byte.is_ascii_alphanumeric())
-        || unit::is_stopped(engine.socket()).await
-    {
-        return None;
-    }
-    let network = engine.ask(get(&format!("/networks/{network_id}"))).await.ok()?;
-    let peers = network["Peers"].as_array()?.iter();
-    Some(peers.filter_map(|peer| peer["IP"].as_str().map(str::to_owned)).collect())
 }
 
 /// An engine may advertise another address than the leader sees, so a complete list counts too.

@@ -11,6 +11,8 @@ use std::{
     process::{Command, ExitCode},
 };
 
+use skep_host::errln;
+
 use rustix::{
     fs::CWD,
     io::Errno,
@@ -70,7 +72,7 @@ impl Replacement {
     /// The subcommand. Call it before any thread is started.
     pub fn main(&self) -> ExitCode {
         let Err(obstacle) = self.replace() else { return ExitCode::SUCCESS };
-        eprintln!("{obstacle}");
+        errln!("{obstacle}");
         ExitCode::FAILURE
     }
 

@@ -3,7 +3,8 @@
 //! 1. The node is paused, and tasks without data move as in `skep node drain`.
 //! 2. When none is left that another node could take, the node is drained. The remaining tasks
 //!    leave the proxies, and stop with their full time. Those with data wait for the node.
-//! 3. When the machine is back, the node gets its former availability.
+//! 3. When the machine is back, the node gets its former availability, unless an operator has set
+//!    another one meanwhile ([`skep_resources::reboots::keep_availability`]).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -124,8 +125,7 @@ pub fn advance(tx: &mut Tx, node_id: &str) -> Result<bool, ControlError> {
     let Some(old) = open_stop(tx, node_id)? else { return Ok(false) };
     let node = wanted::<Node>(tx, node_id)?.clone();
     let (mut stop, now) = (old.clone(), tx.now().seconds);
-    if !is_drained(&node) && Drain::of(&node).is_none() {
-        // The operator has set an availability, which stays.
+    if was_reactivated(&node) {
         return Ok(save(tx, &MachineStop { returned_at: now, ..stop }).map(|()| false)?);
     }
     // The moves end when the node is drained at their deadline, is lost, or has no task left that
@@ -158,12 +158,18 @@ pub fn end(tx: &mut Tx, node_id: &str) -> Result<(), ControlError> {
     let stays_empty = node.is_none()
         || stop.drain_label.is_some()
         || stop.availability == Availability::Drain as i32;
-    if let Some(node) = node {
+    if let Some(node) = node.filter(|node| !was_reactivated(node)) {
         set_availability(tx, &node, stop.availability, stop.drain_label.clone())?;
         info!(node = hostname(&node), "the stop of a machine has ended");
     }
     save(tx, &MachineStop { returned_at: tx.now().seconds, ..stop })?;
     if stays_empty { release_tasks(tx, node_id) } else { Ok(()) }
+}
+
+/// Returns whether the node is no longer drained or draining, as its stop has left it. That
+/// availability stays. A stock or previous leader accepts such a change without ending the stop.
+fn was_reactivated(node: &Node) -> bool {
+    !is_drained(node) && Drain::of(node).is_none()
 }
 
 /// Lets the tasks that waited only because of the stop start on another node.

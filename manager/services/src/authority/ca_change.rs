@@ -7,15 +7,22 @@ use skep_ca::{
     Clock, NodeKey, RootCa, SecurityConfig,
     certificate::Certificate,
     external::ExternalCas,
-    rotation::{RequiredExternalCa, RotationStep, WhichRoot, begin, decide, signs_locally},
+    rotation::{
+        ExpectedTls, RequiredExternalCa, RotationStep, TlsStatus, WhichRoot, begin, decide,
+        signs_locally,
+    },
 };
 use skep_control::control::{CaChange, CaChangeError};
-use skep_proto::swarmkit::{self, CaConfig, Cluster};
+use skep_diagnosis::finding::shortened;
+use skep_objects::names::hostnames;
+use skep_proto::swarmkit::{self, CaConfig, Cluster, Node};
+use skep_store::Store;
 
 use super::signers::with_source;
 
 /// Decides about roots, with this manager's certificate as proof towards external CAs.
 pub(super) struct Roots {
+    pub(super) store: Store,
     pub(super) security: SecurityConfig,
     pub(super) clock: Clock,
 }
@@ -30,6 +37,9 @@ impl CaChange for Roots {
         let current = cluster.root_ca.clone().unwrap_or_default();
         let plan = decide(&current, certificate_request, self.clock.now())
             .map_err(|refusal| CaChangeError::Invalid(with_source(&refusal)))?;
+        if matches!(plan.step, RotationStep::Generate | RotationStep::Rotate { .. }) {
+            self.check_all_trust(&current)?;
+        }
         for reach in &plan.must_reach {
             self.reach(reach).await?;
         }
@@ -50,6 +60,22 @@ impl CaChange for Roots {
 }
 
 impl Roots {
+    /// Fails while a node trusts an earlier root. It could not verify the certificates that the
+    /// managers get in another rotation.
+    fn check_all_trust(&self, current: &swarmkit::RootCa) -> Result<(), CaChangeError> {
+        let (view, expected) = (self.store.view(), ExpectedTls::of(current));
+        let nodes = view.all::<Node>().map(|node| &**node);
+        let late = hostnames(nodes.filter(|node| expected.status(node) == TlsStatus::OldRoot));
+        if late.is_empty() {
+            return Ok(());
+        }
+        Err(CaChangeError::Invalid(format!(
+            "another root rotation would lock out nodes that have missed the end of the last one: \
+             {}; start them, or remove them if they are gone for good, and try again",
+            shortened(&late)
+        )))
+    }
+
     async fn reach(&self, reach: &RequiredExternalCa) -> Result<(), CaChangeError> {
         let external = self.external(reach)?;
         external.check_reachable().await.map_err(|error| {

@@ -77,7 +77,8 @@ impl Authority {
 
     /// Handles changes of the CA settings.
     pub fn ca_change(&self) -> Arc<dyn CaChange> {
-        Arc::new(ca_change::Roots { security: self.security.clone(), clock: self.clock.clone() })
+        let Authority { store, security, clock, .. } = self.clone();
+        Arc::new(ca_change::Roots { store, security, clock })
     }
 
     /// Root download and unlock key.

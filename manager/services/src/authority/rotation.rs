@@ -1,11 +1,11 @@
 //! The root rotation loop: asks nodes with an old certificate to renew it, and ends the rotation
-//! when none is left. A node that is down delays it until it comes back or is removed.
+//! when all are up to date. A node that is down delays it until it comes back or is removed.
 
 use std::time::Duration;
 
 use skep_ca::{
     root::RootError,
-    rotation::{Issuer, finish, needs_renewal, rotate_batch, target_issuer},
+    rotation::{ExpectedTls, Issuer, finish, needs_renewal, rotate_batch, target_issuer},
 };
 use skep_objects::cluster;
 use skep_proto::{
@@ -28,7 +28,7 @@ enum Round {
     Idle,
     /// Ask these nodes to renew. Empty if all remaining ones have been asked.
     Ask(Vec<NodeId>),
-    /// All nodes have certificates from the new key: the rotation can end.
+    /// All nodes are up to date: the rotation can end.
     Finish,
 }
 
@@ -91,7 +91,8 @@ fn decide(tables: &Tables, root: &RootCa, target: &Issuer) -> Round {
     if root.root_rotation.is_none() {
         return Round::Idle;
     }
-    if !tables.all::<Node>().any(|node| needs_renewal(node, target)) {
+    let expected = ExpectedTls::of(root);
+    if !tables.all::<Node>().any(|node| expected.is_late(node)) {
         return Round::Finish;
     }
     let nodes = rotate_batch(tables.all::<Node>().map(|node| &**node), target);

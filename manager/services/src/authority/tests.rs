@@ -538,6 +538,7 @@ async fn report(bench: &Bench, node_id: &str, trust: &RootCa, chain: &[u8]) {
     let issuer = trust.issuer_of(&chain).unwrap().clone();
     let reported = bench.store.update(|tx| {
         tx.modify::<Node>(&node_id.parse().unwrap(), |node| {
+            node.status.get_or_insert_default().set_state(swarmkit::node_status::State::Ready);
             let description = node.description.get_or_insert_with(NodeDescription::default);
             description.tls_info = Some(NodeTlsInfo {
                 trust_root: trust.pem().clone(),
@@ -597,6 +598,16 @@ async fn a_forced_rotation_ends_with_a_new_root_and_new_tokens() {
         let chain = &node.certificate.as_ref().unwrap().certificate;
         next.verify_pem(chain, bench.clock.now()).unwrap();
     }
+
+    // No node has reported the new root yet, as if all were switched off at the last moment.
+    let again = CaConfig { force_rotate: 2, ..Default::default() };
+    let refused = bench.authority.ca_change().change(&bench.cluster(), &again).await;
+    assert!(matches!(refused, Err(CaChangeError::Invalid(why)) if why.contains("would lock out")));
+    for node in bench.store.view().all::<Node>() {
+        report(&bench, &node.id, &next, &node.certificate.as_ref().unwrap().certificate).await;
+    }
+    bench.authority.ca_change().change(&bench.cluster(), &again).await.unwrap();
+
     // Who joins now is signed by the new root alone.
     let (_, csr) = request();
     let node_id = bench.issue(anonymous(), &bench.tokens().worker, &csr).await.unwrap().node_id;

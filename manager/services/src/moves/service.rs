@@ -174,10 +174,8 @@ fn later(now: Timestamp, after: Duration) -> Timestamp {
 fn begin(tx: &mut Tx, id: &str, drain: &Drain) -> Result<(), ControlError> {
     let node = stored::<Node>(tx, id)?;
     // A machine that is rebooting stays drained when it returns.
-    if let Some(mut stop) = skep_resources::reboots::open_stop(tx, id)? {
-        stop.availability = Availability::Drain.into();
-        stop.drain_label = None;
-        return Ok(skep_resources::save(tx, &stop)?);
+    if let Some(stop) = skep_resources::reboots::open_stop(tx, id)? {
+        return Ok(skep_resources::reboots::keep_availability(tx, stop, Availability::Drain)?);
     }
     if !tx.get::<Node>(&node).is_some_and(|node| is_drained(node)) {
         tx.modify::<Node>(&node, |node| {

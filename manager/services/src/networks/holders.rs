@@ -54,7 +54,9 @@ pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a s
     for node in tables.all::<Node>() {
         for attachment in node.attachment.iter().chain(&node.attachments) {
             let Some(usage) = used(&mut uses, attachment) else { continue };
-            usage.nodes += 1;
+            if !skep_allocator::is_released(attachment) {
+                usage.nodes += 1;
+            }
             usage.held.extend(addresses(attachment).map(|address| (address, Holder::Node(node))));
         }
     }

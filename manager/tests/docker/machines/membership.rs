@@ -102,3 +102,23 @@ async fn a_node_has_the_default_address_of_its_engine_and_warns_when_it_leaves()
     let printed = machine.sh("skep swarm leave --force");
     assert!(printed.contains("docker compose restart"), "{printed}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_for_a_dead_manager_removes_its_whole_machine() {
+    let Some(machines) = Machine::start(3).await else { return };
+    let [first, second, dead] = &machines[..] else { unreachable!() };
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    first.init();
+    second.join(first, "manager");
+    dead.join(first, "manager");
+    first.sh_until(READY_NODES, "3");
+    first.sh_until("skep raft status", "1 more manager");
+    dead.kill_skepd();
+    dead.host().kill().unwrap();
+
+    let commands = "skep doctor 2>&1 | grep -oE 'skep node (demote|rm --force) [a-z0-9]+'";
+    first.sh(&format!("set -e; {}", first.sh_until(commands, "rm --force")));
+
+    let listed = first.sh_until("skep node ls", first.host().name());
+    assert!(!listed.contains(dead.host().name()), "{listed}");
+}

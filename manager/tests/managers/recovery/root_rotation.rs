@@ -3,8 +3,9 @@
 use skep_proto::swarmkit::NodeTlsInfo;
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
+use super::doctor::{wait_for_finding, wait_for_none_of};
 use crate::managers::support::{
-    cluster, cluster_object, create_surely, names, start, update_cluster,
+    cluster, cluster_object, create_surely, names, skep, start, update_cluster,
 };
 
 async fn rotate(manager: &Skepd) {
@@ -75,4 +76,38 @@ async fn a_root_rotation_waits_for_a_node_and_can_be_restarted() {
     for manager in &cluster.managers {
         assert_eq!(names(manager).await, ["meanwhile".to_owned()].into());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_also_waits_for_a_node_that_stops_after_its_renewal() {
+    let cluster = cluster(1).await;
+    let leader = &cluster.managers[0];
+    let token = leader.keys().await.unwrap().worker_join_token;
+    let (mut first, mut second) = (start("first").await, start("second").await);
+    for worker in [&first, &second] {
+        worker.join(leader, &token).await.unwrap();
+    }
+    leader.wait_until_ready(3, 1).await.unwrap();
+    let wait_until_listed = async |expected: &str| {
+        let is_listed = async |leader: &Skepd| {
+            let format = "--format={{.Hostname}} {{.Status}} {{.TLSStatus}}";
+            let listed = String::from_utf8(skep(leader, &["node", "ls", format]).stdout).unwrap();
+            if listed.contains(expected) { Ok(()) } else { Err(listed) }
+        };
+        leader.wait_for(expected, SETTLE_LIMIT, is_listed).await.unwrap();
+    };
+
+    first.kill();
+    rotate(leader).await;
+    wait_until_listed("second Ready Ready").await;
+    second.kill();
+    wait_until_listed("second Down Needs Rotation").await;
+    first.restart().await.unwrap();
+    wait_until_listed("first Ready Ready").await;
+    wait_for_finding(leader, "root-rotation", "certificates: second").await;
+
+    rotate(leader).await;
+    second.restart().await.unwrap();
+    wait_for_none_of(leader, "root-rotation").await;
+    wait_until_listed("second Ready Ready").await;
 }

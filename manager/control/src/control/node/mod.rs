@@ -8,13 +8,16 @@ use std::collections::{BTreeMap, HashMap};
 use skep_objects::cluster_volumes::check_manager;
 use skep_objects::node::desired_role;
 use skep_proto::{
+    moves::{DRAIN_LABEL, Drain},
     pairing,
     swarmkit::{
         GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ManagerStatus, Node,
-        NodeRole, UpdateNodeRequest, UpdateNodeResponse, Volume, raft_member_status::Reachability,
+        NodeRole, NodeSpec, UpdateNodeRequest, UpdateNodeResponse, Volume,
+        raft_member_status::Reachability,
     },
 };
 use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
+use skep_resources::{ReadResult as _, reboots};
 use skep_store::{By, Tables, Tx};
 use tonic::{Response, Status};
 
@@ -91,12 +94,31 @@ pub(super) async fn update(
             }
             let mut spec = spec.clone();
             pairing::keep_pair_labels(&mut spec, &node);
+            if node.spec.as_ref().is_some_and(|old| old.availability != spec.availability) {
+                override_drain(tx, &node, &mut spec)?;
+            }
             node.spec = Some(spec);
             Ok(tx.update(node)?)
         })
         .await?;
     let node = with_status(Node::clone(&node), &members(&*control.shared.group));
     Ok(UpdateNodeResponse { node: Some(node) })
+}
+
+/// Lets a new availability replace what Skep was about to do with the node: the end of a running
+/// drain, and the return from a reboot.
+fn override_drain(tx: &mut Tx, node: &Node, spec: &mut NodeSpec) -> Result<(), ControlError> {
+    // If the label stayed, a later pause would resume the drain.
+    if Drain::of(node).is_some()
+        && let Some(annotations) = &mut spec.annotations
+    {
+        annotations.labels.remove(DRAIN_LABEL);
+    }
+    // An unreadable stop restores nothing, so it must not block the operator.
+    if let Some(stop) = reboots::open_stop(tx, &node.id).unreadable_as_absent() {
+        reboots::keep_availability(tx, stop, spec.availability())?;
+    }
+    Ok(())
 }
 
 fn engine_labels(node: &Node) -> Option<&BTreeMap<String, String>> {

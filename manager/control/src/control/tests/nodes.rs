@@ -2,11 +2,15 @@
 
 use rcgen::{CertificateParams, KeyPair};
 use skep_proto::{
+    moves::DRAIN_LABEL,
+    pairing::{label, labels_mut},
     prost_types::Timestamp,
+    skep::MachineStop,
     swarmkit::{
         BlacklistedCertificate, Certificate, EngineDescription, GetNodeRequest, ListNodesRequest,
         Node, NodeDescription, NodeRole, NodeSpec, NodeStatus, RemoveNodeRequest, Task, TaskState,
-        TaskStatus, UpdateNodeRequest, list_nodes_request::Filters, node_status::State,
+        TaskStatus, UpdateNodeRequest, list_nodes_request::Filters, node_spec::Availability,
+        node_status::State,
     },
 };
 use skep_raft_group::RaftGroup;
@@ -349,5 +353,30 @@ async fn a_long_list_is_filtered_like_a_short_one() {
     let managers = Filters { roles: vec![NodeRole::Manager.into()], ..Default::default() };
     for (filters, expected) in [(None, 1500), (Some(managers), 3)] {
         assert_eq!(done!(h, list_nodes, ListNodesRequest { filters }).nodes.len(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_new_availability_replaces_a_drain_and_what_a_stop_would_restore() {
+    for (chosen, is_still_stopped) in [(Availability::Active, false), (Availability::Drain, true)] {
+        let h = three_managers().await;
+        let mut stopping = node("s", NodeRole::Worker, State::Ready);
+        stopping.spec.get_or_insert_default().set_availability(Availability::Pause);
+        labels_mut(&mut stopping).insert(DRAIN_LABEL.into(), String::new());
+        h.put(stopping).await;
+        let availability = Availability::Pause.into();
+        let stop = MachineStop { node_id: "s".into(), availability, ..Default::default() };
+        h.store.update(|tx| skep_resources::save(tx, &stop)).await.unwrap();
+        let stored = h.get::<Node>("s").unwrap();
+        let mut spec = stored.spec.clone().unwrap();
+        spec.set_availability(chosen);
+        let node_version = stored.meta.unwrap().version;
+
+        let request = UpdateNodeRequest { node_id: "s".into(), node_version, spec: Some(spec) };
+        let updated = done!(h, update_node, request).node.unwrap();
+
+        let stop: MachineStop = skep_resources::get(&h.store.view(), &["s"]).unwrap().unwrap();
+        assert_eq!((stop.availability, stop.returned_at == 0), (chosen.into(), is_still_stopped));
+        assert_eq!(label(&updated, DRAIN_LABEL), None);
     }
 }

@@ -146,6 +146,7 @@ impl Writer<'_> {
             "stopping" => {
                 self.add("moving");
                 self.add("drained");
+                self.node(&|node| drop(labels_mut(node).remove(DRAIN_LABEL)));
                 self.stop(&|stop| stop.stop_by = now + 30);
             }
             "empty" => {

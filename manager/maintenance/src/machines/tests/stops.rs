@@ -83,6 +83,16 @@ async fn a_machine_takes_tasks_again_only_when_its_engine_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_availability_that_was_set_during_the_stop_stays() {
+    let table = "
+        empty rebooted was-drained active  | returned, Active
+        empty rebooted was-draining active | returned, Active
+        empty rebooted paused              | returned, Pause
+    ";
+    check(table, step).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_task_leaves_its_data_only_if_the_machine_stays_empty() {
     let table = "
         empty rebooted data-task pending              | returned, Active, task waits

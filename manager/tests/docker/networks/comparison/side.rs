@@ -396,7 +396,12 @@ impl<'a> Side<'a> {
 
     pub async fn nodes(&self) -> Result<Vec<Node>, String> {
         let listed = self.control.clone().list_nodes(ListNodesRequest::default()).await;
-        listed.map(|listed| listed.into_inner().nodes).map_err(|status| status.to_string())
+        let mut nodes = listed.map_err(|status| status.to_string())?.into_inner().nodes;
+        // Engines do not get the addresses that Skep only keeps reserved for them.
+        for node in &mut nodes {
+            node.attachments.retain(|attachment| !skep_allocator::is_released(attachment));
+        }
+        Ok(nodes)
     }
 
     /// The tasks of a service; with an empty ID, those without a service.

@@ -31,7 +31,7 @@ async fn workers_that_are_lost() {
         },
         Fault {
             inject: &[Disconnect(1..2), Skep("swarm ca --rotate --detach")],
-            finding: ("root-rotation", "waits for nodes"),
+            finding: ("root-rotation", "certificates: worker-2"),
             heal: &[Connect(1..2)],
         },
     ];

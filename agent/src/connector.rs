@@ -3,7 +3,7 @@
 use std::{error::Error as _, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, future::BoxFuture};
-use skep_ca::error_text::chain;
+use skep_ca::{Distrust, error_text::chain};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -122,6 +122,8 @@ impl LocalFirst {
             let Some(remote) = self.remotes.choose_except(&tried) else { return Err(last_error) };
             match self.dial(&remote).await {
                 Ok(channel) => return Ok(Connection { channel, via: Via::Remote(remote) }),
+                // Only the operator can repair that, so another manager's answer must not hide it.
+                Err(error) if Distrust::cause_of(&error).is_some() => return Err(error),
                 Err(error) => last_error = error,
             }
             tried.push(remote);

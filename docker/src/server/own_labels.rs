@@ -3,7 +3,7 @@
 //! Tools such as Ansible compare all labels with the wanted ones, and would report a change in
 //! each run.
 
-use skep_objects::labels::{self, HOST_NAMES};
+use skep_objects::{host_names, labels::HOST_NAMES};
 use skep_proto::swarmkit;
 use skep_resources::is_reserved;
 
@@ -43,10 +43,10 @@ pub fn hide_in_service(service: &mut Service<'_>) {
     }
 }
 
-/// Adds the hidden host names to a client's spec. A stock or older leader would not keep them, and
-/// an operator's update must differ from the stored spec only in its scale.
+/// Adds the hidden host names to a client's spec. A stock or previous leader would not keep them,
+/// and an operator's update must differ from the stored spec only in its scale.
 pub fn restore_in_service(stored: &swarmkit::Service, spec: &mut swarmkit::ServiceSpec) {
     if let Some(stored) = &stored.spec {
-        labels::copy_if_absent(stored, spec, HOST_NAMES);
+        host_names::keep_label(stored, spec);
     }
 }

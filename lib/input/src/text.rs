@@ -7,14 +7,11 @@ use std::{
     io::{self, Read},
 };
 
+use encoding_rs::{Encoding, UTF_8};
 use zeroize::Zeroizing;
 
 /// Maximum length. A service spec has at most 1 MiB.
 pub const TEXT_BYTES_MAX: u64 = 4 << 20;
-
-const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
-const UTF16_LE_MARK: &[u8] = b"\xFF\xFE";
-const UTF16_BE_MARK: &[u8] = b"\xFE\xFF";
 
 /// Why a text cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -68,35 +65,24 @@ pub fn decode_keeping_crlf(bytes: &[u8]) -> Result<Zeroizing<String>, TextError>
 /// Removes a byte-order mark, and converts UTF-16 to UTF-8. Other encodings are left unchanged,
 /// because PEM files may have comments in any encoding.
 pub fn to_utf8(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
-    let mut text = if let Some(rest) = bytes.strip_prefix(UTF8_MARK) {
-        Zeroizing::new(rest.to_vec())
-    } else if let Some(rest) = bytes.strip_prefix(UTF16_LE_MARK) {
-        from_utf16(rest, u16::from_le_bytes)?
-    } else if let Some(rest) = bytes.strip_prefix(UTF16_BE_MARK) {
-        from_utf16(rest, u16::from_be_bytes)?
+    let (encoding, mark_length) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let bytes = &bytes[mark_length..];
+    let mut text = Zeroizing::new(if encoding == UTF_8 {
+        bytes.to_vec()
     } else {
-        Zeroizing::new(bytes.to_vec())
-    };
+        let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
+        if has_errors {
+            let position = text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0);
+            return Err(TextError::Encoding { line: line_at(text.as_bytes(), position) });
+        }
+        text.into_owned().into_bytes()
+    });
+
     // Some old systems end lines with a carriage return only.
     if !text.contains(&b'\n') {
         text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
     }
     Ok(text)
-}
-
-fn from_utf16(bytes: &[u8], order: fn([u8; 2]) -> u16) -> Result<Zeroizing<Vec<u8>>, TextError> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    // UTF-16 needs at most three UTF-8 bytes per unit, so the buffer never grows.
-    let mut text = Zeroizing::new(String::with_capacity(units.len() * 3));
-    let broken = |text: &str| TextError::Encoding { line: line_at(text.as_bytes(), text.len()) };
-    for character in char::decode_utf16(units.iter().map(|unit| order(*unit))) {
-        let character = character.map_err(|_| broken(&text))?;
-        text.push(character);
-    }
-    if !rest.is_empty() {
-        return Err(broken(&text));
-    }
-    Ok(Zeroizing::new(text.as_bytes().to_vec()))
 }
 
 /// Trims a value of a comma-separated option, because users add spaces after commas.
@@ -113,6 +99,9 @@ fn line_at(text: &[u8], position: usize) -> usize {
 mod tests {
     use super::*;
 
+    const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
+    const UTF16_LE_MARK: &[u8] = b"\xFF\xFE";
+    const UTF16_BE_MARK: &[u8] = b"\xFE\xFF";
     const TEXT: &str = "A=1\nÜ=ä\n";
 
     fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {

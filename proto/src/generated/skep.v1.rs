@@ -2236,6 +2236,103 @@ pub mod overlay_failure {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PairRequest {
+    /// Empty if the caller has no engine. That ends its pair, unless the engine's node is ready.
+    #[prost(string, tag = "1")]
+    pub engine_node_id: ::prost::alloc::string::String,
+    /// A signature over both node IDs, by the key of the engine's certificate. Managers need none.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub proof: ::prost::bytes::Bytes,
+    /// The path at which the engine finds the caller's socket for Docker's API. Empty if there is none.
+    #[prost(string, tag = "3")]
+    pub api_socket: ::prost::alloc::string::String,
+    /// Whether the caller has just made the engine join, so that no service can depend on its role yet.
+    #[prost(bool, tag = "4")]
+    pub is_new: bool,
+    /// Whether the engine keeps the logs of containers without any limit.
+    #[prost(bool, tag = "5")]
+    pub has_unlimited_logs: bool,
+    /// Whether the engine cannot use IPVS. False if that is unknown.
+    #[prost(bool, tag = "6")]
+    pub lacks_ipvs: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PairResponse {}
+/// How many of the nodes that get tasks cannot use IPVS. A node that has not reported it counts as having it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IpvsSupport {
+    #[prost(uint32, tag = "1")]
+    pub nodes: u32,
+    #[prost(uint32, tag = "2")]
+    pub nodes_without: u32,
+}
+crate::grpc::impl_wire!(PairRequest);
+crate::grpc::impl_wire!(PairResponse);
+/// The client of `Pairing`.
+pub mod pairing_client {
+    use tonic::codegen::*;
+    #[derive(Clone, Debug)]
+    pub struct PairingClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(PairingClient);
+    impl<T> PairingClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
+        pub async fn pair(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PairRequest>,
+        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Pairing/Pair", request.into_request()).await
+        }
+    }
+}
+/// The server of `Pairing`.
+pub mod pairing_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Pairing";
+    /// The methods that a [`PairingServer`] calls.
+    #[async_trait]
+    pub trait Pairing: Send + Sync + 'static {
+        /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
+        async fn pair(
+            &self,
+            request: tonic::Request<super::PairRequest>,
+        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct PairingServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(PairingServer);
+    impl<T, B> Service<http::Request<B>> for PairingServer<T>
+    where
+        T: Pairing,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Pairing/Pair" => {
+                    self.0.unary(request, |service, call| T::pair(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
 /// Stored: what the last 'skep up' has made of a project. It stays as long as the stack has services or volumes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProjectRecord {
@@ -2537,6 +2634,8 @@ pub struct GetProjectResponse {
     /// Whether each possible leader changes the files in volumes as a step of a deployment.
     #[prost(bool, tag = "7")]
     pub changes_files: bool,
+    #[prost(message, optional, tag = "8")]
+    pub ipvs: ::core::option::Option<IpvsSupport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -8208,6 +8307,9 @@ pub struct ServiceHealth {
     /// Only with a window: whether it has the image of its tag, or why not.
     #[prost(string, tag = "8")]
     pub updates: ::prost::alloc::string::String,
+    /// Set if its tasks run, and it has ingress ports that some nodes cannot serve.
+    #[prost(message, optional, tag = "9")]
+    pub ingress_without_ipvs: ::core::option::Option<IpvsSupport>,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {
@@ -9134,92 +9236,6 @@ pub mod notifications_server {
                             request,
                             |service, call| T::remove_receiver(service, call),
                         )
-                }
-                _ => crate::grpc::server::unimplemented(),
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PairRequest {
-    /// Empty if the caller has no engine. That ends its pair, unless the engine's node is ready.
-    #[prost(string, tag = "1")]
-    pub engine_node_id: ::prost::alloc::string::String,
-    /// A signature over both node IDs, by the key of the engine's certificate. Managers need none.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub proof: ::prost::bytes::Bytes,
-    /// The path at which the engine finds the caller's socket for Docker's API. Empty if there is none.
-    #[prost(string, tag = "3")]
-    pub api_socket: ::prost::alloc::string::String,
-    /// Whether the caller has just made the engine join, so that no service can depend on its role yet.
-    #[prost(bool, tag = "4")]
-    pub is_new: bool,
-    /// Whether the engine keeps the logs of containers without any limit.
-    #[prost(bool, tag = "5")]
-    pub has_unlimited_logs: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PairResponse {}
-crate::grpc::impl_wire!(PairRequest);
-crate::grpc::impl_wire!(PairResponse);
-/// The client of `Pairing`.
-pub mod pairing_client {
-    use tonic::codegen::*;
-    #[derive(Clone, Debug)]
-    pub struct PairingClient<T> {
-        caller: crate::grpc::client::Caller<T>,
-    }
-    crate::grpc::client::impl_client!(PairingClient);
-    impl<T> PairingClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
-    {
-        /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
-        pub async fn pair(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PairRequest>,
-        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status> {
-            self.caller.unary("/skep.v1.Pairing/Pair", request.into_request()).await
-        }
-    }
-}
-/// The server of `Pairing`.
-pub mod pairing_server {
-    use tonic::codegen::*;
-    /// The full name of the service.
-    pub const SERVICE_NAME: &str = "skep.v1.Pairing";
-    /// The methods that a [`PairingServer`] calls.
-    #[async_trait]
-    pub trait Pairing: Send + Sync + 'static {
-        /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
-        async fn pair(
-            &self,
-            request: tonic::Request<super::PairRequest>,
-        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status>;
-    }
-    #[derive(Debug)]
-    pub struct PairingServer<T>(crate::grpc::server::Responder<T>);
-    crate::grpc::server::impl_server!(PairingServer);
-    impl<T, B> Service<http::Request<B>> for PairingServer<T>
-    where
-        T: Pairing,
-        B: Body + Send + 'static,
-        B::Error: Into<StdError> + Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = crate::grpc::server::Answer;
-        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, request: http::Request<B>) -> Self::Future {
-            let request = request.map(crate::grpc::server::any_body);
-            match request.uri().path() {
-                "/skep.v1.Pairing/Pair" => {
-                    self.0.unary(request, |service, call| T::pair(service, call))
                 }
                 _ => crate::grpc::server::unimplemented(),
             }

@@ -1,4 +1,4 @@
-//! Tells apart the processes of managers that have the same certificate, as after a disk was cloned.
+//! Tells apart the processes of managers with the same certificate, as after a disk was cloned.
 //!
 //! Each manager names its process in the metadata of its health checks. Stock managers name none.
 

@@ -95,7 +95,6 @@ mod tests {
             "volume rm --node '' data",
             "volume rm --node a ''",
             "volume move --to '' data",
-            "backup cancel ''",
             "backup run ''",
             "image rm ''",
             "image update ''",

@@ -7,6 +7,7 @@ use std::time::Duration;
 use dashmap::DashMap;
 use skep_raft::{Member, RaftId, Transport as _};
 use tokio::time::Instant;
+use tonic::Status;
 
 use super::clones;
 use crate::GrpcTransport;
@@ -42,7 +43,7 @@ impl DialBack {
         }
         let outcome = self.check(candidate).await;
         if let Err(reason) = &outcome {
-            tracing::debug!(addr = candidate.addr, "vote request dropped: {reason}");
+            tracing::debug!(addr = candidate.addr, "vote request dropped: {}", reason.message());
         }
         if self.known.len() >= REMEMBERED_MAX {
             self.known.clear();
@@ -58,15 +59,13 @@ impl DialBack {
         (at.elapsed() < kept).then_some(reached)
     }
 
-    async fn check(&self, Candidate { member, addr }: &Candidate) -> Result<(), String> {
-        self.transport.probe(addr).await.map_err(|error| error.to_string())?;
+    async fn check(&self, Candidate { member, addr }: &Candidate) -> Result<(), Status> {
+        self.transport.probe(addr).await.map_err(|error| Status::unavailable(error.to_string()))?;
         if *addr == member.addr {
             return Ok(());
         }
         // Raft would send all further messages for the member to the new address.
-        let moved =
-            clones::check_address(self.transport.pool(), &member.node_id, Some(member), addr);
-        moved.await.map_err(|status| status.message().to_owned())
+        clones::check_address(self.transport.pool(), &member.node_id, Some(member), addr).await
     }
 }
 

@@ -4,9 +4,9 @@
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
-//! one service gets one command after the other, `users` those of a deployer, `clones` those with a cloned machine, and
-//! `maintenance` those with new images and reboots. [`backups`] and [`releases`] have smaller
-//! worlds of their own, with `one_leader`.
+//! one service gets one command after the other, `users` those of a deployer, `clones` those with
+//! a cloned machine, and `maintenance` those with new images and reboots. [`backups`] and
+//! [`releases`] have smaller worlds of their own, with `one_leader`.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]

@@ -41,7 +41,7 @@ pub fn ending(kind: Id) -> String {
         Id::ImageOutdated => "a new image is no longer held back",
         Id::ImageUnchecked => "the service no longer lacks checks for new images",
         Id::ImageUpdateFailed => "the failed update no longer needs attention",
-        Id::Ipvs => "no service lacks IPVS any more",
+        Id::Ipvs => "services no longer lack IPVS",
         Id::JobFailed => "the job no longer counts as failed",
         Id::LargeLog => "the log is no longer large",
         Id::ManagerStalled => "the manager is no longer stalled",

@@ -123,8 +123,8 @@ impl Deployer {
         }
     }
 
-    /// Migrates the deployments that are only in configs, and removes what earlier leaders have left.
-    /// Returns all stacks.
+    /// Migrates the deployments that are only in configs, and removes what earlier leaders have
+    /// left. Returns all stacks.
     async fn migrate_all(&self) -> BTreeSet<String> {
         let _lock = self.stacks.lock_all().await;
         let view = self.store.view();

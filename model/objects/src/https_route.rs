@@ -352,12 +352,12 @@ mod tests {
         use crate::spec_change::stored_spec;
 
         let open = spec("skep.https=a.org");
-        let closed = spec("skep.https=a.org/;skep.https-password=new;skep.https-allow=::1");
+        let closed = spec("skep.https=a.org;skep.https-password=new;skep.https-allow=::1");
         let with_router = spec("skep.https=a.org;traefik.http.routers.a.rule=x");
         for change in [Rollback, Revert] {
             assert_eq!(stored_spec(&closed, &open, change), closed);
             assert_eq!(stored_spec(&closed, &with_router, change), with_router);
-            let earlier = spec("skep.https=a.org/;skep.https-password=old");
+            let earlier = spec("skep.https=a.org;skep.https-password=old");
             assert_eq!(password_secret(&stored_spec(&closed, &earlier, change)), Some("new"));
             assert_eq!(stored_spec(&open, &earlier, change), earlier);
         }

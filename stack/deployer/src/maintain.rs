@@ -78,8 +78,8 @@ pub fn remove_stale(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused>
     Ok(History::read(tables, stack)?.stale_removals(tables))
 }
 
-/// Stores the deployments that release 0.1 has kept in configs as typed objects. Stale ones must have
-/// been removed.
+/// Stores the deployments that release 0.1 has kept in configs as typed objects. Stale ones must
+/// have been removed.
 pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let (mut writes, mut known) = (Vec::new(), BTreeSet::new());
     for record in History::read(tables, stack)?.records.iter().filter(|record| record.can_migrate())

@@ -146,7 +146,9 @@ async fn a_service_is_read_as_it_was_written() {
             // An update moves them into the template.
             spec.networks.clear();
         }
-        for network in task.networks.iter().chain(&spec.networks) {
+        for network in task.networks.iter_mut().chain(&mut spec.networks) {
+            // An empty name matches nothing.
+            network.target.push('n');
             let object = Object { id: network.target.clone(), ..Default::default() };
             manager.put("Network", &network.target, object.encode_to_vec());
         }

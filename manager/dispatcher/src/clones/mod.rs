@@ -104,7 +104,7 @@ impl Rivals {
 
 /// Decides whether the claim gets the node's session. Hold the guard until its stream is open.
 ///
-/// A claim waits for a few seconds if that may show whether the machine with the identity is silent.
+/// A claim waits a few seconds if that may show whether the machine with the identity is silent.
 pub(super) async fn admit(
     leadership: &Leadership,
     claim: &Claim<'_>,

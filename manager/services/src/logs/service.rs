@@ -142,7 +142,7 @@ impl log_broker_server::LogBroker for LogBroker {
     ) -> Result<Response<Self::ListenSubscriptionsStream>, Status> {
         let (node, ip) = calling_node(&request)?;
         let term = self.term().await?;
-        // The engine of a clone has a short session, in which it must not replace the original here.
+        // A clone's engine has a short session, in which it must not replace the original here.
         if skep_objects::clones::is_clone_at(&term.store.view(), node.as_str(), &ip) {
             return Ok(Response::new(stream::pending().boxed()));
         }

@@ -1,8 +1,8 @@
 //! Finds out whether this machine is a clone: whether another one has the node's identity.
 //!
 //! A clone runs neither a manager nor anything else that acts in the node's name. Its agent keeps
-//! asking for a session, which is how the leader knows of it. The verdict is saved, so a clone stays
-//! one while the original is off. It ends when the leader gives this machine the session.
+//! asking for a session, which is how the leader knows of it. The verdict is saved, so a clone
+//! stays one while the original is off. It ends when the leader gives this machine the session.
 
 use std::time::Duration;
 

@@ -184,7 +184,8 @@ fn what_to_do(status: &GetStatusResponse) -> Option<String> {
     if !status.original.is_empty() {
         return Some(clones::RESET.to_owned());
     }
-    let Some(address) = &status.lost_address else { return advice(status) };
+    let is_well = status.state() == DaemonState::Active && status.error.is_empty();
+    let Some(address) = &status.lost_address else { return advice(status).filter(|_| !is_well) };
     let remedy = addresses::remedy(address);
     let parts = std::iter::once(remedy.text).chain(remedy.actions.iter().map(Action::line));
     Some(parts.collect::<Vec<_>>().join(" "))

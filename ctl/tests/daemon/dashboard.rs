@@ -116,7 +116,7 @@ async fn it_goes_on_when_the_daemon_is_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_run_in_the_dashboards_process_as_its_own_calls() {
     let options = SkepdOptions::new(programs().join("skepd"), "manager-1");
-    let options = options.argument("--log-level=info,skep_manager=debug");
+    let options = options.argument("--log-level=info,skep_node=debug");
     let skepd = Skepd::start(options).await.unwrap();
     skepd.init().await.unwrap();
     let mut dashboard = Dashboard::start(Path::new(SKEP), &skepd.control()).unwrap();

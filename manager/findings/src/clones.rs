@@ -79,7 +79,11 @@ mod tests {
         let found = clones(&facts);
         let notification = format!("{:?}", for_notifications(&facts).unwrap().items);
 
-        let commands = ["docker swarm leave", "docker volume prune --all --force"];
+        let commands = [
+            "docker swarm leave",
+            "docker container prune --force",
+            "docker volume prune --all --force",
+        ];
         assert_eq!(found[0].command_lines(), commands);
         assert!(notification.contains("web at 192.0.2.2 has a clone at 192.0.2.3 (test)"));
         assert!(!notification.contains("prune"), "it is read in a hurry: {notification}");

@@ -10,7 +10,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::machine::Machine;
 use skep_diagnosis::{Finding, Id, Risk, Severity, title};
 use skep_proto::{
-    skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse},
+    skep::{DaemonState, DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse},
     version,
 };
 use tonic::{Code, Status};
@@ -91,6 +91,10 @@ async fn diagnose_daemon(
             Vec::new()
         }
     };
+    // A clone has never had the original's address, and a node outside a swarm needs none.
+    if status.lost_address.is_none() && status.state() != DaemonState::Active {
+        findings.retain(|finding| finding.id != Id::AddressLost);
+    }
     Diagnosis { findings, managers, status: Some(status) }
 }
 

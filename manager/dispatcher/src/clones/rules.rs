@@ -84,7 +84,8 @@ pub fn decide(facts: &Facts) -> Decision {
         Some(holder) => holder.is_named,
         None => facts.has_had_session && claimant.has_hostname_of(stored),
     };
-    if has_same_ip || is_same_process || facts.is_down {
+    // The seat of an engine's manager has moved only if its old machine is silent, or by force.
+    if has_same_ip || is_same_process || is_engine_home || facts.is_down {
         return Decision::Admit;
     }
 
@@ -151,6 +152,7 @@ mod tests {
             ("down listed same-ip", Admit, "original and clone look the same"),
             ("answering listed daemon-home", Admit, "a daemon follows its engine"),
             ("answering same-ip daemon-home", AwaitHeartbeat, "both daemons seem to be there"),
+            ("engine-home", Admit, "a clone has forced a swarm of its own"),
             ("down listed engine-home", Admit, "the engine returns to its manager"),
             ("answering listed engine-home", AwaitHeartbeat, "but only if the other is silent"),
         ] {

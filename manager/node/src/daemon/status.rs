@@ -19,6 +19,7 @@ impl Daemon {
         let state = match self.state() {
             State::Inactive { reason } => {
                 response.error = reason.unwrap_or_default();
+                response.lost_address = None;
                 DaemonState::Inactive
             }
             State::Pending => DaemonState::Pending,

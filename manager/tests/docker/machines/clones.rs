@@ -48,6 +48,8 @@ async fn the_clone_of_a_worker_gets_no_task_and_becomes_a_new_node_as_advised() 
     manager.sh_until("skep exec db cat /data/rows", "new");
     assert_eq!(containers(clone), "");
 
+    // A copied disk also has the stopped containers of the original's tasks.
+    clone.engine_docker(&["create", "--volume", "data:/data", IMAGE, "true"]).unwrap();
     let container = containers(original);
     let is_command = |line: &&str| line.starts_with("skep ") || line.starts_with("docker ");
     for command in status.lines().map(str::trim).filter(is_command) {

@@ -316,12 +316,12 @@ impl<'a> Side<'a> {
         self.described.add_json(&format!("{step}/engine"), &Value::Object(fields));
     }
 
-    /// The first message of a session. This replaces the engine's own session, which starts again.
+    /// The first message of a session. This kills the engine, whose identity it takes.
     pub async fn session(&self) -> SessionMessage {
         let identity = identity_of(self.worker);
+        self.worker.kill().unwrap();
         let dial = connect::Dial::new(identity.client_config(), PeerName::Manager);
         let dispatcher = DispatcherClient::new(dial.connect(&self.manager).await.unwrap());
-        // The engine's next session can replace this one before its first message.
         self.wait("the first message of a session", async |_| {
             let opened = dispatcher.clone().session(SessionRequest::default()).await;
             let first = opened.map_err(|status| status.to_string())?.into_inner().message().await;

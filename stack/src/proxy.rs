@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use skep_objects::{
     https::PROXY_FOLDER,
     labels::AUTO_UPDATE,
-    proxy::{BRIDGE_LABEL, ProxySettings, STACK},
+    overlay::MTU_OPTION,
+    project_networks,
+    proxy::{BRIDGE_LABEL, PROJECTS_LABEL, ProxySettings, STACK},
 };
 
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
@@ -19,6 +21,8 @@ pub struct ProxyFile<'f> {
     pub settings: ProxySettings,
     /// The schedule for new images.
     pub auto_update: Option<&'f str>,
+    /// The MTU of its networks, if not the default.
+    pub mtu: Option<u32>,
 }
 
 impl ProxyFile<'_> {
@@ -27,7 +31,7 @@ impl ProxyFile<'_> {
 
     /// The file, for `stack deploy`.
     pub fn text(&self) -> String {
-        let ProxyFile { image, constraints, settings, auto_update } = self;
+        let ProxyFile { image, constraints, settings, auto_update, mtu } = self;
         let quoted = |value: Value| value.to_string().replace('$', "$$");
         let constraints =
             if constraints.is_empty() { json!([ON_MANAGERS]) } else { json!(constraints) };
@@ -35,9 +39,25 @@ impl ProxyFile<'_> {
         let logging = format!("    logging: {{driver: {}}}\n", Self::ACCESS_LOG_DRIVER);
         let auto_update =
             auto_update.map(|text| format!(", {AUTO_UPDATE}: {}", quoted(json!(text))));
+
+        let mtu = mtu.map(|bytes| format!(", driver_opts: {{{MTU_OPTION}: \"{bytes}\"}}"));
+        let mtu = mtu.unwrap_or_default();
+        let numbers = 1..=settings.projects;
+        let keys = numbers.clone().map(|number| format!(", project-{number}"));
+        // A site whose own networks are internal must get no way out through this one.
+        let project_networks = numbers.map(|number| {
+            let name = project_networks::name(number);
+            format!("  project-{number}: {{name: {name}, internal: true{mtu}}}\n")
+        });
+
         format!(
             include_str!("proxy.yaml.in"),
             name = STACK,
+            network_keys = format!("proxy{}", String::from_iter(keys)),
+            project_networks = String::from_iter(project_networks),
+            projects_label = PROJECTS_LABEL,
+            projects = settings.projects,
+            mtu = mtu,
             auto_update = auto_update.unwrap_or_default(),
             folder = PROXY_FOLDER,
             image = quoted(json!(image.unwrap_or(DEFAULT_IMAGE))),

@@ -17,7 +17,7 @@ use skep_proto::skep::{
 /// Back up volumes and the swarm's state to the repository now
 ///
 /// Each volume is saved in the way that the label skep.volume-backup of its service says, which may
-/// stop its tasks briefly. The exit code is 1 if a backup fails.
+/// stop its tasks briefly. Projects without it are paused. The exit code is 1 if a backup fails.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup run
@@ -29,9 +29,8 @@ pub struct Run {
     swarm: bool,
     #[command(flatten)]
     wait: WaitOptions,
-    /// Names of the volumes, or of their services [default: all with the label, and the swarm's
+    /// Names of the volumes, or of their services [default: all that get backups, and the swarm's
     /// state]
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
     volumes: Vec<String>,
 }
 
@@ -60,7 +59,6 @@ pub struct Drill {
     #[command(flatten)]
     wait: WaitOptions,
     /// Names of the services, or of their volumes [default: all services with backups]
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
     services: Vec<String>,
 }
 
@@ -90,12 +88,14 @@ pub struct Cancel {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     wait: Option<Duration>,
     /// Only the backups and restores of this volume, or the drills of this service
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
     volume: Option<String>,
 }
 
 impl Run {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        if !self.swarm && self.volumes.is_empty() {
+            crate::status::name_unsaved(&session.connection).await;
+        }
         let mut started = Vec::new();
         if !self.swarm || !self.volumes.is_empty() {
             let request =

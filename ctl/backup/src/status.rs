@@ -128,6 +128,22 @@ fn row(status: &BackupStatus, running: &[BackupRun]) -> Value {
     })
 }
 
+/// Prints the names of the data that gets no backups, although no label has declined them.
+pub(crate) async fn name_unsaved(connection: &Connection) {
+    // The command's own call reports a failure.
+    let Ok(repository) = summary_with_data(connection).await else { return };
+    let all = repository.local_data.iter();
+    let unsaved =
+        all.filter(|data| matches!(data.coverage(), Coverage::NotSaved | Coverage::Ended));
+    let names = Vec::from_iter(unsaved.map(|data| data.name.as_str()));
+    if !names.is_empty() {
+        eprintln!(
+            "Note: not saved: {}; see 'skep doctor'",
+            skep_ctl_base::errors::one_line(&names.join(", "))
+        );
+    }
+}
+
 /// The data that is not saved, unless its status says so already.
 fn without_backups(repository: &RepositorySummary) -> impl Iterator<Item = &LocalData> {
     let has_no_label = |name: &String| {

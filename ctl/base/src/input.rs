@@ -147,11 +147,6 @@ pub fn value(prompt: &str) -> Result<Zeroizing<String>, Failure> {
 /// Asks on the standard error and reads the answer from the standard input: yes only for `y` or
 /// `yes`, in either case.
 pub fn confirmed(question: &str) -> Result<bool, Failure> {
-    Ok(answered(question)?.unwrap_or(false))
-}
-
-/// Like [`confirmed`]; `None` at the end of the input, if it is not a terminal.
-pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
     eprint!("{question}");
     if crate::console::is_captured() {
         return Err(Failure::Invalid("this needs an answer; run it in a terminal".into()));
@@ -162,8 +157,7 @@ pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
         // The terminal did not echo a newline.
         eprintln!();
     }
-    let yes = matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes");
-    Ok((io::stdin().is_terminal() || !line.is_empty()).then_some(yes))
+    Ok(matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 /// A label, `KEY=VALUE` or `KEY`, from its text. A value may be anything; white space in a key is

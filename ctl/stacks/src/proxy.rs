@@ -18,11 +18,12 @@ use skep_objects::{
     auto_update::schedule_in,
     https::router_names,
     labels::{self, AUTO_UPDATE},
+    overlay::MTU_OPTION,
     ports,
     proxy::{self, ProxySettings, SERVICE, STACK},
     service::networks,
 };
-use skep_proto::swarmkit::{Service, ServiceSpec, port_config::Protocol};
+use skep_proto::swarmkit::{Network, Service, ServiceSpec, port_config::Protocol};
 use skep_stack::ProxyFile;
 
 use crate::{
@@ -55,7 +56,7 @@ pub struct Enable {
     account: AccountOptions,
 }
 
-/// Remove the proxy, which takes its host names offline; its network and the certificates stay
+/// Remove the proxy, which takes its host names offline; its networks and the certificates stay
 #[derive(Debug, clap::Args)]
 pub struct Disable {
     #[command(flatten)]
@@ -91,6 +92,9 @@ struct ProxyOptions {
     /// On machines with IPv6, add a bridge that keeps the address of such visitors [default: true]
     #[arg(long, help_heading = "Proxy", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv6_bridge: Option<bool>,
+    /// Number of projects whose sites it can serve; each gets a network of its own [default: 16]
+    #[arg(long, help_heading = "Proxy", value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(proxy::PROJECTS_MAX)))]
+    projects: Option<u32>,
     /// Deploy new images of Traefik's tag within 2 hours after these times; true is '0 4 * * *'
     /// [default: false]
     #[arg(long, help_heading = "Proxy", num_args = 0..=1, default_missing_value = "true", value_name = "SCHEDULE")]
@@ -133,7 +137,8 @@ impl Config {
         if current.as_ref().is_some_and(has_additions) {
             eprintln!("Warning: this lacks your changes to the proxy; edit your own file");
         }
-        session.output.raw(self.stack.file(spec).as_bytes())
+        let mtu = mtu(&session.connection).await?;
+        session.output.raw(self.stack.file(spec, mtu).as_bytes())
     }
 }
 
@@ -151,6 +156,14 @@ impl Enable {
             Some(_) => {}
             None => check_ports(&connection).await?,
         }
+        let deployed = current.as_ref().and_then(|current| proxy::projects(current.spec.as_ref()?));
+        if let Some(count) =
+            deployed.filter(|count| self.stack.projects.is_some_and(|it| it < *count))
+        {
+            return Err(Failure::Invalid(format!(
+                "a project may be on any of the proxy's {count} networks, so --projects cannot be lower"
+            )));
+        }
         if !self.account.is_given() {
             warn_without_account(&connection).await?;
         } else if !is_dry_run {
@@ -159,7 +172,7 @@ impl Enable {
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("proxy.yaml");
         let spec = current.and_then(|current| current.spec);
-        std::fs::write(&file, self.stack.file(spec.as_ref()))?;
+        std::fs::write(&file, self.stack.file(spec.as_ref(), mtu(&connection).await?))?;
         let input =
             StackOptions::of_edit(STACK, Files::only(file)).load(&session.connection).await?;
         Sequence::new(self.rollout).run(&mut session, input).await?;
@@ -170,6 +183,13 @@ impl Enable {
     }
 }
 
+/// Returns the MTU with which the shared network was created. The others get it too.
+async fn mtu(connection: &Connection) -> Result<Option<u32>, Failure> {
+    let network = named::<Network>(connection, STACK).await?;
+    let driver = network.and_then(|network| network.spec?.driver_config);
+    Ok(driver.and_then(|driver| driver.options.get(MTU_OPTION)?.parse().ok()))
+}
+
 async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
     if certificate::list(connection, Default::default()).await?.account.is_none() {
         eprintln!("Warning: without --email, the proxy serves only certificates that you import");
@@ -177,8 +197,8 @@ async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the service has more than this command gives it: its options, one network, two mounts
-/// and two ports.
+/// Whether the service has more than this command gives it: its options, its networks, two
+/// mounts and two ports.
 fn has_additions(service: &Service) -> bool {
     let Some(spec) = &service.spec else { return false };
     let Some(task) = &spec.task else { return true };
@@ -190,7 +210,7 @@ fn has_additions(service: &Service) -> bool {
             .as_ref()
             .is_some_and(|driver| driver.name != ProxyFile::ACCESS_LOG_DRIVER)
         || container.env.len() + container.configs.len() + container.secrets.len() > 0
-        || networks(service).len() > 1
+        || networks(service).len() > 1 + proxy::projects(spec).unwrap_or(0) as usize
         || container.mounts.len() > 2
         || ports::asked(spec).count() > 2
         || router_names(spec).next().is_some()
@@ -216,7 +236,7 @@ async fn check_ports(connection: &Connection) -> Result<(), Failure> {
 
 impl ProxyOptions {
     /// The Compose file. Options that were left out have their values from the current proxy.
-    fn file(&self, current: Option<&ServiceSpec>) -> String {
+    fn file(&self, current: Option<&ServiceSpec>, mtu: Option<u32>) -> String {
         let image = current.and_then(|spec| labels::text(spec, "com.docker.stack.image"));
         let placement = current.and_then(|spec| spec.task.as_ref()?.placement.as_ref());
         let mut constraints = self.constraint.clone();
@@ -230,6 +250,7 @@ impl ProxyOptions {
             constraints: &constraints,
             settings: self.settings(current.map(ProxySettings::of).unwrap_or_default()),
             auto_update: window.filter(|text| schedule_in(text).is_some()),
+            mtu,
         };
         file.text()
     }
@@ -245,6 +266,7 @@ impl ProxyOptions {
             has_access_log: self.access_log.unwrap_or(kept.has_access_log),
             upload_timeout: self.upload_timeout.unwrap_or(kept.upload_timeout),
             has_ipv6_bridge: self.ipv6_bridge.unwrap_or(kept.has_ipv6_bridge),
+            projects: self.projects.unwrap_or(kept.projects),
         }
     }
 }

@@ -16,6 +16,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_deployer::content::listed;
 use skep_objects::volumes::spec_name;
 use skep_proto::{
     skep::{ChangeAction, DeploymentRequest, deployment_request::Source},
@@ -39,8 +40,8 @@ pub enum Input {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Login {
     None,
-    /// Public images need no login, so a broken credential helper must not stop them.
-    IfReadable,
+    /// Only for images that are not public. A broken credential helper stops nothing.
+    IfNeeded,
     Required,
 }
 
@@ -81,12 +82,7 @@ impl Sequence {
         };
         let Translation { mut objects, changes, empty_paths, merges, record, .. } = translation;
 
-        match self.login {
-            Login::None => {}
-            Login::IfReadable => images::add_credentials(&mut objects)
-                .unwrap_or_else(|why| eprintln!("Warning: no registry login is sent: {why}")),
-            Login::Required => images::add_credentials(&mut objects)?,
-        }
+        self.add_logins(&mut objects).await?;
         if let Input::Stack(_, StackOptions { resolve_image, .. }) = input {
             images::resolve(&session.connection, &stack, resolve_image, &mut objects).await?;
         }
@@ -163,6 +159,22 @@ impl Sequence {
             Some(plan) => self.rollout.show_details(session, &request, plan?).await,
             None => self.rollout.run(session, request).await,
         }
+    }
+
+    async fn add_logins(&self, objects: &mut Objects) -> Result<(), Failure> {
+        match self.login {
+            Login::None => {}
+            Login::Required => images::add_credentials(objects)?,
+            Login::IfNeeded => match images::add_needed_credentials(objects).await {
+                Ok(names) if names.is_empty() || self.rollout.is_quiet() => {}
+                Ok(names) => eprintln!(
+                    "Note: the nodes of {} get your registry login, because the image is not public",
+                    one_line(&listed(names, ", "))
+                ),
+                Err(why) => eprintln!("Warning: no registry login is sent: {why}"),
+            },
+        }
+        Ok(())
     }
 
     /// The request for these objects, without what the swarm keeps of their files.

@@ -51,6 +51,9 @@ pub struct Add {
     /// Send no warnings
     #[arg(long)]
     problems_only: bool,
+    /// Send the last log line of a failed task, which can contain secrets
+    #[arg(long)]
+    with_log_line: bool,
     /// Add it without a test message
     #[arg(long)]
     no_test: bool,
@@ -102,7 +105,7 @@ pub async fn run(command: Command, mut session: Session) -> Result<(), Failure> 
 
 impl Add {
     async fn run(self, session: &mut Session) -> Result<(), Failure> {
-        let Add { kind, title, problems_only, no_test, name, mut url } = self;
+        let Add { kind, title, problems_only, with_log_line, no_test, name, mut url } = self;
         if url == "-" {
             url = input::url("URL: ")?.to_string();
         }
@@ -121,6 +124,7 @@ impl Add {
             format: format.into(),
             title,
             problems_only,
+            with_log_line,
         };
         let request = session.connection.request(request);
         let added = session.connection.notifications().add_receiver(request).await;

@@ -197,6 +197,19 @@ impl RecordFile {
         Ok(folder)
     }
 
+    /// Returns the path of the swarm's backup, which is beside the record.
+    pub fn backup_path(&self) -> PathBuf {
+        self.path.with_extension("backup")
+    }
+
+    /// Deletes that backup, which has all secrets and keys. Returns whether there was one.
+    pub fn remove_backup(&self) -> io::Result<bool> {
+        match fs::remove_file(self.backup_path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            removed => removed.map(|()| true),
+        }
+    }
+
     /// Replaces the file at once: a crash leaves the old one or the new one.
     fn write(&self, record: &Record) -> io::Result<()> {
         skep_host::replace_file(&self.path, &serde_json::to_vec_pretty(record)?, 0o600)

@@ -248,8 +248,10 @@ fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_versio
 
     assert_eq!(setup.pinned("shop_db").0, first);
     let second = release(17, 2);
-    let said = setup.warn(up);
-    assert!(said.contains("'pull_policy: never'") && said.contains(&second), "{said}");
+    let said = setup.succeed(up);
+    assert!(said.contains("add --pull always") && said.contains(&second), "{said}");
+    assert_eq!(setup.pinned("shop_db").0, first);
+    setup.succeed(&format!("{up} --yes"));
     assert_eq!(setup.pinned("shop_db").0, second);
 
     let third = release(18, 0);

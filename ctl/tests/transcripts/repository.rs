@@ -83,7 +83,7 @@ fn a_restore_shows_its_progress_and_no_downtime_of_pending_tasks() {
     answer(&daemon, "ListBackupRuns", listed([half]));
     let done = BackupRun { downtime_millis: 300, ..run(Kind::Restore, Phase::Done) };
     answer(&daemon, "ListBackupRuns", listed([done]));
-    let printed = daemon.skep(&["volume", "restore", "db"]);
+    let printed = daemon.skep(&["volume", "restore", "--yes", "db"]);
     assert!(printed.starts_with("db (2.0 KiB) restored on w2 from 5f0c2a91 ("), "{printed}");
     assert!(printed.ends_with("ago)\n! db: downloading, 1.0 KiB of 2.0 KiB\n"), "{printed}");
 }

@@ -17,10 +17,10 @@ fn removing_the_ingress_network_needs_confirmation() {
     let removed = daemon.skep_with_input(&["network", "rm", "ingress"], "Yes\r\n");
     assert!(removed.starts_with("ingress\n"), "{removed}");
     assert!(daemon.world().networks.is_empty());
-    // Without a terminal, no confirmation is required.
     daemon.world().networks.push(ingress);
-    let removed = daemon.skep_with_input(&["network", "rm", "ingress"], "");
-    assert!(removed.starts_with("ingress\n"), "{removed}");
+    let unanswered = daemon.skep_with_input(&["network", "rm", "ingress"], "");
+    assert!(unanswered.contains("use --force"), "{unanswered}");
+    assert_eq!(daemon.world().networks.len(), 1);
 }
 
 #[test]

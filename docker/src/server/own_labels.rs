@@ -3,7 +3,10 @@
 //! Tools such as Ansible compare all labels with the wanted ones, and would report a change in
 //! each run.
 
-use skep_objects::{host_names, labels::HOST_NAMES};
+use skep_objects::{
+    host_names,
+    labels::{self, HOST_NAMES, STICKY_BY_DEFAULT},
+};
 use skep_proto::swarmkit;
 use skep_resources::is_reserved;
 
@@ -34,19 +37,22 @@ pub fn restore_in_node(stored: &swarmkit::Node, spec: &mut swarmkit::NodeSpec) {
     }
 }
 
-/// Removes the host names. The other labels of Skep on a service are settings of its user.
+/// Removes the labels that the leader owns. Skep's other labels are settings of the user.
 pub fn hide_in_service(service: &mut Service<'_>) {
     for spec in [Some(&mut service.spec), service.previous_spec.as_mut()].into_iter().flatten() {
-        if spec.labels.contains_key(HOST_NAMES) {
-            spec.labels.to_mut().remove(HOST_NAMES);
+        for label in [HOST_NAMES, STICKY_BY_DEFAULT] {
+            if spec.labels.contains_key(label) {
+                spec.labels.to_mut().remove(label);
+            }
         }
     }
 }
 
-/// Adds the hidden host names to a client's spec. A stock or previous leader would not keep them,
+/// Adds the hidden labels to a client's spec. A stock or previous leader would not keep them,
 /// and an operator's update must differ from the stored spec only in its scale.
 pub fn restore_in_service(stored: &swarmkit::Service, spec: &mut swarmkit::ServiceSpec) {
     if let Some(stored) = &stored.spec {
         host_names::keep_label(stored, spec);
+        labels::copy_if_absent(stored, spec, STICKY_BY_DEFAULT);
     }
 }

@@ -99,7 +99,9 @@ async fn init(
     swarmkit::ClusterSpec::try_from(request.spec.clone())?;
     context.backend.daemon().init(asked).await.map_err(ApiError::of_daemon)?;
     let mut rest = request.spec;
-    rest.encryption_config.auto_lock_managers |= request.auto_lock_managers;
+    // A recovery keeps the lock, so this request can only turn it on.
+    let locks = &mut rest.encryption_config.auto_lock_managers;
+    *locks = (request.auto_lock_managers || *locks == Some(true)).then_some(true);
     if rest != SwarmSpec::default() {
         merge(&mut context.backend.control(), rest).await?;
     }
@@ -158,11 +160,7 @@ async fn merge(swarm: &mut Swarm, rest: SwarmSpec<'_>) -> Result<(), ApiError> {
     loop {
         let merged = async {
             let found = cluster(swarm).await?;
-            let (stored, mut rest) = (found.spec.clone().unwrap_or_default(), rest.clone());
-            // A recovery keeps the lock.
-            rest.encryption_config.auto_lock_managers |=
-                stored.encryption_config.unwrap_or_default().auto_lock_managers;
-            let spec = rest.merged_into(stored)?;
+            let spec = rest.clone().merged_into(found.spec.clone().unwrap_or_default())?;
             let version = found.meta.unwrap_or_default().version.unwrap_or_default().index;
             save(swarm, found, version, spec, KeyRotation::default()).await
         };

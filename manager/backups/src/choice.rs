@@ -1,6 +1,6 @@
 //! Which backup a restore or a drill takes. Pure.
 
-use skep_objects::{backups::BackupPolicy, containers::service, data_names};
+use skep_objects::{containers::service, data_names};
 use skep_placement::pins;
 use skep_proto::skep::{Backup, RestoreBackupsRequest, RunVolume, backup::Kind, backup_run::Mode};
 use skep_resources::backups::lineage;
@@ -169,7 +169,8 @@ impl Choice {
         left_out.sort();
         left_out.dedup();
         // These two modes save all volumes at one moment. Without a policy, the mode is unknown.
-        let policy = service(tables, &backup.service_name).and_then(BackupPolicy::of);
+        let policy = service(tables, &backup.service_name)
+            .and_then(|service| skep_resources::backups::policy(tables, service));
         let is_harmful =
             policy.is_none_or(|policy| matches!(policy.mode, Mode::Stop | Mode::Pause));
         Some(Mix { left_out, is_harmful, cause })

@@ -4,7 +4,7 @@
 //! of that database then replace the volume's, like those of any other backup. So no application
 //! sees an empty or half-loaded database, and a load that fails changes nothing.
 
-use skep_objects::{backups::BackupPolicy, data_names, volumes};
+use skep_objects::{data_names, volumes};
 use skep_proto::skep::{Backup, DrillCommand, ResticCommand, volume_command::Action};
 use skep_store::Tables;
 use skep_volumes::{Result, VolumeError, refuse, users::User};
@@ -19,8 +19,7 @@ pub fn command(tables: &Tables, dump: &Backup, load: &str) -> Result<DrillComman
         return Err(by_hand(dump, "no service makes backups of it any more"));
     };
     let loaded_path = loaded_path(user, dump)?;
-    let mut options =
-        BackupPolicy::of(&user.service).map(|policy| policy.drill).unwrap_or_default();
+    let mut options = user.policy.as_ref().map(|policy| policy.drill.clone()).unwrap_or_default();
     if !load.is_empty() {
         options.load = load.to_owned();
     }

@@ -23,7 +23,7 @@ use skep_proto::{
     sticky::required_node,
     swarmkit::{Service, ServiceSpec},
 };
-use skep_resources::backups::may_have_backup;
+use skep_resources::backups::{may_have_backup, policy};
 use skep_store::Tables;
 use skep_usage::Samples;
 use skep_volumes::anonymous;
@@ -72,7 +72,7 @@ fn of_anonymous(service: &Service, target: &str) -> LocalData {
 
 fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -> Coverage {
     let selection = service.spec.as_ref().and_then(|spec| {
-        Some(BackupPolicy::of_spec(spec)?.select(spec.task.as_deref(), names::service(service), 1))
+        Some(policy(tables, service)?.select(spec.task.as_deref(), names::service(service), 1))
     });
     let is_selected = selection
         .is_some_and(|chosen| chosen.files.iter().chain(&chosen.dumped).any(|one| one == name));
@@ -89,7 +89,7 @@ fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -
         Coverage::Saved
     } else if service.spec.as_ref().is_some_and(|spec| leaves_out(spec, name)) {
         Coverage::Declined
-    } else if BackupPolicy::of(service).is_none() && may_have_backup(tables, name) {
+    } else if policy(tables, service).is_none() && may_have_backup(tables, name) {
         Coverage::Ended
     } else {
         Coverage::NotSaved

@@ -1,6 +1,6 @@
 //! The runs that the labels of services ask for. Pure.
 //!
-//! 1. Each task with the label gives a source.
+//! 1. Each task with a policy gives a source. The default policy leaves out what a label covers.
 //! 2. Sources with the same policy are merged if their tasks belong together.
 //! 3. Files that several sources have stay in the one with the most consistent mode.
 //! 4. A dump is filed under one of its volumes, unless another source uses that name.
@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    backups::{BackupPolicy, Retention},
+    backups::{BackupPolicy, Retention, Selection},
     containers,
     data_group::DataGroup,
     data_names, labels,
@@ -21,7 +21,10 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use skep_resources::{backups::slot_of, volumes::hostname};
+use skep_resources::{
+    backups::{policy, slot_of},
+    volumes::hostname,
+};
 use skep_store::Tables;
 use skep_volumes::users::{self, User};
 
@@ -75,10 +78,11 @@ impl Source {
 pub fn all(tables: &Tables) -> Vec<Source> {
     let mut sources = Vec::new();
     for service in tables.all::<Service>() {
-        let Some(policy) = BackupPolicy::of(service) else { continue };
+        let Some(policy) = policy(tables, service) else { continue };
         let users = users::of_service(tables, service);
         sources.extend(users.into_iter().filter_map(|user| of_user(tables, user, &policy)));
     }
+    remove_labelled_from_defaults(&mut sources);
     let order = [Mode::Stop, Mode::Pause, Mode::Files, Mode::Command];
     sources.sort_by_cached_key(|Source { run, users, .. }| {
         let rank = order.iter().position(|mode| *mode == run.mode());
@@ -123,6 +127,32 @@ fn key(run: &BackupRun, volume: &RunVolume) -> (String, String) {
         Some(path) => (path.display().to_string(), run.node_id.clone()),
         None => (volume.name.clone(), volume.slot.to_string()),
     }
+}
+
+/// A label decides how data is saved and how long it is kept, also if a service without one mounts
+/// the same data.
+fn remove_labelled_from_defaults(sources: &mut Vec<Source>) {
+    let is_default =
+        |source: &Source| source.users[0].policy.as_ref().is_some_and(|it| it.is_default);
+    let mut labelled = BTreeSet::new();
+    for source in sources.iter().filter(|source| !is_default(source)) {
+        let Selection { files, dumped, .. } = source.users[0].selection().unwrap_or_default();
+        labelled.extend(files.iter().chain(&dumped).map(|name| place(&source.run, name)));
+    }
+    sources.retain_mut(|source| {
+        if is_default(source) {
+            let mut volumes = std::mem::take(&mut source.run.volumes);
+            volumes.retain(|volume| !labelled.contains(&place(&source.run, &volume.name)));
+            source.run.volumes = volumes;
+        }
+        !source.run.volumes.is_empty()
+    });
+}
+
+/// Identifies the data by its node, and by its volume or path.
+fn place(run: &BackupRun, name: &str) -> (String, String) {
+    let path = data_names::path(name).map(|path| path.display().to_string());
+    (run.node_id.clone(), path.unwrap_or_else(|| name.to_owned()))
 }
 
 fn merged(sources: Vec<Source>) -> Vec<Source> {

@@ -49,7 +49,6 @@ pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
             Kind::Refused => (Severity::Problem, title!("requests do not reach the service")),
             Kind::Bypassed => (Severity::Problem, title!("an option of the route has no effect")),
             Kind::Hidden => (Severity::Warning, title!("another route takes the requests")),
-            Kind::Open => (Severity::Warning, title!("a path of a protected site is open")),
         };
         Finding::new(Id::SiteRoute, severity, title, problem.text)
             .advice(Risk::None, "See docs/guides/https.md.")

@@ -66,9 +66,8 @@ fn unreachable_from<'t>(tables: &Tables, node: &Node, running: &[&'t Service]) -
     }
 
     // The proxy connects to the addresses of tasks.
-    if let Some(of_proxy) = tables.find_one::<Network>(By::Name(proxy::STACK.to_owned())) {
-        clients.remove(of_proxy.id.as_str());
-    }
+    let name = |id: &str| tables.get_text::<Network>(id).map(|network| names::network(network));
+    clients.retain(|id, _| !name(id).is_some_and(proxy::is_network));
 
     let needs_ipvs = |service: &&Service| {
         // A network of a single engine, such as that of the host, has no virtual IPs.

@@ -14,6 +14,7 @@ mod certificates;
 mod clocks;
 mod clones;
 mod connections;
+mod encryption;
 mod engine_versions;
 mod failures;
 mod health;
@@ -119,6 +120,7 @@ const CHECKS: &[Check] = &[
     engine_versions::known_faults,
     overlays::overlays,
     ipvs::missing,
+    encryption::plain_traffic,
     networks::addresses,
     name_conflicts::name_conflicts,
     task_names::unnamed_tasks,

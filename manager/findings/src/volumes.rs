@@ -6,7 +6,6 @@ use skep_diagnosis::{
 };
 use skep_objects::{
     autoscale::replicas,
-    backups::BackupPolicy,
     containers::{is_running, service},
     names,
     service::{is_global, is_job},
@@ -206,7 +205,9 @@ fn missing(volume: &LocalVolume) -> Option<Finding> {
 fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
     let LocalVolume { name, hostname, last_backup_at, .. } = volume;
     let services = volume.backup_names.iter().filter_map(|name| service(tables, name));
-    let jobs = Vec::from_iter(services.filter(|job| BackupPolicy::of(job).is_none()));
+    let jobs = Vec::from_iter(
+        services.filter(|job| skep_resources::backups::policy(tables, job).is_none()),
+    );
     let first_job = names::service(jobs.first()?);
     let second_due_time = |job: &Service| {
         let (schedule, since) =

@@ -1,12 +1,7 @@
 //! Why a service does not get the requests for a name or a path, beyond what the list of
 //! certificates says about each name. Pure.
 
-use skep_objects::{
-    https,
-    https_route::{self, is_protected},
-    labels, names,
-    quote::bare,
-};
+use skep_objects::{https, https_route, labels, names, quote::bare};
 use skep_proto::{
     skep::{ListCertificatesRequest, RouteWarning},
     swarmkit::Service,
@@ -27,8 +22,6 @@ pub enum Kind {
     Bypassed,
     /// Its requests go to another service or router.
     Hidden,
-    /// It is open to everybody, below a name or a path that is protected.
-    Open,
 }
 
 pub struct RouteProblem<'t> {
@@ -54,7 +47,6 @@ pub fn all(tables: &Tables) -> Vec<RouteProblem<'_>> {
     for &service in &sites.services {
         found.extend(invalid_option(&sites, service).or_else(|| path_obstacle(&sites, service)));
         found.extend(standby_path(&sites, service));
-        found.extend(open_path(&sites, service));
     }
     found.extend(hidden(&sites));
     found.sort_by_key(|problem| problem.kind);
@@ -117,29 +109,6 @@ fn standby_path<'t>(sites: &Sites<'t>, service: &'t Service) -> Option<RouteProb
     let problem = RouteProblem::new(Kind::Hidden, service, &what);
     is_serving(sites.tables, service)
         .then_some(RouteProblem { receiver: Some(receiver), ..problem })
-}
-
-/// A password or a list of addresses protects one service, and no path that another one has.
-fn open_path<'t>(sites: &Sites<'t>, service: &'t Service) -> Option<RouteProblem<'t>> {
-    let spec =
-        service.spec.as_ref().filter(|spec| https::is_routed(spec) && !is_protected(spec))?;
-    let (claim, protected) = https_route::claims(spec).into_iter().find_map(|claim| {
-        let (parent, _) = claim.path.rsplit_once('/')?;
-        let above = sites.receiver(&claim.name, parent)?;
-        let is_served = sites.claims.get(&claim).is_some_and(|owner| owner.id == service.id);
-        (is_served && above.spec.as_ref().is_some_and(is_protected)).then_some((claim, above))
-    })?;
-    let what = format!(
-        "{claim} is open to everybody, although {} protects the rest; give it the same {} or {}. \
-         If it is meant to be open, set {2}=0.0.0.0/0,::/0",
-        names::service(protected),
-        labels::HTTPS_PASSWORD,
-        labels::HTTPS_ALLOW
-    );
-    Some(RouteProblem {
-        receiver: Some(protected),
-        ..RouteProblem::new(Kind::Open, service, &what)
-    })
 }
 
 /// At most one problem for each service.

@@ -66,6 +66,16 @@ impl<'t> Sites<'t> {
         Ok(Policy { options, users })
     }
 
+    /// Returns the service whose password and addresses apply to a route: its own service, or else
+    /// the nearest protected one with a shorter path of that name.
+    pub fn guardian<'s>(&'s self, service: &'s Service, site: &Site) -> &'s Service {
+        let parents = site.path.rmatch_indices('/').map(|(end, _)| &site.path[..end]);
+        let claim = |path: &str| Claim { name: site.name.clone(), path: path.to_owned() };
+        let above = parents.filter_map(|path| self.claims.get(&claim(path)).copied());
+        let mut all = std::iter::once(service).chain(above);
+        all.find(|one| one.spec.as_ref().is_some_and(https_route::is_protected)).unwrap_or(service)
+    }
+
     /// The names and paths of a service that Skep routes to it.
     pub fn routes(&self, service: &Service) -> Vec<Route> {
         let Some(spec) = service.spec.as_ref().filter(|spec| https::is_routed(spec)) else {

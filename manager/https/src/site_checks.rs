@@ -91,11 +91,12 @@ impl Sites<'_> {
         routers: &Routers<'_>,
     ) -> Vec<(&'s Service, SiteCheck)> {
         let spec = service.spec.as_ref().filter(|_| self.policy(service).is_ok());
-        let Some((spec, asked)) = spec.and_then(|spec| Some((spec, https::checked_path(spec)?)))
-        else {
+        let Some(asked) = spec.and_then(https::checked_path) else {
             return Vec::new();
         };
         let requests = self.routes(service).into_iter().filter_map(|route| {
+            let is_guarded =
+                self.guardian(service, &route.site).spec.as_ref().is_some_and(is_protected);
             let claim = Claim::from(route.site);
             let path = if claim.covers(&claim.name, &asked) {
                 asked.clone()
@@ -108,7 +109,7 @@ impl Sites<'_> {
             if receiver.id != service.id || routers.hiding(&request).is_some() {
                 return None;
             }
-            let count = if is_protected(spec) { TASK_ADDRESSES_MAX } else { 0 };
+            let count = if is_guarded { TASK_ADDRESSES_MAX } else { 0 };
             let task_addresses = route.addrs.iter().take(count).map(ToString::to_string).collect();
             let check = SiteCheck { name: claim.name, path, task_addresses, ..Default::default() };
             Some((service, check))

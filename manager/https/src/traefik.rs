@@ -33,11 +33,12 @@ pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
     let services = BTreeMap::from_iter(sites.claims.values().map(|service| (&service.id, service)));
     for service in services.values() {
         let policy = sites.policy(service).ok();
-        let guards = policy.as_ref().map(|policy| add_guards(&mut http, &service.id, policy));
         for route in sites.routes(service) {
             let id = add_closed_route(&mut http, &route.site);
-            if let (Some(policy), Some(guards)) = (&policy, &guards) {
-                open_route(&mut http, &id, &route, policy, guards.clone());
+            let guardian = sites.guardian(service, &route.site);
+            if let (Some(policy), Ok(of_guardian)) = (&policy, sites.policy(guardian)) {
+                let guards = add_guards(&mut http, &guardian.id, &of_guardian);
+                open_route(&mut http, &id, &route, policy, guards);
             }
         }
         for redirect in sites.redirects(service) {

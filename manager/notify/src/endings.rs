@@ -66,6 +66,7 @@ pub fn ending(kind: Id) -> String {
         Id::PluginMissing => "the plugin is no longer missing",
         Id::ProxyIpv6 => "visitors over IPv6 no longer pass a list of addresses",
         Id::ProxyOptions => "the proxy no longer lacks the current defaults",
+        Id::PlainTraffic => "overlay traffic is no longer plain",
         Id::PublishedPorts => "published ports are no longer blocked",
         Id::QuorumLost => "the quorum is back",
         Id::QuorumMargin => "the quorum is no longer at risk",

@@ -81,7 +81,9 @@ pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
                     progress.attempts.succeeded();
                     continue;
                 };
-                add_log_lines(&mut composed.message, &checker, &mut log_lines).await;
+                if receiver.with_log_line {
+                    add_log_lines(&mut composed.message, &checker, &mut log_lines).await;
+                }
                 match queue(notifier, receiver, composed).await {
                     Ok(()) => {
                         progress.attempts.succeeded();

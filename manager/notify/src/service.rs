@@ -137,7 +137,7 @@ fn failed(error: impl ToString) -> Status {
 
 fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
     let asked = request.format();
-    let AddReceiverRequest { name, url, title, problems_only, .. } = request;
+    let AddReceiverRequest { name, url, title, problems_only, with_log_line, .. } = request;
     for (field, text, others) in [("name", &name, "._-"), ("title", &title, "._- ")] {
         let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c));
         if !is_plain || !(1..=NAME_BYTES_MAX).contains(&text.len()) {
@@ -177,6 +177,7 @@ fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
         format: format.into(),
         title,
         problems_only,
+        with_log_line,
         ..Default::default()
     })
 }

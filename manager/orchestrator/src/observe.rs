@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    cluster::{STICKY_DEFAULT_LABEL, is_on},
+    cluster::{STICKY_DEFAULT_LABEL, switch},
     readiness::{awaited_port, is_ready},
     service::is_global,
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
@@ -65,8 +65,8 @@ impl ReconcileState {
         let limit = |cluster: &Option<Arc<Cluster>>| cluster.as_deref().map(history_limit);
         self.history_cut |= limit(&change.old) != limit(&change.new);
         let is_sticky =
-            |cluster: &Option<Arc<Cluster>>| is_on(cluster.as_deref(), STICKY_DEFAULT_LABEL);
-        if is_sticky(&change.new) && !is_sticky(&change.old) {
+            |cluster: &Option<Arc<Cluster>>| switch(cluster.as_deref(), STICKY_DEFAULT_LABEL);
+        if is_sticky(&change.new) != is_sticky(&change.old) {
             self.dirty.extend(self.services.keys());
         }
     }

@@ -11,7 +11,7 @@ use skep_objects::{
     one_off::is_only_attempt,
     slot_failures::failure_times,
     task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
-    task_end::{has_completed, was_interrupted},
+    task_end::{has_completed, is_failed_one_shot, was_interrupted},
     volumes::must_stop,
 };
 use skep_proto::{
@@ -95,6 +95,13 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
     match condition {
         RestartCondition::None => return Some(NoRestartReason::PolicyNone),
         RestartCondition::OnFailure if done => return Some(NoRestartReason::Done),
+        // One that was restarted before had been interrupted, so it may be a server after all.
+        // After a reboot, it may also fail because its database is not up yet.
+        RestartCondition::OnFailure
+            if is_failed_one_shot(task) && is_first_attempt(task, tasks) =>
+        {
+            return Some(NoRestartReason::PolicyNone);
+        }
         RestartCondition::Any if done && is_of_job(task) => return Some(NoRestartReason::Done),
         _ => {}
     }
@@ -110,6 +117,12 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
         Some(_) => 0,
     };
     (counted >= max).then_some(NoRestartReason::AttemptsUsedUp(max))
+}
+
+/// Whether the slot has had no earlier task since the last change of its service.
+fn is_first_attempt(task: &Task, tasks: &[&Arc<Task>]) -> bool {
+    let mut earlier = tasks.iter().take_while(|other| other.id != task.id);
+    earlier.all(|other| other.spec_version != task.spec_version)
 }
 
 /// Whether the restart of the task counts towards `max_attempts`. Otherwise enough reboots would

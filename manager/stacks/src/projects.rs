@@ -55,6 +55,7 @@ pub fn get(
         changes_files: files::all_managers_can(tables),
         newest_engine: versions.max().unwrap_or(0),
         ipvs: Some(skep_objects::ipvs::support(tables)),
+        project_network: skep_objects::project_networks::of_stack(tables, stack),
         has_plain_workers: workers().any(|node| pairing::label(node, DAEMON_LABEL).is_none()),
     })
 }

@@ -30,6 +30,10 @@ pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
         };
         checked.map_err(|why| Refused(format!("cannot {}: {why}", write.describe())))?;
     }
+    for spec in plan.replacing_networks() {
+        network::new(String::new(), &Some(spec.clone()))
+            .map_err(|why| Refused(format!("cannot replace a network: {why}")))?;
+    }
     let kind = skep_deployer::spec_change(&plan.changes);
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
@@ -79,6 +83,7 @@ pub(crate) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), C
         Write::CreateNetwork(spec) => Some(spec),
         _ => None,
     });
+    let networks = networks.chain(plan.replacing_networks());
     Ok(Checker::new(tables, stack)
         .with_names()
         .deployment(networks, specs.iter().map(|(old, spec)| (*old, spec)))?)

@@ -46,6 +46,8 @@ pub struct User {
     pub volumes: Vec<Mounted>,
     /// `None` if the task may get any node.
     pub node: Option<NodeId>,
+    /// How its data is saved; `None` if it is not.
+    pub policy: Option<Arc<BackupPolicy>>,
 }
 
 impl User {
@@ -68,9 +70,9 @@ impl User {
             && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
     }
 
-    /// What the labels of its service do with its data; `None` if they ask for no backups.
+    /// What the backups of its service do with its data; `None` if it gets none.
     pub fn selection(&self) -> Option<Selection> {
-        let policy = BackupPolicy::of(&self.service)?;
+        let policy = self.policy.as_ref()?;
         Some(policy.select(self.task.spec.as_deref(), self.name(), self.task.slot))
     }
 
@@ -125,8 +127,8 @@ pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
 
 fn in_service(tables: &Tables, service: &Arc<Service>, paths: &[String]) -> Vec<User> {
     let service = as_job(service);
-    let has_data =
-        DataGroup::of_service(&service).is_some() || BackupPolicy::of(&service).is_some();
+    let policy = skep_resources::backups::policy(tables, &service).map(Arc::new);
+    let has_data = DataGroup::of_service(&service).is_some() || policy.is_some();
     let user = |task: &Task, node| {
         let volumes = of_task(task);
         let has_path = paths.iter().any(|name| mounts_path(task, name));
@@ -135,6 +137,7 @@ fn in_service(tables: &Tables, service: &Arc<Service>, paths: &[String]) -> Vec<
             task: task.clone(),
             volumes,
             node,
+            policy: policy.clone(),
         })
     };
     let alive = tasks_of(tables, &service).filter(|task| is_alive(task));

@@ -81,6 +81,7 @@ string_enum! {
         Ports = "ports",
         ProxyIpv6 = "proxy-ipv6",
         ProxyOptions = "proxy-options",
+        PlainTraffic = "plain-traffic",
         PublishedPorts = "published-ports",
         QuorumLost = "quorum-lost",
         QuorumMargin = "quorum-margin",

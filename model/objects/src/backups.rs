@@ -29,7 +29,8 @@ pub const COMMAND_LABELS: [&str; 3] = [
 /// The defaults of the mode `pause`, which costs no request and so runs more often.
 const PAUSE_SCHEDULE: &str = "@hourly";
 const PAUSE_KEPT_HOURS: u32 = 24;
-const PAUSE_LIMIT: Duration = Duration::from_secs(5);
+/// The longest pause, unless a label says otherwise.
+pub const PAUSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Bounds the snapshots that a mistyped retention keeps.
 const KEPT_MAX: u32 = 10_000;
@@ -53,6 +54,8 @@ pub struct BackupPolicy {
     pub drill_schedule: String,
     /// What a drill runs.
     pub drill: DrillOptions,
+    /// Whether no label has asked for it.
+    pub is_default: bool,
     /// The sources of the mounts that the labels do not leave out, with their templates.
     selected: Vec<String>,
     /// Those of them that the dump covers.
@@ -93,6 +96,27 @@ impl BackupPolicy {
         ServiceSettings::of(spec).backup_policy().ok()?
     }
 
+    /// Like [`of_spec`](Self::of_spec), for a swarm that has a repository. There, a service of a
+    /// project needs no label: its volumes and the project's folders are saved with a pause.
+    pub fn with_repository(spec: &ServiceSpec) -> Option<BackupPolicy> {
+        let settings = ServiceSettings::of(spec);
+        if settings.backup_mode().is_some() || settings.compose.get() != Some(true) {
+            return BackupPolicy::of_spec(spec);
+        }
+        if is_declined(spec) || settings.sticky.get() == Some(false) {
+            return None;
+        }
+
+        let mut policy = settings.policy_in(Some(Mode::Pause)).ok()??;
+        // Another host path can be huge, and may have backups of its own.
+        let folder = labels::text(spec, labels::PROJECT_FOLDER);
+        policy.selected.retain(|source| {
+            !source.starts_with('/') || folder.is_some_and(|it| Path::new(source).starts_with(it))
+        });
+        policy.is_default = true;
+        Some(policy).filter(|policy| !policy.selected.is_empty())
+    }
+
     /// The command of a dump in these annotations, whether or not the other labels are valid.
     pub fn command_in(annotations: Option<&Annotations>) -> Option<String> {
         let spec = ServiceSpec { annotations: annotations.cloned(), ..Default::default() };
@@ -110,6 +134,8 @@ impl BackupPolicy {
             let is_among = |sources: &[String]| sources.iter().any(|one| one == data.source());
             let list = if is_among(&self.dumped) {
                 &mut selection.dumped
+            } else if !is_among(&self.selected) && self.is_default {
+                continue;
             } else if !is_among(&self.selected) {
                 &mut selection.declined
             } else if self.saves_files {
@@ -178,6 +204,10 @@ impl ServiceSettings<'_> {
 
     /// `None` if the labels ask for no backups. The schedule is not parsed here.
     pub(crate) fn backup_policy(&self) -> Result<Option<BackupPolicy>, InvalidLabel> {
+        self.policy_in(self.backup_mode())
+    }
+
+    fn policy_in(&self, mode: Option<Mode>) -> Result<Option<BackupPolicy>, InvalidLabel> {
         self.volume_backup.checked()?;
         self.volume_backup_command.checked()?;
         let command = self.dump_command().unwrap_or_default();
@@ -194,7 +224,7 @@ impl ServiceSettings<'_> {
             load: self.volume_backup_drill_load.checked()?.unwrap_or_default(),
             timeout_seconds: drill_timeout.as_secs().try_into().unwrap_or(i64::MAX),
         };
-        let Some(mode) = self.backup_mode() else { return Ok(None) };
+        let Some(mode) = mode else { return Ok(None) };
         if mode == Mode::Pause {
             schedule = self.volume_backup_schedule.get().unwrap_or(PAUSE_SCHEDULE.into());
             let hourly = Retention { hourly: PAUSE_KEPT_HOURS, ..keep };
@@ -238,6 +268,7 @@ impl ServiceSettings<'_> {
             max_downtime,
             drill_schedule,
             drill,
+            is_default: false,
             selected,
             dumped,
             saves_files,
@@ -328,6 +359,28 @@ pub fn is_declined(spec: &ServiceSpec) -> bool {
     settings.volume_backup.get() == Some(None)
         || settings.backup.get() == Some(true)
         || is_disposable(spec.annotations.as_ref())
+}
+
+/// Returns the host paths that a service of a project writes to, and that are saved only with a
+/// label which it lacks.
+pub fn unsaved_host_paths(spec: &ServiceSpec) -> Vec<&str> {
+    let settings = ServiceSettings::of(spec);
+    let is_replicated = matches!(spec.mode, Some(service_spec::Mode::Replicated(_)));
+    if settings.compose.get() != Some(true)
+        || !is_replicated
+        || settings.backup_mode().is_some()
+        || is_declined(spec)
+    {
+        return Vec::new();
+    }
+    let saved =
+        BackupPolicy::with_repository(spec).map(|policy| policy.selected).unwrap_or_default();
+    let written = written_data(spec.task.as_deref(), spec_name(spec), 1).into_iter();
+    let sources = written.map(|data| data.mount).filter(|mount| mount.r#type() == Type::Bind);
+    sources
+        .map(|mount| mount.source.as_str())
+        .filter(|path| !saved.iter().any(|it| it == path))
+        .collect()
 }
 
 /// Parses `skep.volume-backup`; `None` stands for `off`.

@@ -73,8 +73,12 @@ pub fn label<'c>(cluster: &'c Cluster, name: &str) -> Option<&'c str> {
 
 /// Whether a label of the cluster turns something on.
 pub fn is_on(cluster: Option<&Cluster>, name: &str) -> bool {
-    let value = cluster.and_then(|cluster| label(cluster, name));
-    value.is_some_and(|text| crate::labels::boolean(text) == Ok(true))
+    switch(cluster, name) == Some(true)
+}
+
+/// Returns the value of a switch of the cluster; `None` if it is not set.
+pub fn switch(cluster: Option<&Cluster>, name: &str) -> Option<bool> {
+    crate::labels::boolean(label(cluster?, name)?).ok()
 }
 
 /// The cluster object.

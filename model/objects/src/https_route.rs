@@ -2,7 +2,8 @@
 
 use ipnet::IpNet;
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::ServiceSpec;
+use skep_proto::swarmkit::{PortConfig, ServiceSpec, port_config::Protocol};
+use std::collections::BTreeSet;
 
 use crate::{
     https::{self, NAMES_MAX, host_name, words},
@@ -210,6 +211,40 @@ pub fn removed_protection(old: &ServiceSpec, new: &ServiceSpec) -> Option<String
     let claim = Claim::from(https::sites(new).into_iter().next()?);
     let who = if is_protected(new) { "more visitors" } else { "everybody" };
     Some(format!("this removes the label {label}, so Skep opens {claim} to {who}"))
+}
+
+/// Returns the container ports of a protected service's sites that it also publishes. Visitors
+/// would pass no check there.
+pub fn open_ports(spec: &ServiceSpec) -> BTreeSet<u32> {
+    let allowed = ServiceSettings::of(spec).https_allow.get().unwrap_or_default();
+    let is_open_to_all = allowed.iter().any(|network| network.prefix_len() == 0);
+    if !is_protected(spec) || is_open_to_all && password_secret(spec).is_none() {
+        return BTreeSet::new();
+    }
+    let published = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let published = published.filter(|port| port.protocol() == Protocol::Tcp);
+    let targets = BTreeSet::from_iter(published.map(|port| port.target_port));
+    let of_sites = https::sites(spec).into_iter().map(|site| u32::from(site.port(spec)));
+    of_sites.filter(|port| targets.contains(port)).collect()
+}
+
+/// Stops publishing those ports, and writes each site's port into `skep.https`. With `current`, a
+/// port that is open already stays: closing it would restart the service in any update.
+pub fn close_ports(current: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
+    let closed = &open_ports(spec) - &current.map(open_ports).unwrap_or_default();
+    if closed.is_empty() {
+        return;
+    }
+
+    let with_port = |site: https::Site| format!("{}:{}{}", site.name, site.port(spec), site.path);
+    let label = Vec::from_iter(https::sites(spec).into_iter().map(with_port)).join(",");
+    spec.annotations.get_or_insert_default().labels.insert(labels::HTTPS.to_owned(), label);
+    if let Some(endpoint) = &mut spec.endpoint {
+        let is_closed = |port: &PortConfig| {
+            port.protocol() == Protocol::Tcp && closed.contains(&port.target_port)
+        };
+        endpoint.ports.retain(|port| !is_closed(port));
+    }
 }
 
 /// The name of the secret with the service's users.

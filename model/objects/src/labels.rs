@@ -16,6 +16,12 @@ pub const FILES_DIGEST: &str = "org.skep.files";
 pub const OWN_NAMES: &str = "org.skep.own-names";
 /// A label of services of `skep up`; see [`crate::host_names`].
 pub const HOST_NAMES: &str = "org.skep.host-names";
+/// A label that the leader gives a service with its first volume; see [`crate::sticky`].
+pub const STICKY_BY_DEFAULT: &str = "org.skep.sticky";
+/// A label of services of `skep up --in-place`: the project's folder. Backups cover its mounts.
+pub const PROJECT_FOLDER: &str = "org.skep.folder";
+/// A label of services of `skep up` that have no `restart`, and do not look like servers.
+pub const RUNS_ONCE: &str = "org.skep.runs-once";
 /// A label of services that `skep up` has adapted to a swarm without IPVS. Its value lists the
 /// published ports that it has changed to host mode, with commas.
 pub const WITHOUT_IPVS: &str = "org.skep.without-ipvs";

@@ -20,6 +20,12 @@ pub fn hostnames<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<&'a str> 
     nodes.into_iter().map(name).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// Returns the name of a network.
+pub fn network(network: &Network) -> &str {
+    let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    annotations.map_or("", |annotations| &annotations.name)
+}
+
 /// The service's name.
 pub fn service(service: &Service) -> &str {
     let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());

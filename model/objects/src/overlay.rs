@@ -13,7 +13,7 @@ use crate::{containers::is_running, network::is_ingress, node::has_no_engine, ta
 /// Driver option with the MTU of the path between the machines. Engines subtract their headers.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 /// Driver option that turns IPsec on, whatever its value.
-const ENCRYPTED_OPTION: &str = "encrypted";
+pub(crate) const ENCRYPTED_OPTION: &str = "encrypted";
 const DEFAULT_MTU: u32 = 1500;
 const VXLAN_HEADER_BYTES: u32 = 50;
 const IPSEC_HEADER_BYTES: u32 = 26;

@@ -16,6 +16,10 @@ use crate::{labels, traefik_options::TraefikOptions};
 pub const STACK: &str = "skep-proxy";
 /// The name of its service.
 pub const SERVICE: &str = "skep-proxy_traefik";
+/// The label of that service with the number of its networks for projects.
+pub const PROJECTS_LABEL: &str = "org.skep.project-networks";
+/// The most networks for projects. Each makes the start of a proxy a little slower.
+pub const PROJECTS_MAX: u32 = 256;
 /// With this label on a proxy's container, its daemon gives it a bridge for visitors over IPv6.
 pub const BRIDGE_LABEL: &str = "skep.ipv6-bridge";
 /// The middleware in the proxy's file that repeats a request on another task.
@@ -31,6 +35,7 @@ const TRUSTED: [&str; 2] = [
 ];
 /// Traefik has one limit for a whole request, and none for a pause within it.
 const DEFAULT_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+const DEFAULT_PROJECTS: u32 = 16;
 /// By default, Docker's bridges have the gateways 172.17.0.1 to 172.31.0.1.
 const DOCKER_BRIDGES: RangeInclusive<u8> = 17..=31;
 
@@ -45,6 +50,8 @@ pub struct ProxySettings {
     pub upload_timeout: Duration,
     /// The value of [`BRIDGE_LABEL`].
     pub has_ipv6_bridge: bool,
+    /// The number of networks for projects; see [`crate::project_networks`].
+    pub projects: u32,
 }
 
 impl Default for ProxySettings {
@@ -54,6 +61,7 @@ impl Default for ProxySettings {
             has_access_log: false,
             upload_timeout: DEFAULT_UPLOAD_TIMEOUT,
             has_ipv6_bridge: true,
+            projects: DEFAULT_PROJECTS,
         }
     }
 }
@@ -71,6 +79,7 @@ impl ProxySettings {
             has_access_log: options.is_on(ACCESS_LOG),
             upload_timeout: timeout.unwrap_or(DEFAULT_UPLOAD_TIMEOUT),
             has_ipv6_bridge: bridge_label(spec).unwrap_or(true),
+            projects: projects(spec).unwrap_or(DEFAULT_PROJECTS),
         }
     }
 
@@ -115,8 +124,19 @@ pub fn improvements(spec: &ServiceSpec) -> Vec<&'static str> {
         (options.has(DIAL_TIMEOUT), "lets your own routers wait 30 s for a dead machine"),
         (options.has(MIDDLEWARES), "repeats no request of your own routers on another task"),
         (bridge_label(spec).is_some(), "gives all visitors over IPv6 one private address"),
+        (projects(spec).is_some(), "lets the containers of all sites reach each other"),
     ];
     all.into_iter().filter(|(has_it, _)| !has_it).map(|(_, fault)| fault).collect()
+}
+
+/// Returns the number of networks for projects that a proxy was deployed with.
+pub fn projects(spec: &ServiceSpec) -> Option<u32> {
+    labels::text(spec, PROJECTS_LABEL)?.parse().ok()
+}
+
+/// Whether a network with this name is the proxy's shared one, or one for a project.
+pub fn is_network(name: &str) -> bool {
+    name == STACK || crate::project_networks::is_name(name)
 }
 
 /// The senders whose forwarded headers any entry point of a Traefik believes.
@@ -186,13 +206,17 @@ mod tests {
             has_access_log: true,
             upload_timeout: Duration::ZERO,
             has_ipv6_bridge: false,
+            projects: DEFAULT_PROJECTS,
         };
         for settings in [ProxySettings::default(), changed] {
             let deployed = spec(settings.arguments(), Some(settings.has_ipv6_bridge));
             let read = ProxySettings::of(&deployed);
             assert_eq!(read.arguments(), settings.arguments());
             assert_eq!(read.has_ipv6_bridge, settings.has_ipv6_bridge);
-            assert_eq!(improvements(&deployed), [""; 0]);
+            assert_eq!(
+                improvements(&deployed),
+                ["lets the containers of all sites reach each other"]
+            );
         }
     }
 
@@ -200,7 +224,7 @@ mod tests {
     fn an_older_proxy_gets_the_defaults() {
         let old = spec(vec!["--entrypoints.websecure.address=:443".into()], None);
         assert_eq!(ProxySettings::of(&old), ProxySettings::default());
-        assert_eq!(improvements(&old).len(), 4);
+        assert_eq!(improvements(&old).len(), 5);
     }
 
     #[test]

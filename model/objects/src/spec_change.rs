@@ -17,10 +17,20 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
     if change != SpecChange::Rollback || !joins_network(current, asked) {
         host_names::keep_label(current, &mut spec);
     }
+    sticky::mark(Some(current), &mut spec);
     if change != SpecChange::Update {
         sticky::keep_label(current, &mut spec);
         https_route::keep_protection(current, &mut spec);
     }
+    https_route::close_ports(Some(current), &mut spec);
+    spec
+}
+
+/// The spec that is stored for a new service.
+pub fn first_spec(asked: &ServiceSpec) -> ServiceSpec {
+    let mut spec = asked.clone();
+    sticky::mark(None, &mut spec);
+    https_route::close_ports(None, &mut spec);
     spec
 }
 

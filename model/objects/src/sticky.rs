@@ -8,7 +8,7 @@ use skep_store::Tables;
 
 use crate::{
     cluster::{self, STICKY_DEFAULT_LABEL},
-    labels,
+    labels::{self, STICKY_BY_DEFAULT},
     quote::bare,
     settings::ServiceSettings,
     task_source::TaskSource,
@@ -46,9 +46,27 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
         (_, Some(Mode::ReplicatedJob(_))) if crate::one_off::purpose(spec).is_some() => false,
         (Some(is_sticky), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_))) => is_sticky,
         (_, Some(Mode::Replicated(_))) => {
-            spec_needs_local_data(spec) && cluster::is_on(cluster(), STICKY_DEFAULT_LABEL)
+            let of_cluster = || cluster::switch(cluster(), STICKY_DEFAULT_LABEL);
+            spec_needs_local_data(spec)
+                && of_cluster().unwrap_or(labels::text(spec, STICKY_BY_DEFAULT).is_some())
         }
         _ => false,
+    }
+}
+
+/// Marks a service as sticky by default when it gets its first named volume, and carries that mark
+/// over. A service that had volumes without the mark stays as it is: its data may be on any node.
+pub fn mark(current: Option<&ServiceSpec>, next: &mut ServiceSpec) {
+    let writes_volume = |spec: &ServiceSpec| {
+        matches!(spec.mode, Some(Mode::Replicated(_)))
+            && of_slot(spec, 1).iter().any(|volume| !volume.is_read_only)
+    };
+    if let Some(current) = current {
+        labels::copy_if_absent(current, next, STICKY_BY_DEFAULT);
+    }
+    if writes_volume(next) && label(next).is_none() && !current.is_some_and(writes_volume) {
+        let labels = &mut next.annotations.get_or_insert_default().labels;
+        labels.insert(STICKY_BY_DEFAULT.to_owned(), "true".to_owned());
     }
 }
 
@@ -66,5 +84,40 @@ pub fn keep_label(current: &ServiceSpec, restored: &mut ServiceSpec) {
     if label(current) == Some(true) && label(restored) != Some(true) {
         let labels = &mut restored.annotations.get_or_insert_default().labels;
         labels.insert(labels::STICKY.to_owned(), "true".to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{ContainerSpec, Mount, TaskSpec, mount::Type, task_spec::Runtime};
+
+    use super::*;
+
+    fn with_volumes(count: usize) -> ServiceSpec {
+        let mount =
+            Mount { r#type: Type::Volume.into(), source: "data".into(), ..Default::default() };
+        let container = ContainerSpec { mounts: vec![mount; count], ..Default::default() };
+        let task = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
+        let mode = Some(Mode::Replicated(Default::default()));
+        ServiceSpec { task: Some(task.into()), mode, ..Default::default() }
+    }
+
+    fn marked(current: Option<&ServiceSpec>, mut next: ServiceSpec) -> ServiceSpec {
+        mark(current, &mut next);
+        next
+    }
+
+    #[test]
+    fn a_service_becomes_sticky_with_its_first_volume_and_stays_so() {
+        let created = marked(None, with_volumes(1));
+        for (current, is_sticky) in [
+            (None, true),
+            (Some(&created), true),
+            (Some(&with_volumes(0)), true),
+            // This one is from an earlier release, or from a takeover.
+            (Some(&with_volumes(1)), false),
+        ] {
+            assert_eq!(is_sticky_in(|| None, &marked(current, with_volumes(1))), is_sticky);
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use skep_ca::date_watch::TOLERANCE_SECONDS;
 use skep_proto::{
     prost_types::Timestamp,
-    swarmkit::{Task, TaskState, restart_policy::RestartCondition},
+    swarmkit::{Task, TaskState, restart_policy::RestartCondition, task_status::RuntimeStatus},
 };
 
 use crate::{
@@ -127,6 +127,22 @@ pub fn is_stopped_server(task: &Task) -> bool {
             .any(|service| service.labels.contains_key(labels::HTTPS));
     let runs_once = spec.restart.iter().any(|policy| policy.condition() == RestartCondition::None);
     has_check || has_ports || !runs_once && run_time(task, status_time(task)) >= RUN_TIME_MIN
+}
+
+/// Whether a task of a one-shot of `skep up` has failed with an exit code of its own, and not
+/// through a signal or its machine.
+pub fn is_failed_one_shot(task: &Task) -> bool {
+    /// Shells and engines report a signal as this number plus its own.
+    const SIGNAL_CODES_FROM: i32 = 128;
+
+    let code = match task.status.as_ref().and_then(|status| status.runtime_status.as_ref()) {
+        Some(RuntimeStatus::Container(container)) => container.exit_code,
+        _ => 0,
+    };
+    let service = task.service_annotations.as_ref();
+    service.is_some_and(|service| service.labels.contains_key(labels::RUNS_ONCE))
+        && has_exited(task)
+        && (1..SIGNAL_CODES_FROM).contains(&code)
 }
 
 /// Whether the task has ended by itself although it should run, and its node is not the cause.

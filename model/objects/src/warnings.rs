@@ -98,12 +98,7 @@ fn without_effect(spec: &ServiceSpec, setting: &Setting) -> Option<String> {
 }
 
 fn port_beside_protection(spec: &ServiceSpec) -> Option<String> {
-    if !crate::https_route::is_protected(spec) {
-        return None;
-    }
-    let mut ports = crate::https::sites(spec).into_iter().map(|site| u32::from(site.port(spec)));
-    let published = &spec.endpoint.as_ref()?.ports;
-    let port = ports.find(|port| published.iter().any(|config| config.target_port == *port))?;
+    let port = crate::https_route::open_ports(spec).pop_first()?;
     Some(format!(
         "port {port} is also published, where no password and no address is checked; write it \
          into skep.https, and do not publish it"

@@ -77,6 +77,14 @@ impl<'a> DataWarnings<'a> {
         if BackupPolicy::of_spec(spec).is_some() && matches!(repository(self.tables), Ok(None)) {
             warnings.push(NO_REPOSITORY.to_owned());
         }
+        let unsaved = skep_objects::backups::unsaved_host_paths(spec);
+        if !unsaved.is_empty() && matches!(repository(self.tables), Ok(Some(_))) {
+            warnings.push(format!(
+                "the backups leave out {}; give the service the label skep.volume-backup, with the \
+                 value pause, files or off",
+                unsaved.join(", ")
+            ));
+        }
         warnings
     }
 

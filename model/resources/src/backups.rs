@@ -1,9 +1,12 @@
 //! The swarm's repository, the runs that use it, and their results.
 
-use skep_objects::cluster;
-use skep_proto::skep::{
-    BackupFailure, BackupLineage, BackupRepository, BackupRun, BackupStatus, BackupWriters,
-    VolumePin, backup_run::Kind,
+use skep_objects::{backups::BackupPolicy, cluster};
+use skep_proto::{
+    skep::{
+        BackupFailure, BackupLineage, BackupRepository, BackupRun, BackupStatus, BackupWriters,
+        VolumePin, backup_run::Kind,
+    },
+    swarmkit::Service,
 };
 use skep_store::Tables;
 
@@ -66,6 +69,13 @@ impl Typed for BackupStatus {
 /// The repository, if one was added.
 pub fn repository(tables: &Tables) -> Result<Option<BackupRepository>, ReadError> {
     get(tables, &[SINGLE])
+}
+
+/// Returns how the data of a service is saved: by its labels, or by default.
+pub fn policy(tables: &Tables, service: &Service) -> Option<BackupPolicy> {
+    let policy = BackupPolicy::with_repository(service.spec.as_ref()?)?;
+    let has_repository = || crate::keys::<BackupRepository>(tables, &[]).count() > 0;
+    (!policy.is_default || has_repository()).then_some(policy)
 }
 
 /// The name of this swarm in repositories, and then its names before each restore.

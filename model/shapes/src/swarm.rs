@@ -128,7 +128,7 @@ pub struct TaskDefaults<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EncryptionConfig {
-    pub auto_lock_managers: bool,
+    pub auto_lock_managers: Option<bool>,
 }
 
 /// The body of `POST /swarm/init`.
@@ -231,7 +231,9 @@ impl<'a> From<&'a swarmkit::ClusterSpec> for SwarmSpec<'a> {
             ca_config: spec.ca_config.as_ref().map(CAConfig::from).unwrap_or_default(),
             task_defaults: TaskDefaults { log_driver: log_driver.map(Driver::from) },
             encryption_config: EncryptionConfig {
-                auto_lock_managers: spec.encryption_config.unwrap_or_default().auto_lock_managers,
+                auto_lock_managers: Some(
+                    spec.encryption_config.unwrap_or_default().auto_lock_managers,
+                ),
             },
         }
     }
@@ -303,7 +305,9 @@ impl SwarmSpec<'_> {
         let defaults = spec.task_defaults.get_or_insert_default();
         set(&mut defaults.log_driver, self.task_defaults.log_driver.map(Into::into));
         let encryption = spec.encryption_config.get_or_insert_default();
-        encryption.auto_lock_managers = self.encryption_config.auto_lock_managers;
+        if let Some(is_locked) = self.encryption_config.auto_lock_managers {
+            encryption.auto_lock_managers = is_locked;
+        }
         Ok(spec)
     }
 }
@@ -311,13 +315,18 @@ impl SwarmSpec<'_> {
 impl CAConfig<'_> {
     fn merge_into(self, config: &mut swarmkit::CaConfig) -> Result<(), SpecError> {
         let bytes = |text: Text| Bytes::from(text.into_owned());
+        let rotates = !self.signing_ca_cert.is_empty()
+            || self.force_rotate != 0 && self.force_rotate != config.force_rotate;
         set(&mut config.node_cert_expiry, given(self.node_cert_expiry));
         set(&mut config.signing_ca_cert, bytes(self.signing_ca_cert));
         set(&mut config.signing_ca_key, bytes(self.signing_ca_key));
-        config.force_rotate = self.force_rotate;
-        // The list always replaces the stored one. Otherwise no entry could be removed.
-        config.external_cas =
-            self.external_cas.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
+        set(&mut config.force_rotate, self.force_rotate);
+
+        // Docker's clients omit an empty list. They empty it only when they rotate the root.
+        if rotates || !self.external_cas.is_empty() {
+            config.external_cas =
+                self.external_cas.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
+        }
         Ok(())
     }
 }
@@ -361,7 +370,8 @@ impl From<&InitRequest<'_>> for skep::InitRequest {
             advertise_addr: request.advertise_addr.to_string(),
             listen_addr: request.listen_addr.to_string(),
             force_new_cluster: request.force_new_cluster,
-            autolock: request.auto_lock_managers || spec.encryption_config.auto_lock_managers,
+            autolock: request.auto_lock_managers
+                || spec.encryption_config.auto_lock_managers == Some(true),
             availability: request.availability.to_string(),
             data_path_addr: request.data_path_addr.to_string(),
             default_address_pool: request.default_addr_pool.to_vec(),

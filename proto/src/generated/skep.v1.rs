@@ -2256,6 +2256,9 @@ pub struct PairRequest {
     /// Whether the engine cannot use IPVS. False if that is unknown.
     #[prost(bool, tag = "6")]
     pub lacks_ipvs: bool,
+    /// The engine's address for overlay traffic. Empty if that is its advertised address, and private.
+    #[prost(string, tag = "7")]
+    pub data_path_ip: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PairResponse {}
@@ -2636,6 +2639,21 @@ pub struct GetProjectResponse {
     pub changes_files: bool,
     #[prost(message, optional, tag = "8")]
     pub ipvs: ::core::option::Option<IpvsSupport>,
+    #[prost(message, optional, tag = "9")]
+    pub project_network: ::core::option::Option<ProjectNetwork>,
+}
+/// The network on which Skep's proxy reaches the sites of a project.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProjectNetwork {
+    /// The project's own one, or a free one. Empty if all are taken.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How many the proxy has. One of 0.7 has none.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// Whether Skep's proxy is deployed.
+    #[prost(bool, tag = "3")]
+    pub has_proxy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -3667,6 +3685,9 @@ pub struct ExportVolumeRequest {
     /// Of a snapshot; 0 for the volume itself.
     #[prost(uint64, tag = "3")]
     pub transfer_id: u64,
+    /// Whether the volume is read while its tasks write. Otherwise they are paused for a copy.
+    #[prost(bool, tag = "4")]
+    pub is_live: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportVolumeResponse {
@@ -3780,6 +3801,18 @@ pub struct ListStackObstaclesResponse {
     /// The nodes that were asked, and have a public IPv6 address.
     #[prost(string, repeated, tag = "3")]
     pub ipv6_hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By those of image_names that a node has.
+    #[prost(btree_map = "string, message", tag = "4")]
+    pub image_volumes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ImageVolumes,
+    >,
+}
+/// The paths that an image declares with VOLUME.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The first message describes the volume, and the others have the archive.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4100,6 +4133,12 @@ pub struct Leftovers {
     /// Whether its machine has a public IPv6 address.
     #[prost(bool, tag = "7")]
     pub has_ipv6: bool,
+    /// By the names of the images that it has.
+    #[prost(btree_map = "string, message", tag = "8")]
+    pub image_volumes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ImageVolumes,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeFacts {
@@ -8940,6 +8979,9 @@ pub struct NotificationReceiver {
     /// The addresses that the mail server refused when they were last tried. An older leader drops them.
     #[prost(message, repeated, tag = "9")]
     pub refused: ::prost::alloc::vec::Vec<RefusedRecipient>,
+    /// Whether messages have the last log line of a failed task. A leader of 0.7 drops this, and always sends the line.
+    #[prost(bool, tag = "10")]
+    pub with_log_line: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RefusedRecipient {
@@ -9072,6 +9114,8 @@ pub struct AddReceiverRequest {
     pub title: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
     pub problems_only: bool,
+    #[prost(bool, tag = "6")]
+    pub with_log_line: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiverRequest {

@@ -15,20 +15,14 @@ pub enum UnderUp {
     Loss,
 }
 
-/// The fields that swarm mode lacks and that only tune or describe a container. Any other such
-/// field is a loss, unless it is translated.
+/// The fields that swarm mode lacks and that describe a container, and limit nothing. Any other
+/// such field is a loss, unless it is translated.
 const HARMLESS: &[&str] = &[
     "services.*.annotations",
-    "services.*.blkio_config",
-    "services.*.cgroup_parent",
-    "services.*.cpu_count",
-    "services.*.cpu_percent",
     "services.*.cpu_shares",
-    "services.*.cpuset",
     "services.*.networks.*.priority",
     "services.*.oom_kill_disable",
     "services.*.pull_refresh_after",
-    "services.*.storage_opt",
     "services.*.volumes.bind.selinux",
 ];
 
@@ -67,6 +61,10 @@ const TRANSLATED: &[(&str, &str)] = &[
     ),
     ("services.*.volumes_from", "the same mounts, on the same node"),
     ("networks.*.driver", "`bridge` becomes `overlay`; `macvlan` and `ipvlan` are refused"),
+    (
+        "networks.*.driver_opts",
+        "of a bridge: `host_binding_ipv4` counts for ports; those that restrict traffic are refused",
+    ),
 ];
 
 impl Field {

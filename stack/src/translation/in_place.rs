@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use skep_objects::labels::PROJECT_FOLDER;
 use skep_proto::swarmkit::mount::Type;
 
 use super::{
@@ -59,6 +60,7 @@ pub fn mount(
             // Another node could have another checkout at the same path.
             let constraints = &mut draft.task.placement.get_or_insert_default().constraints;
             constraints.push(format!("node.hostname=={}", folder.hostname));
+            draft.labels().insert(PROJECT_FOLDER.into(), folder.path.clone());
         }
     }
 }

@@ -40,11 +40,13 @@ pub fn adapt(
     let has_client = |network: &str| {
         let is_external = objects.external_networks.iter().any(|name| name == network);
         // The proxy connects to the addresses of tasks.
-        network != proxy::STACK && (is_external || members.get(network) > Some(&1))
+        !proxy::is_network(network) && (is_external || members.get(network) > Some(&1))
     };
 
     for draft in drafts.iter_mut().filter(|draft| !is_on_host(&draft.entry)) {
-        let ports = ingress_entries(&draft.entry)?;
+        let mut ports = ingress_entries(&draft.entry)?;
+        let published = || draft.spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        ports.retain(|(_, target)| published().any(|port| port.target_port == *target));
         let spec = ServiceSpec { networks: draft.task.networks.clone(), ..draft.spec.clone() };
         let is_needed = is_needed_by(&spec, has_client);
 

@@ -43,7 +43,7 @@ use skep_objects::{
     labels::{self, COMPOSE},
 };
 use skep_proto::{
-    skep::{IpvsSupport, ProjectRecord, VolumeFiles, project_record::Folder},
+    skep::{IpvsSupport, ProjectNetwork, ProjectRecord, VolumeFiles, project_record::Folder},
     swarmkit::{ContainerSpec, ServiceSpec},
 };
 
@@ -120,6 +120,8 @@ pub struct Context {
     pub image_checks: BTreeMap<String, bool>,
     /// Whether the network of Skep's proxy exists.
     pub has_proxy: bool,
+    /// The network on which that proxy reaches the sites of this project, and no other.
+    pub project_network: ProjectNetwork,
     /// Whether each manager that can lead has at least this version.
     pub has_current_managers: bool,
     /// The folder whose paths the services mount, if they are not copied.
@@ -262,7 +264,8 @@ impl ComposeProject {
             networks::rewrite_mode(&self.name, key, service, &mut tree, report)?;
             let Some(node) = edit::get_mut(&mut tree, &["services", key]) else { continue };
             fields::rewrite(service, node, report)?;
-            ports::rewrite(&names::dns_label(&self.name, key), service, node, report)?;
+            let reach = networks::reach(&root, service)?;
+            ports::rewrite(&names::dns_label(&self.name, key), service, reach, node, report)?;
             restart::rewrite(service, awaited.contains(key), node, report)?;
         }
         fields::remove_unused_payloads(&services, &mut tree);
@@ -285,6 +288,7 @@ impl ComposeProject {
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
+            ports::close_those_of_protected_sites(draft, report);
             variables::check_env_files_of(self, draft, context, report);
             payload_modes::keep(stack, draft, context, report);
             anonymous::name(stack, draft, &earlier, context, report);
@@ -308,6 +312,7 @@ impl ComposeProject {
             updates::start_first(draft, report);
             engines::require(draft, context, report);
         }
+        restart::mark_one_shots(&self.services()?, &mut drafts, context, report);
         binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();
         Ok(())

@@ -1,14 +1,99 @@
 //! The networks of a project: their drivers, `network_mode`, and that of the proxy.
 
-use skep_objects::{https::is_routed, labels::HTTPS, proxy};
-use skep_proto::swarmkit::NetworkAttachmentConfig;
+use std::net::IpAddr;
+
+use skep_objects::{
+    https::{is_routed, sites},
+    labels::HTTPS,
+    proxy,
+};
+use skep_proto::{skep::ProjectNetwork, swarmkit::NetworkAttachmentConfig};
 
 use super::{Context, draft::Draft, edit, report::Report};
-use crate::{Error, Objects, forms::Entry, names, tree::Node};
+use crate::{
+    Error, Objects,
+    forms::{Entry, port},
+    names,
+    tree::Node,
+};
 
 const HOST: &str = "host";
 /// The options of the driver `bridge`, which an overlay does not have.
 const BRIDGE_OPTIONS: &str = "com.docker.network.bridge.";
+/// The option with the address of ports that name none.
+const BINDING_OPTION: &str = "com.docker.network.bridge.host_binding_ipv4";
+
+/// How far the published ports of a service reach under Compose, by its networks.
+#[derive(Clone, Copy)]
+pub enum Reach {
+    /// All its networks are internal.
+    Nowhere,
+    /// A port without an address gets this one, if any.
+    Address(Option<IpAddr>),
+}
+
+/// Reads what the networks of a service say about its ports.
+pub fn reach(root: &Entry, service: &Entry) -> Result<Reach, Error> {
+    if service.node.get("network_mode").and_then(Node::as_text) == Some("none") {
+        return Ok(Reach::Nowhere);
+    }
+    let mut keys = match service.get("networks") {
+        Some(all) if all.node.as_map().is_some() => {
+            all.entries()?.map(|(key, _)| key.to_owned()).collect()
+        }
+        Some(all) => all.texts()?.into_iter().map(|key| key.to_string()).collect(),
+        None => Vec::new(),
+    };
+    if keys.is_empty() {
+        keys.push("default".to_owned());
+    }
+
+    let mut reach = Reach::Nowhere;
+    for key in keys {
+        let network = root.get("networks").and_then(|all| all.get(&key));
+        let field = |name: &str| network.as_ref()?.get(name);
+        if field("internal").is_some_and(|internal| internal.boolean() == Ok(true)) {
+            continue;
+        }
+        // The engine binds by one of the networks. The narrowest one is safe.
+        if let Some(option) = field("driver_opts").and_then(|all| all.get(BINDING_OPTION)) {
+            let address = port::parse_address(option.text()?).map_err(|why| option.refuse(why))?;
+            if !address.is_unspecified() {
+                return Ok(Reach::Address(Some(address)));
+            }
+        }
+        reach = Reach::Address(None);
+    }
+    Ok(reach)
+}
+
+/// Removes the options of a bridge, and refuses those that keep traffic out.
+fn remove_bridge_options(
+    network: &Entry,
+    node: &mut Node,
+    report: &mut Report,
+) -> Result<(), Error> {
+    let Some(options) = network.get("driver_opts") else { return Ok(()) };
+    for (name, option) in options.entries()? {
+        let instead = match (name.strip_prefix(BRIDGE_OPTIONS), option.boolean()) {
+            (Some("enable_icc"), Ok(false)) => "give each service a network of its own",
+            (Some("enable_ip_masquerade"), Ok(false)) | (Some("inhibit_ipv4"), Ok(true)) => {
+                "write 'internal: true'"
+            }
+            (Some("gateway_mode_ipv4" | "gateway_mode_ipv6"), _)
+                if option.node.as_text() == Some("routed") =>
+            {
+                "write 'internal: true'"
+            }
+            _ => continue,
+        };
+        report.lose(&option, "driver_opts", "an overlay network cannot follow it", instead);
+    }
+    if let Some(options) = edit::get_mut(node, &["driver_opts"]).and_then(Node::as_map_mut) {
+        options.retain(|name, _| !name.starts_with(BRIDGE_OPTIONS));
+    }
+    Ok(())
+}
 
 /// Makes the declared networks span the nodes.
 pub fn rewrite_declared(
@@ -26,14 +111,11 @@ pub fn rewrite_declared(
         if network.get("name").is_none() {
             edit::set(node, &["name"], edit::text(&network, names::dns_label(stack, key)));
         }
+        remove_bridge_options(&network, node, report)?;
         let Some(driver) = network.get("driver") else { continue };
         match driver.text()? {
             "bridge" => {
                 report.change(&driver, "becomes an overlay network, which reaches all nodes");
-                let options = edit::get_mut(node, &["driver_opts"]).and_then(Node::as_map_mut);
-                if let Some(options) = options {
-                    options.retain(|name, _| !name.starts_with(BRIDGE_OPTIONS));
-                }
             }
             name @ ("macvlan" | "ipvlan" | "host") => {
                 let why =
@@ -95,8 +177,8 @@ pub fn rewrite_mode(
     Ok(())
 }
 
-/// Puts the services with `skep.https` on the network of the proxy. They get no alias there, since
-/// the services of other stacks may have the same names.
+/// Puts the services with `skep.https` on a network of the proxy. They get no alias there, since
+/// the proxy may look up the services of other stacks by the same names.
 pub fn join_proxy(
     drafts: &mut [Draft],
     objects: &mut Objects,
@@ -113,17 +195,49 @@ pub fn join_proxy(
         }
         let labels = draft.entry.get("deploy").and_then(|deploy| deploy.get("labels"));
         let entry = labels.and_then(|labels| labels.get(HTTPS)).unwrap_or(draft.entry.clone());
-        let target = proxy::STACK.to_owned();
         if is_on(HOST) {
             report
                 .refuse(&entry, "the proxy cannot reach the host's network: remove 'network_mode'");
-        } else if !context.has_proxy {
-            let advice = "an administrator runs 'skep proxy enable', and for a deployer \
-                          'skep stack allow STACK network=skep-proxy host=NAME'";
-            report.refuse(&entry, format_args!("the network {target} is missing: {advice}"));
-        } else {
+        } else if let Some(target) = network_for_sites(draft.name(), &entry, context, report) {
             report.change(&entry, format!("the service joins the network {target}"));
             draft.task.networks.push(NetworkAttachmentConfig { target, ..Default::default() });
         }
     }
+}
+
+/// Returns the network that a service with a site joins, or refuses it.
+fn network_for_sites(
+    service: &str,
+    entry: &Entry,
+    context: &Context,
+    report: &mut Report,
+) -> Option<String> {
+    let ProjectNetwork { name, count, has_proxy } = &context.project_network;
+    if !context.has_proxy {
+        let advice = "an administrator runs 'skep proxy enable', and for a deployer \
+                      'skep stack allow STACK network=skep-proxy host=NAME'";
+        report.refuse(entry, format_args!("the network {} is missing: {advice}", proxy::STACK));
+        return None;
+    }
+    let had_site = context.running.get(service).is_some_and(|spec| !sites(spec).is_empty());
+    if !name.is_empty() {
+        return Some(name.clone());
+    }
+    // Another proxy has only the shared network.
+    if !has_proxy {
+        return Some(proxy::STACK.to_owned());
+    }
+
+    let command = match count {
+        0 => "'skep proxy enable'".to_owned(),
+        _ => format!("'skep proxy enable --projects {}'", proxy::PROJECTS_MAX.min(2 * count)),
+    };
+    let advice = format!("an administrator runs {command}, which restarts it");
+    let what = "the proxy has no free network for this project";
+    if had_site {
+        report.warn(entry, format!("{what}, so other sites can still reach this one"), advice);
+        return Some(proxy::STACK.to_owned());
+    }
+    report.refuse(entry, format_args!("{what}: {advice}"));
+    None
 }

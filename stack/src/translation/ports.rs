@@ -2,9 +2,14 @@
 
 use std::{collections::HashSet, net::IpAddr};
 
-use skep_objects::service::is_ingress_port;
+use skep_objects::{https_route, service::is_ingress_port};
 
-use super::{edit, networks::is_on_host, report::Report};
+use super::{
+    draft::Draft,
+    edit,
+    networks::{Reach, is_on_host},
+    report::Report,
+};
 use crate::{
     Error,
     forms::{Entry, port},
@@ -15,6 +20,7 @@ use crate::{
 pub fn rewrite(
     name: &str,
     service: &Entry,
+    reach: Reach,
     node: &mut Node,
     report: &mut Report,
 ) -> Result<(), Error> {
@@ -24,11 +30,18 @@ pub fn rewrite(
         edit::remove(node, &["ports"]);
         return Ok(());
     }
+    let Reach::Address(default_address) = reach else {
+        let what = "they are not published, because all networks of the service are internal";
+        report.note(&ports, what, "");
+        edit::remove(node, &["ports"]);
+        return Ok(());
+    };
+
     let (mut kept, mut seen) = (Vec::new(), HashSet::new());
     for entry in ports.items()? {
         let published = port::published(&entry)?;
         let Some(first) = published.first() else { continue };
-        match address(&entry)?.filter(|address| !address.is_unspecified()) {
+        match address(&entry)?.or(default_address).filter(|address| !address.is_unspecified()) {
             // Files name `0.0.0.0` and `[::]` in two entries.
             None if seen.insert(published.clone()) => kept.push(entry.node.clone()),
             None => {}
@@ -49,6 +62,16 @@ pub fn rewrite(
     }
     edit::set(node, &["ports"], edit::list(&ports, kept));
     Ok(())
+}
+
+/// Publishes no port that leads past the password or the allowed addresses of a site.
+pub fn close_those_of_protected_sites(draft: &mut Draft, report: &mut Report) {
+    for port in https_route::open_ports(&draft.spec) {
+        let entry = draft.entry.get("ports").unwrap_or(draft.entry.clone());
+        let what = format!("port {port} is not published, because only the proxy checks visitors");
+        report.note(&entry, what, "");
+    }
+    https_route::close_ports(None, &mut draft.spec);
 }
 
 /// Returns the entries of a service that publish ports in ingress mode, each with its first target.

@@ -1,8 +1,14 @@
 //! When a container is restarted, and which services run only once.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use super::{edit, report::Report};
+use skep_objects::{
+    https::router_labels,
+    labels::{HTTPS, RUNS_ONCE},
+    service::is_job_spec,
+};
+
+use super::{Context, draft::Draft, edit, report::Report};
 use crate::{Error, forms::Entry, tree::Node};
 
 const CONDITION: [&str; 3] = ["deploy", "restart_policy", "condition"];
@@ -59,12 +65,58 @@ pub fn rewrite(
         }
         (None | Some("" | "always" | "unless-stopped"), _) if becomes_job => "none",
         // Compose would not restart it, but a cluster has to after the loss of a node.
-        (None | Some(""), _) => {
-            report.change(service, "is restarted unless it exits with code 0");
-            "on-failure"
-        }
+        (None | Some(""), _) => "on-failure",
         _ => return Ok(()),
     };
     edit::set(node, &CONDITION, edit::text(restart.as_ref().unwrap_or(service), condition));
     Ok(())
+}
+
+/// Marks the services without a restart policy that do not look like servers. The leader does not
+/// start such a one again after its own exit, so that a failing import writes only once. `written`
+/// has the services as they were before [`rewrite`].
+pub fn mark_one_shots(
+    written: &[(&str, Entry)],
+    drafts: &mut [Draft],
+    context: &Context,
+    report: &mut Report,
+) {
+    let needed: HashSet<String> =
+        drafts.iter().flat_map(Draft::dependencies).map(str::to_owned).collect();
+    let written: HashMap<&str, &Entry> = written.iter().map(|(key, entry)| (*key, entry)).collect();
+
+    for draft in drafts {
+        let Some(written) = written.get(draft.key) else { continue };
+        if is_job_spec(&draft.spec) || has_policy(written) {
+            continue;
+        }
+        if needed.contains(draft.name()) || is_server(written, draft, context) {
+            report.change(&draft.entry, "is restarted unless it exits with code 0");
+        } else {
+            report.change(&draft.entry, "is not restarted after its own exit, as under Compose");
+            draft.labels().insert(RUNS_ONCE.into(), "true".into());
+        }
+    }
+}
+
+fn has_policy(service: &Entry) -> bool {
+    let restart = service.node.get("restart").and_then(Node::as_text);
+    restart.is_some_and(|text| !text.is_empty())
+        || service.get("deploy").is_some_and(|deploy| deploy.get("restart_policy").is_some())
+}
+
+/// Whether a service has a port, a site or a health check.
+fn is_server(written: &Entry, draft: &Draft, context: &Context) -> bool {
+    let check = draft.container.healthcheck.as_ref();
+    let has_check = match check.and_then(|check| check.test.first()) {
+        Some(kind) => kind != "NONE",
+        // A start period stands for the check of the image.
+        None => check.is_some() || context.image_checks.get(draft.name()) == Some(&true),
+    };
+    let has_router = draft.container.labels.keys().any(|key| key.starts_with("traefik."))
+        || router_labels(&draft.spec).next().is_some();
+    has_check
+        || has_router
+        || draft.label(HTTPS).is_some()
+        || ["ports", "expose"].iter().any(|field| written.get(field).is_some())
 }

@@ -16,6 +16,8 @@ const PREFIX: &str = "traefik.";
 const ENABLE: &str = "traefik.enable";
 /// The options for Traefik's provider of containers, such as the network to use.
 const DOCKER_OPTIONS: &str = "traefik.docker.";
+/// Without it, the proxy looks for the tasks on its shared network.
+const NETWORK: &str = "traefik.swarm.network";
 const ROUTERS: &str = "traefik.http.routers.";
 const SERVICES: &str = "traefik.http.services.";
 const DEFAULT_PORT: u16 = 80;
@@ -40,12 +42,13 @@ pub fn copy_labels(
         let entry = draft.entry.get("labels").unwrap_or(draft.entry.clone());
 
         // Joining unasked would publish a service whose labels were meant for a laptop.
-        if draft.task.networks.iter().all(|network| network.target != proxy::STACK) {
+        let mut networks = draft.task.networks.iter().map(|network| network.target.clone());
+        let Some(network) = networks.find(|name| proxy::is_network(name)) else {
             let what = "Skep's proxy ignores Traefik's labels of a service outside its network";
             let instead = format!("to use them, add the external network {}", proxy::STACK);
             report.note(&entry, what, instead);
             continue;
-        }
+        };
 
         // A running site must not change to routers that have never had an effect.
         let running = context.running.get(draft.name()).filter(|spec| is_routed(spec));
@@ -60,6 +63,9 @@ pub fn copy_labels(
 
         report.change(&entry, "the service gets Traefik's labels, for the proxy");
         copy(draft, labels, &entry, report)?;
+        if network != proxy::STACK {
+            draft.labels().insert(NETWORK.into(), network);
+        }
     }
     Ok(())
 }

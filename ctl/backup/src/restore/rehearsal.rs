@@ -95,7 +95,7 @@ pub fn data(
     for spec in specs.iter().filter(|spec| matches!(spec.mode, Some(Mode::Replicated(_)))) {
         for slot in slots(spec) {
             let task = spec.task.as_deref();
-            let policy = BackupPolicy::of_spec(spec);
+            let policy = BackupPolicy::with_repository(spec);
             let selection =
                 policy.map(|all| all.select(task, spec_name(spec), slot)).unwrap_or_default();
             for name in written_data(task, spec_name(spec), slot).into_iter().map(|all| all.name) {

@@ -26,7 +26,7 @@ const VARIABLES_FILE = 'variables.env';
 const CHANGED_WARNING = /^Warning: the services of \S+ have changed since deployment/;
 
 /** The lines of a dry run that only take a host name from a service. */
-const NAME_CHANGE = /^~ service |^ +[-~] (Labels\.skep\.https: |TaskTemplate\.Networks: .*"skep-proxy")/;
+const NAME_CHANGE = /^~ service |^ +[-~] (Labels\.skep\.https: |TaskTemplate\.Networks: .*"skep-proxy[_"])/;
 
 /** The variables of the last edit of each stack, so that a correction needs no second typing. They end with the page. */
 const typed = /** @type {Map<string, Values>} */ (new Map());

@@ -59,10 +59,10 @@ const update = (service, entries, ...more) => [
   serviceCalled(service),
 ];
 
-/** Without that network, the command says which one the service needs. @param {Service} service */
+/** The leader gives a service of a stack the network of that stack. @param {Service} service */
 function proxyNetwork(service) {
   const network = find(swarm.tables.network, PROXY);
-  return network && !service.networks.includes(network.id) ? [`--network-add=${PROXY}`] : [];
+  return network && !service.stack && !service.networks.includes(network.id) ? [`--network-add=${PROXY}`] : [];
 }
 
 /** One action for all of these services. @param {Service[]} all @returns {Action[]} */

@@ -15,6 +15,7 @@ pub use self::{
     login::Credentials,
     lookup::{
         Lookup, Pinned, Requester, look_up, look_up_configs, look_up_details, look_up_own_digest,
+        public_images,
     },
 };
 

@@ -280,7 +280,7 @@ impl RollBack {
                 warnings::of_older_image(&session.connection, &service, target).await
             {
                 if !self.yes && !self.dry_run.is_asked() {
-                    question::confirm(&warning)?;
+                    question::confirm_warning(&warning)?;
                 }
                 eprintln!("Warning: {}", one_line(&warning));
             }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
-    question::is_declined,
+    question,
     session::Session,
 };
 use skep_ctl_operations::dry_run::DryRun;
@@ -33,13 +33,13 @@ pub struct Down {
     /// Give the project and its current data back to Docker Compose on this machine, and start it
     #[arg(long, help_heading = HEADING, conflicts_with = "volumes")]
     to_compose: bool,
-    /// Remove the volumes too, also those of mounted folders such as ./data
+    /// Remove the volumes too, and ask whether to remove the data of mounted folders such as ./data
     #[arg(short, long, help_heading = HEADING)]
     volumes: bool,
     /// With --volumes, keep the data of mounted folders and files, as Compose does
     #[arg(long, help_heading = HEADING, requires = "volumes")]
     keep_folders: bool,
-    /// Do not ask before the data of mounted folders is removed
+    /// With --volumes, remove the data of mounted folders without asking
     #[arg(short, long, help_heading = HEADING)]
     yes: bool,
     /// Accepted for scripts of Compose; all services of the stack are removed anyway
@@ -105,7 +105,7 @@ impl Down {
         Ok(())
     }
 
-    /// The volumes of the project's paths, if they stay. If not, the user is told and asked.
+    /// Returns the volumes of the project's paths, unless the user wants them removed.
     async fn spared(&self, connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
         let mut names = volumes::list(connection, stack).await?.names;
         names.retain(|name| is_path_volume(stack, name));
@@ -119,15 +119,20 @@ impl Down {
             let whole = own.min_by_key(|mount| mount.subpath.len());
             whole.map_or_else(|| format!("volume {name}"), |mount| mount.path.clone())
         };
-        let text = format!(
-            "--volumes also removes what the swarm has in {}, which Compose would keep; --keep-folders spares it",
-            Vec::from_iter(names.iter().map(shown)).join(", ")
-        );
-        eprintln!("Warning: {}", one_line(&text));
-        if !self.yes && !self.dry_run.is_asked() && is_declined("Remove it?")? {
-            return Err(Failure::Invalid("aborted: nothing was removed".into()));
+        let paths = one_line(&Vec::from_iter(names.iter().map(shown)).join(", "));
+
+        let is_removed = if self.yes || self.dry_run.is_asked() {
+            self.yes || question::can_be_accepted()
+        } else {
+            question::is_accepted(&format!(
+                "Also remove what the swarm has in {paths}, which Compose would keep?"
+            ))?
+        };
+        if is_removed {
+            return Ok(Vec::new());
         }
-        Ok(Vec::new())
+        eprintln!("Note: the data of {paths} stays, as under Compose; --yes removes it too");
+        Ok(names)
     }
 }
 

@@ -33,6 +33,7 @@ use skep_proto::{
 use skep_shapes::image::ImageReference;
 use skep_stack::{Context, Image, Objects, Pull, START_PERIOD, common_platforms};
 
+use super::volumes;
 use crate::stack::images::platforms;
 
 /// The values of `--pull`.
@@ -90,19 +91,18 @@ impl Images {
     pub async fn read_configs(
         &mut self,
         connection: &Connection,
+        stack: &str,
         context: &mut Context,
     ) -> Result<(), Failure> {
         let mut changed = BTreeMap::new();
         let mut unpinned = BTreeMap::new();
-        let mut unknown = BTreeSet::new();
         for Image { service, name, pull } in &self.of_services {
             let Some(pinned) = self.pinned(service, name, context) else {
-                if !has_registry(name) || self.pull.unwrap_or(*pull) == Pull::Never {
+                let is_held = self.pull.unwrap_or(*pull) == Pull::Never;
+                if !has_registry(name) || is_held || self.lookups.contains_key(name) {
                     continue;
                 }
-                if self.lookups.contains_key(name) {
-                    unknown.insert(name.clone());
-                } else if context.running.get(service).is_some_and(|spec| runs(spec, name)) {
+                if context.running.get(service).is_some_and(|spec| runs(spec, name)) {
                     unpinned.insert(service, name.clone());
                 } else {
                     changed.insert(service, name.clone());
@@ -118,22 +118,6 @@ impl Images {
         }
         let asked = changed.values().chain(unpinned.values());
         let found = look_up_configs(asked.map(String::as_str).collect(), &self.requester).await;
-        let mut cause = String::new();
-        for (image, config) in &found {
-            if let Err(error) = config {
-                unknown.insert(image.clone());
-                cause = format!(": {error}");
-            }
-        }
-        if !unknown.is_empty() {
-            let text = format!(
-                "cannot read the VOLUMEs of {}{cause}; one that has no mount yet loses its files \
-                 at each restart. Mount a volume there, or run 'skep up --pull always' as soon as \
-                 the registry answers",
-                listed(Vec::from_iter(unknown), ", ")
-            );
-            eprintln!("Warning: {}", one_line(&text));
-        }
         let config = |(service, image): (&String, String)| {
             Some((service.clone(), found.get(&image)?.as_ref().ok()?))
         };
@@ -146,7 +130,44 @@ impl Images {
             context.image_volumes.insert(service, config.volumes.clone());
         }
         context.image_volumes.extend(self.volumes_in_swarm(connection).await?);
-        Ok(())
+        self.read_volumes_on_nodes(connection, stack, context).await
+    }
+
+    /// Asks the nodes' engines about the new images for which no registry has answered. Fails if
+    /// they lack one too, because a `VOLUME` without a name would lose its files at a restart.
+    async fn read_volumes_on_nodes(
+        &self,
+        connection: &Connection,
+        stack: &str,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
+        let unread =
+            Vec::from_iter(self.of_services.iter().filter(|Image { service, name, .. }| {
+                has_registry(name)
+                    && !context.image_volumes.contains_key(service)
+                    && !context.translated(service).is_some_and(|spec| runs(spec, name))
+            }));
+        let names = BTreeSet::from_iter(unread.iter().map(|image| image.name.clone()));
+        let found = volumes::declared_on_nodes(connection, stack, Vec::from_iter(names)).await?;
+
+        let mut unknown = BTreeSet::new();
+        for Image { service, name, pull } in unread {
+            if let Some(paths) = found.get(name) {
+                context.image_volumes.insert(service.clone(), paths.iter().cloned().collect());
+            } else if self.pull.unwrap_or(*pull) != Pull::Never && context.adopted.is_none() {
+                unknown.insert(name.clone());
+            }
+        }
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let cause = warning(&self.lookups).map(|text| format!(" ({text})")).unwrap_or_default();
+        Err(Failure::Invalid(one_line(&format!(
+            "neither its registry nor a node has shown {}{cause}, so its VOLUMEs are unknown and \
+             could lose their files; check the name and 'docker login', or run 'docker pull' on a \
+             node. If it has no VOLUME without a mount, add --pull never",
+            listed(Vec::from_iter(unknown), ", ")
+        ))))
     }
 
     /// The volumes that the images declare which the managers keep, by the name of the service.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
-    question::is_declined,
 };
 use skep_ctl_services::service::registry::{
     Pinned, is_pinned_from, look_up, look_up_details, look_up_own_digest,
@@ -29,6 +28,7 @@ use super::{
     images::{Images, previous},
     volumes,
 };
+use crate::stack::RolloutOptions;
 
 /// Gives a project that has run under Compose the images that Compose would run. `has_run` says
 /// that it has, even if no node shows it.
@@ -87,12 +87,13 @@ struct Change {
 
 /// Prints each new digest. A name keeps its old digest if both are the same image on all nodes, if
 /// the new one is from a mirror that is behind or has failed in an update, if a database would get
-/// another major version, if that cannot be ruled out, or if the user says so.
+/// another major version, if that cannot be ruled out, or if a service has data and the user
+/// does not agree.
 pub async fn review(
     images: &mut Images,
     connection: &Connection,
     context: &Context,
-    may_ask: bool,
+    rollout: &RolloutOptions,
 ) -> Result<(), Failure> {
     let changes = changes(images, context);
     if changes.is_empty() {
@@ -160,10 +161,15 @@ pub async fn review(
                 true
             }
             None => {
-                warn(&format!(
-                    "{with_data} has data, and {name} is a new image, {digest}; to keep the running one, give the service 'pull_policy: never'"
-                ));
-                may_ask && is_declined(&one_line(&format!("Update {all} to it?")))?
+                let question = format!("{with_data} has data. Update {all} to the new {name}?");
+                let stays = !rollout.accepts(&question)?;
+                if stays {
+                    let text = format!(
+                        "{with_data} has data and keeps its image, although {name} is new, {digest}; to update it, add --pull always"
+                    );
+                    eprintln!("Note: {}", one_line(&text));
+                }
+                stays
             }
         };
         if stays {

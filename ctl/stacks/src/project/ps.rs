@@ -17,7 +17,10 @@ use skep_ctl_operations::{
 };
 use skep_ctl_services::service::old_images::OldImages;
 use skep_objects::{
-    auto_update::has_data, backups::is_declined, containers::is_running, service::is_job,
+    auto_update::has_data,
+    backups::{is_declined, unsaved_host_paths},
+    containers::is_running,
+    service::is_job,
 };
 use skep_proto::{
     skep::{
@@ -161,10 +164,12 @@ fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
         .filter(|status| status.kind() == Kind::Volumes && status.service_name == service.name());
     let worst = own.max_by_key(|status| (status.verdict(), -status.succeeded_at));
     let needs_one = service.spec.as_ref().is_some_and(|spec| has_data(spec) && !is_declined(spec));
-    match worst {
+    let state = match worst {
         Some(status) if status.verdict() == Verdict::Ok => age(status.succeeded_at),
         Some(status) => status.verdict().word().to_owned(),
-        None if needs_one => "none".to_owned(),
-        None => String::new(),
-    }
+        None if needs_one => return "none".to_owned(),
+        None => return String::new(),
+    };
+    let unsaved = service.spec.as_ref().map(unsaved_host_paths).unwrap_or_default();
+    if unsaved.is_empty() { state } else { format!("{state}, without {}", unsaved.join(", ")) }
 }

@@ -185,8 +185,8 @@ impl ComposeOptions {
             new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
                 .await?;
         }
-        new_images::review(&mut images, connection, &context, sequence.rollout.may_ask()).await?;
-        images.read_configs(connection, &mut context).await?;
+        new_images::review(&mut images, connection, &context, &sequence.rollout).await?;
+        images.read_configs(connection, project.name(), &mut context).await?;
 
         let mut translation = translate(project, &context)?;
         images.pin(&mut translation.objects, &context).await;

@@ -82,6 +82,7 @@ impl StoredProject {
             volume_files: Some(lists.collect()),
             has_current_managers: found.changes_files,
             ipvs: found.ipvs.unwrap_or_default(),
+            project_network: found.project_network.clone().unwrap_or_default(),
             has_plain_workers: found.has_plain_workers,
             newest_engine: Some(found.newest_engine).filter(|version| *version != 0),
             ..Context::default()

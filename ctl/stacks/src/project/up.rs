@@ -86,6 +86,9 @@ pub struct Up {
     /// When to ask registries for new versions of images [default: each service's pull_policy]
     #[arg(long, value_name = "WHEN")]
     pull: Option<PullPolicy>,
+    /// Send the credentials of 'docker login' to the engines also for public images
+    #[arg(long)]
+    with_registry_auth: bool,
     /// Remove services that are no longer in the file
     #[arg(long, visible_alias = "prune", conflicts_with = "services")]
     remove_orphans: bool,
@@ -131,8 +134,8 @@ impl Up {
         }
         let adoption = options.adoption.clone();
         let needs_note = rollout.is_detached() && !rollout.is_quiet() && !is_captured();
-        let sequence =
-            Sequence { prune, convert, build: !self.no_build, login: Login::IfReadable, rollout };
+        let login = if self.with_registry_auth { Login::Required } else { Login::IfNeeded };
+        let sequence = Sequence { prune, convert, build: !self.no_build, login, rollout };
         let input = Input::Compose(Box::new(project), Box::new(options));
         let outcome = sequence.run(&mut session, input).await;
         match adoption {

@@ -100,6 +100,21 @@ pub async fn images_of_compose(
     Ok(leftovers(connection, request).await?.image_digests)
 }
 
+/// Returns the paths of `VOLUME`, by those of the images that a node has.
+pub async fn declared_on_nodes(
+    connection: &Connection,
+    stack: &str,
+    image_names: Vec<String>,
+) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    if image_names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request =
+        ListStackObstaclesRequest { stack: stack.to_owned(), image_names, ..Default::default() };
+    let found = leftovers(connection, request).await?.image_volumes;
+    Ok(found.into_iter().map(|(name, volumes)| (name, volumes.paths)).collect())
+}
+
 async fn leftovers(
     connection: &Connection,
     request: ListStackObstaclesRequest,

@@ -25,6 +25,7 @@ use skep_deployer::{
     history::{History, is_unfinished},
 };
 use skep_input::duration::duration;
+use skep_objects::project_networks;
 use skep_objects::{https::is_routed, update_phase::UpdatePhase};
 use skep_proto::{
     canary::STEP_MESSAGE,
@@ -59,7 +60,7 @@ pub struct RolloutOptions {
     /// Let --dry-run print the values of variables, also those from .env and env_file
     #[arg(long, requires = "dry_run")]
     show_values: bool,
-    /// Do not ask before a service with data gets a new or an older image
+    /// Give a service with data a new or an older image without asking
     #[arg(short, long)]
     yes: bool,
     /// The services that the user has left out on purpose.
@@ -120,17 +121,25 @@ impl RolloutOptions {
         certificate::report::confirm_restriction(&session.connection, changes, &self.wait).await
     }
 
-    /// Asks a person before data gets an older image. A script gets the warning from the plan.
+    /// Asks before data gets an older image.
     pub(crate) async fn confirm(
         &self,
         connection: &Connection,
         request: &DeploymentRequest,
     ) -> Result<(), Failure> {
-        if !self.may_ask() || !question::has_terminal() {
+        if !self.may_ask() {
             return Ok(());
         }
         let plan = deployments::plan(connection, request).await?;
-        plan.older_images.iter().try_for_each(|warning| question::confirm(warning))
+        plan.older_images.iter().try_for_each(|warning| question::confirm_warning(warning))
+    }
+
+    /// Returns the answer to a question, or in a dry run the answer that it can get.
+    pub(crate) fn accepts(&self, question: &str) -> Result<bool, Failure> {
+        if self.may_ask() {
+            return question::is_accepted(question);
+        }
+        Ok(self.yes || question::can_be_accepted())
     }
 
     pub(crate) fn may_ask(&self) -> bool {
@@ -385,9 +394,17 @@ fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failu
     if plan.rollback_to != 0 {
         output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
     }
-    for network in plan.networks.iter().filter(|change| change.action() == ChangeAction::Create) {
-        output.line(format!("Creating network {}", one_line(show::network_name(network))))?;
+
+    let created = plan.networks.iter().filter(|change| change.action() == ChangeAction::Create);
+    let (for_projects, others): (Vec<&str>, Vec<&str>) =
+        created.map(show::network_name).partition(|name| project_networks::is_name(name));
+    for name in others {
+        output.line(format!("Creating network {}", one_line(name)))?;
     }
+    if !for_projects.is_empty() {
+        output.line(format!("Creating {} networks for projects", for_projects.len()))?;
+    }
+
     let changed = plan.payloads.iter().filter(|change| change.new.is_some()).count();
     if changed > PAYLOAD_LINES_MAX {
         return output.line(format!("Creating {changed} configs and secrets"));

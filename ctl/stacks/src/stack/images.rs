@@ -5,11 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use clap::ValueEnum;
 use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_ctl_services::service::registry::{
-    Credentials, Requester, image_of, is_resolving_by_default, resolve_images,
+    Credentials, Requester, image_of, is_resolving_by_default, public_images, resolve_images,
 };
 use skep_deployer::{content::name, names::IMAGE_LABEL, references::container};
 use skep_proto::swarmkit::{Platform, ServiceSpec};
-use skep_stack::Objects;
+use skep_stack::{Objects, Service};
 
 use super::list::services;
 
@@ -44,7 +44,7 @@ pub async fn resolve(
         .map(|spec| (name(Some(spec)), spec))
         .collect();
     let mut specs: Vec<(&mut ServiceSpec, Option<&ServiceSpec>)> = Vec::new();
-    for skep_stack::Service { spec, .. } in &mut objects.services {
+    for Service { spec, .. } in &mut objects.services {
         let live = live.get(name(Some(spec))).copied();
         if when == ResolveImage::Always || live.map(image_of_file) != Some(image_of_file(spec)) {
             // The platform of the file is not the registry's.
@@ -87,6 +87,29 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Like [`add_credentials`], except for the images that anybody can pull. Their services also lose
+/// the login that they have. Returns the names of the services that get one.
+pub async fn add_needed_credentials(objects: &mut Objects) -> Result<Vec<String>, Failure> {
+    add_credentials(objects)?;
+    let containers = objects.services.iter().filter_map(|service| service.spec.container());
+    let with_login = containers.filter(|container| container.pull_options.is_some());
+    let public =
+        public_images(with_login.map(|container| container.image.as_str()).collect()).await;
+
+    let mut names = Vec::new();
+    for Service { spec, .. } in &mut objects.services {
+        let service = name(Some(spec)).to_owned();
+        let Some(container) = spec.task.as_deref_mut().and_then(container) else { continue };
+        let Some(options) = &mut container.pull_options else { continue };
+        if public.contains(&container.image) {
+            options.registry_auth.clear();
+        } else {
+            names.push(service);
+        }
+    }
+    Ok(names)
 }
 
 /// A login that was typed into the dashboard has not passed `docker login`, and would replace the

@@ -169,7 +169,7 @@ pub fn warn(request: &DeploymentRequest, plan: &DeploymentPlan) {
             .collect();
         if !found.is_empty() {
             eprintln!(
-                "Warning: networks cannot be changed; network {} stays as it is, without: {}",
+                "Warning: network {} stays as it is, without: {}",
                 one_line(network_name(change)),
                 found.join("; ")
             );

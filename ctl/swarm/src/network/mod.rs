@@ -74,8 +74,7 @@ impl Removal {
 }
 
 impl Removal {
-    /// Asks for confirmation before the ingress network is removed. Without input it continues,
-    /// because scripts rely on that.
+    /// Asks for confirmation before the ingress network is removed.
     async fn confirm(&self, session: &Session) -> Result<(), Failure> {
         for name in &self.remove.names {
             // What cannot be found is reported when it is to be removed.
@@ -85,7 +84,7 @@ impl Removal {
                     "WARNING! Published ports are unreachable without an ingress network, until you create a new one with \
                      'skep network create --ingress'."
                 );
-                if input::answered("Are you sure you want to continue? [y/N] ")? == Some(false) {
+                if !input::confirmed("Are you sure you want to continue? [y/N] ")? {
                     let text = "aborted: no network was removed; use --force to skip the prompt";
                     return Err(Failure::Invalid(text.into()));
                 }

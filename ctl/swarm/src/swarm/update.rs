@@ -8,6 +8,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     auto_update::CHECKS_LABEL,
     cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL},
+    encryption,
     image_cleanup::{self, ImageCleanup},
     swarm_images::{QUOTA_LABEL, parse_quota},
 };
@@ -44,7 +45,11 @@ pub struct Update {
     /// Space for the images that the managers keep, on each of them [default: 20G]
     #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
     image_quota: Option<u64>,
-    /// Make replicated services with local data sticky, unless their label says otherwise
+    /// Encrypt new overlay networks; false also lets public machines join plain ones [default: true
+    /// if overlay traffic uses a public address]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
+    encrypt_networks: Option<bool>,
+    /// Make all replicated services with local data sticky, or with false only those with the label
     #[arg(long, help_heading = "Services", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     sticky_default: Option<bool>,
     /// Schedule services by the labels of swarm-cronjob; remove swarm-cronjob first, or jobs run
@@ -138,6 +143,7 @@ impl Update {
             (PROMETHEUS_URL_LABEL, self.prometheus_url.clone()),
             (image_cleanup::LABEL, self.image_cleanup.map(|setting| setting.to_string())),
             (CHECKS_LABEL, self.update_checks.map(|is_on| is_on.to_string())),
+            (encryption::LABEL, self.encrypt_networks.map(|is_on| is_on.to_string())),
             (QUOTA_LABEL, self.image_quota.map(|bytes| bytes.to_string())),
         ];
         for (label, value) in settings {

@@ -22,9 +22,12 @@ pub struct Export {
     /// Write to this file, which appears only when it is complete [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Stop its tasks briefly, for a consistent copy on their node, and export that copy
+    /// Stop its tasks for the copy on their node, instead of pausing them
     #[arg(long)]
     stop: bool,
+    /// Read the volume while its tasks write, without a copy; the archive may be inconsistent
+    #[arg(long, conflicts_with = "stop")]
+    live: bool,
     /// Give up when the tasks have been stopped for this time [default: 15m]
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "stop")]
     max_downtime: Option<Duration>,
@@ -51,6 +54,7 @@ impl Export {
             name: self.volume.clone(),
             node_id: self.node.id(connection).await?,
             transfer_id: 0,
+            is_live: self.live,
         };
         if self.stop {
             let max_downtime = self.max_downtime.and_then(|limit| limit.try_into().ok());

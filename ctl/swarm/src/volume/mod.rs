@@ -14,15 +14,11 @@ mod prune;
 mod remove;
 mod restore;
 
-use std::{
-    io::{self, IsTerminal as _},
-    time::Duration,
-};
+use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
-    input,
     name_arg::NameArg,
     resolve::resolve_node,
     session::Session,
@@ -89,17 +85,6 @@ impl NodeOption {
 
 fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
     connection.request_within(message, connection.timeout().max(CHECK_TIMEOUT_MIN))
-}
-
-/// Fails unless the user says yes. `otherwise` is the result without that, for the error.
-fn confirm(question: &str, otherwise: &str) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
-        return Err(Failure::Invalid(format!("{otherwise}; without a terminal, add --yes")));
-    }
-    if !input::confirmed(&format!("{question} [y/N] "))? {
-        return Err(Failure::Invalid(format!("aborted: {otherwise}")));
-    }
-    Ok(())
 }
 
 fn warn(text: &str) {

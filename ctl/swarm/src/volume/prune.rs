@@ -5,6 +5,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     output::{Column, bytes, column},
+    question::confirm,
     session::Session,
     stored,
 };
@@ -15,7 +16,7 @@ use skep_proto::skep::{
 };
 use tonic::Code;
 
-use super::{confirm, kept, pin::print, slow_request};
+use super::{kept, pin::print, slow_request};
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),

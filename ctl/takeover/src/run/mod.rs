@@ -396,6 +396,9 @@ impl Runner {
             self.warn_of_old_connections().await?;
         }
         let output = &mut self.session.output;
+        if file.remove_backup()? {
+            output.line("The unsealed backup from before the takeover is deleted.")?;
+        }
         if record.goal.direction == Direction::Takeover {
             file.update(|| record.clone(), |record| record.phase = Phase::Finish)?;
             let managers = view.managers(Kind::Skep).count();

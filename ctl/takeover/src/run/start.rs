@@ -235,7 +235,7 @@ impl Runner {
 
     /// Backs the swarm up beside the record, once for each takeover.
     pub(super) async fn back_up(&mut self, log: &mut Log) -> Result<(), Failure> {
-        let path = log.file.path().with_extension("backup");
+        let path = log.file.backup_path();
         let Session { connection, output } = &mut self.session;
         let saved = save(connection, &path, true, None).await.map_err(|failure| {
             Failure::Invalid(format!(

@@ -160,7 +160,7 @@ fn use_dashboard(guest: &Guest) {
          skep user create ci; skep user grant ci deployer --stack blog",
     );
     let token = guest.run("skep user token ci");
-    let links = "journalctl -u skep-dashboard -o cat | grep -o 'http://.*#.*'";
+    let links = "grep -o 'http://.*#.*' /run/skep-dashboard.link";
     guest.wait_for(&format!("{links} | wc -l"), "1");
     let mut browser = guest.with_port(DASHBOARD_PORT, "node");
     browser.arg(Path::new(SCRIPTS).join("installed.js")).arg(guest.run(links));

@@ -81,6 +81,26 @@ impl Lab {
         Guest { lab: self, name, addr }
     }
 
+    /// Runs an action, and returns the packets that have passed the bridge meanwhile and match a
+    /// filter of tcpdump.
+    pub fn capture(&self, filter: &str, action: impl FnOnce()) -> Vec<u8> {
+        let folder = tempfile::tempdir().unwrap();
+        let shell =
+            |script: &str| run(self.host.command("sh").current_dir(&folder).args(["-ec", script]));
+        shell(&format!(
+            "tcpdump -Z root --immediate-mode -U -i guests -w packets '{filter}' > log 2>&1 & echo $! > pid"
+        ))
+        .unwrap();
+        until_blocking("tcpdump listens", CONDITION_TIMEOUT, || shell("grep listening log"))
+            .unwrap();
+
+        action();
+
+        shell("kill -INT $(cat pid)").unwrap();
+        until_blocking("tcpdump ends", CONDITION_TIMEOUT, || shell("grep captured log")).unwrap();
+        fs::read(folder.path().join("packets")).unwrap()
+    }
+
     /// Prints the progress.
     pub fn step(&self, title: &str) {
         println!("{} at {} s: {title}", self.name, self.started.elapsed().as_secs());

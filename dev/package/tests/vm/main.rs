@@ -2,6 +2,7 @@
 //! `cargo vm-test`.
 
 mod application;
+mod encryption;
 mod guest;
 mod reboots;
 #[path = "../support/mod.rs"]
@@ -24,8 +25,17 @@ const SOCKET_INODE: &str = "stat -c '%i %w' /run/skep/docker.sock";
 
 /// These tests only run on request, so they never skip.
 fn check_requirements() {
-    let programs =
-        ["qemu-system-x86_64", "debootstrap", "mke2fs", "ssh", "ip", "strip", "git", "xz"];
+    let programs = [
+        "qemu-system-x86_64",
+        "debootstrap",
+        "mke2fs",
+        "ssh",
+        "ip",
+        "strip",
+        "git",
+        "xz",
+        "tcpdump",
+    ];
     assert_eq!(missing("tests in virtual machines", &programs), None);
 }
 

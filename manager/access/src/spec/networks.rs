@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use skep_objects::{
     dns_names::{attachments, on_network},
+    project_networks, proxy,
     quote::bare,
 };
 use skep_proto::swarmkit::{Network, NetworkSpec, Service, ServiceSpec};
@@ -56,7 +57,7 @@ impl Checker<'_> {
 
     pub(super) fn attachments(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Checked {
         for attachment in attachments(spec) {
-            self.reference::<Network>(&attachment.target)?;
+            self.reference::<Network>(self.counts_as(&attachment.target))?;
             never(
                 !attachment.driver_attachment_opts.is_empty(),
                 "a driver option of a network attachment",
@@ -73,6 +74,16 @@ impl Checker<'_> {
             self.new_names(network, &on_network(spec, &network.id) - &known)?;
         }
         Ok(())
+    }
+
+    /// Returns the ID of the network whose exception applies. That for the proxy's shared network
+    /// also covers its networks for projects; the leader gives each to only one stack.
+    fn counts_as<'n>(&'n self, network_id: &'n str) -> &'n str {
+        let network = self.tables.get_text::<Network>(network_id);
+        let is_for_project =
+            network.is_some_and(|it| project_networks::is_name(skep_objects::names::network(it)));
+        let shared = || self.tables.find_one::<Network>(By::Name(proxy::STACK.to_owned()));
+        is_for_project.then(shared).flatten().map_or(network_id, |shared| &shared.id)
     }
 
     /// New names must not take the lookups of others. Those that it had stay, so that a later

@@ -8,7 +8,7 @@
 
 pub mod container;
 
-use skep_objects::{backups::BackupPolicy, containers::service, quote::bare};
+use skep_objects::{containers::service, quote::bare};
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, Drill, DrillOptions, ResticCommand,
     StartDrillsRequest,
@@ -41,7 +41,7 @@ fn has_backup(tables: &Tables, source: &Source) -> bool {
 
 fn plans_of(source: &Source) -> impl Iterator<Item = Plan> {
     source.users.iter().filter_map(|user| {
-        let policy = BackupPolicy::of(&user.service)?;
+        let policy = user.policy.as_deref()?.clone();
         let drill = Drill {
             slot: source.run.volumes[0].slot,
             options: Some(policy.drill),

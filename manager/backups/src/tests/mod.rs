@@ -2,6 +2,7 @@
 
 mod backups;
 mod copies;
+mod defaults;
 mod doubts;
 mod drills;
 mod dumps;

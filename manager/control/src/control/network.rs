@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
+    encryption,
     network::{PREDEFINED_LABEL, ingress, is_ingress},
     service::spec_needs_ingress,
 };
@@ -80,6 +81,10 @@ pub(super) async fn create(
     let network = new(control.new_id(), &request.spec)?;
     let network = control
         .write_checked(&request, |tx| {
+            let mut network = network;
+            if let Some(spec) = network.spec.as_mut().filter(|_| encryption::is_default(tx)) {
+                encryption::encrypt(spec);
+            }
             fits(tx, &network)?;
             Ok(tx.create(network)?)
         })

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Deserialize;
 use skep_node::engine::EngineAddresses;
+use skep_objects::encryption::is_public;
 
 use super::step::EngineInfo;
 
@@ -30,4 +31,11 @@ pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
         listen_ip: listen_ip.filter(|ip| *ip != Ipv4Addr::UNSPECIFIED),
         data_path_ip: state.data_path_addr.parse().or_else(|_| engine.swarm.node_addr.parse()).ok(),
     })
+}
+
+/// Returns the engine's address for overlay traffic, if it is public or not the advertised one.
+/// Managers otherwise see only the address from which the engine calls them.
+pub async fn notable_data_path(engine: &EngineInfo) -> Option<String> {
+    let EngineAddresses { advertise_ip, data_path_ip, .. } = read(engine).await?;
+    data_path_ip.filter(|ip| is_public(*ip) || Some(*ip) != advertise_ip).map(|ip| ip.to_string())
 }

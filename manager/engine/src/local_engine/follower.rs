@@ -17,7 +17,7 @@ use skep_proto::skep::{GetStatusResponse, PairRequest};
 use tracing::info;
 
 use super::{
-    EngineConfig, Problem,
+    EngineConfig, Problem, addresses,
     ipvs::IpvsCheck,
     join, pair,
     repair::{Repair, Restart},
@@ -223,6 +223,7 @@ impl Follower {
             is_new: membership.is_new,
             has_unlimited_logs,
             lacks_ipvs,
+            data_path_ip: addresses::notable_data_path(info).await.unwrap_or_default(),
             ..Default::default()
         };
         // A worker cannot read the store, so it relies on the leader's answer.

@@ -17,6 +17,7 @@ use skep_docker::server::{
     error::ApiError,
 };
 use skep_objects::data_names;
+use skep_proto::skep::ImageVolumes;
 use skep_shapes::image::ImageReference;
 use tonic::Status;
 
@@ -169,9 +170,9 @@ impl Docker {
         self.read(get("/info")).await
     }
 
-    /// The digest by which a registry knows a local image; empty if none does, and `None` if the
-    /// engine lacks the image.
-    pub async fn digest_of(&self, name: &str) -> Result<Option<String>, Status> {
+    /// Returns the digest and the volumes of an image; `None` if the engine lacks it. The digest is
+    /// empty if the image is from no registry.
+    pub async fn image(&self, name: &str) -> Result<Option<(String, ImageVolumes)>, Status> {
         let Some(image) = ImageReference::parse(name) else { return Ok(None) };
         let found = match self.read::<Value>(get(&format!("/images/{}/json", encoded(name)))).await
         {
@@ -183,7 +184,11 @@ impl Docker {
         let own = pulled.find(|other| {
             (other.registry(), other.repository()) == (image.registry(), image.repository())
         });
-        Ok(Some(own.and_then(|pulled| pulled.digest).unwrap_or_default().to_owned()))
+        let digest = own.and_then(|pulled| pulled.digest).unwrap_or_default().to_owned();
+
+        let declared = found["Config"]["Volumes"].as_object().into_iter().flatten();
+        let paths = declared.map(|(path, _)| path.clone()).collect();
+        Ok(Some((digest, ImageVolumes { paths })))
     }
 
     /// Pulls an image, unless the engine has it.

@@ -39,9 +39,10 @@ impl Volumes {
         let running = containers.iter().find(|container| container.is_running());
         found.project_container = running.map_or("", |container| container.name()).to_owned();
         for name in &command.image_names {
-            found
-                .image_digests
-                .extend(self.docker.digest_of(name).await?.map(|digest| (name.clone(), digest)));
+            if let Some((digest, volumes)) = self.docker.image(name).await? {
+                found.image_digests.insert(name.clone(), digest);
+                found.image_volumes.insert(name.clone(), volumes);
+            }
         }
         let addresses = tokio::fs::read_to_string(IPV6_ADDRESSES).await.unwrap_or_default();
         found.has_ipv6 = has_public_address(&addresses);

@@ -71,7 +71,8 @@ fn never_saved(tables: &Tables, all: &[&LocalData]) -> Option<Finding> {
         Ok(None) => Finding::new(Id::BackupMissing, Severity::Note, title, what)
             .advice(
                 Risk::None,
-                "Give their services the label skep.volume-backup, and add a repository:",
+                "With a repository, the volumes of projects are saved. Other services need the label \
+                 skep.volume-backup. Add one:",
             )
             .actions([super::add_repository(&[])]),
         _ => Finding::warning(Id::BackupMissing, title, what)

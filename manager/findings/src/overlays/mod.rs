@@ -13,7 +13,7 @@ use skep_objects::{
     cluster::DEFAULT_DATA_PATH_PORT,
     names,
     network::is_ingress,
-    node::{GOSSIP_PORT, machines},
+    node::{GOSSIP_PORT, engine_release, machines},
     overlay::{self, MTU_OPTION, Overlay},
 };
 use skep_proto::{
@@ -87,8 +87,7 @@ fn peers(failures: &[&Failure<'_>]) -> Option<Finding> {
 fn traffic(facts: &Facts<'_>, failures: &[&Failure<'_>]) -> Option<Finding> {
     let pairs = pairs(failures)?;
     let (networks, advice) = if failures.iter().all(|failure| failure.overlay.is_encrypted()) {
-        let advice = "Allow IP protocol 50 (ESP) between these machines, in both directions.";
-        ("encrypted overlay networks", advice.to_owned())
+        ("encrypted overlay networks", esp_advice(failures))
     } else {
         let port = facts.cluster().map(|cluster| cluster.vxlanudp_port).filter(|port| *port > 0);
         let port = port.unwrap_or(DEFAULT_DATA_PATH_PORT);
@@ -102,6 +101,36 @@ fn traffic(facts: &Facts<'_>, failures: &[&Failure<'_>]) -> Option<Finding> {
             .advice(Risk::None, advice)
             .objects(nodes(failures)),
     )
+}
+
+/// Names the likely cause of failures that affect only encrypted networks.
+fn esp_advice(failures: &[&Failure<'_>]) -> String {
+    let mixed = failures.iter().filter(|failure| {
+        let [one, other] = failure.nodes;
+        has_incompatible_esp(one) != has_incompatible_esp(other)
+    });
+    let nodes = mixed.flat_map(|failure| failure.nodes).filter(|node| has_incompatible_esp(node));
+    let hostnames = names::hostnames(nodes);
+    if !hostnames.is_empty() {
+        return format!(
+            "The Docker Engine of {} passes no encrypted traffic to other versions. Upgrade it to \
+             29.2.1 or later.",
+            shortened(&hostnames)
+        );
+    }
+
+    "Allow IP protocol 50 (ESP) between these machines, in both directions. It also needs the \
+     kernel's module esp4, and does not pass NAT; use a VPN then."
+        .to_owned()
+}
+
+/// Whether the engine exchanges encrypted traffic only with others of these releases. The release
+/// notes of Engine 29.2.1 list them.
+fn has_incompatible_esp(node: &Node) -> bool {
+    engine_release(node).is_some_and(|release| {
+        ((29, 0, 0)..=(29, 2, 0)).contains(&release)
+            || matches!(release, (28, 2, 2) | (25, 0, 13 | 14))
+    })
 }
 
 fn mtu(overlays: &[Overlay<'_>], failures: &[&Failure<'_>]) -> Option<Finding> {

@@ -59,6 +59,8 @@ type Probe<'a> = (&'a str, &'a str, &'a str, Kind, u32);
 
 async fn found(networks: &[Network], probes: &[Probe<'_>]) -> Vec<Finding> {
     let mut nodes = Vec::from(["a", "b", "c"].map(|name| in_state(name, State::Ready)));
+    let engine = nodes[2].description.as_mut().unwrap().engine.get_or_insert_default();
+    engine.engine_version = "29.1.3".into();
     nodes.push(in_state("down", State::Down));
     let (view, reports) = (swarm(nodes, networks).await, Reports::default());
     for name in ["a", "b", "c"] {
@@ -98,8 +100,12 @@ async fn a_node_that_is_down_is_no_fault_of_the_overlay() {
 #[tokio::test]
 async fn blocked_traffic_names_what_to_open() {
     let networks = [network("back", &[]), network("safe", &[("encrypted", "")])];
-    for (name, expected) in [("back", "UDP port 4789"), ("safe", "ESP")] {
-        let found = found(&networks, &[("a", "b", name, Kind::Blocked, 0)]).await;
+    for (peer, name, expected) in [
+        ("b", "back", "UDP port 4789"),
+        ("b", "safe", "ESP"),
+        ("c", "safe", "Engine of c passes no encrypted traffic"),
+    ] {
+        let found = found(&networks, &[("a", peer, name, Kind::Blocked, 0)]).await;
         assert!(found[0].remedy.text.contains(expected), "{found:?}");
     }
 }

@@ -178,17 +178,20 @@ async fn a_router_that_takes_all_requests_of_another_route_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_path_below_a_protected_name_is_a_problem() {
+async fn a_path_has_the_protection_of_its_name_unless_it_has_its_own() {
     let protected = "skep.https=a.org;skep.https-allow=10.1.0.0/16";
-    for (web, api, is_named) in [
-        (protected, "skep.https=a.org/api/v1", true),
-        (protected, "skep.https=a.org/api;skep.https-allow=0.0.0.0/0,::/0", false),
-        (protected, "skep.https=b.org/api", false),
-        ("skep.https=a.org", "skep.https=a.org/api", false),
+    for (web, api, first_middleware) in [
+        (protected, "skep.https=a.org/api", "skep-allow-web"),
+        (protected, "skep.https=a.org/api;skep.https-allow=0.0.0.0/0,::/0", "skep-allow-api"),
+        ("skep.https=b.org;skep.https-allow=10.1.0.0/16", "skep.https=a.org/api", "skep-retry"),
+        ("skep.https=a.org", "skep.https=a.org/api", "skep-retry"),
     ] {
-        let found = problems(&world_with(&[("web", web), ("api", api)]).await);
-        assert_eq!(found.contains("a.org/api/v1 is open to everybody"), is_named, "{found}");
-        assert_eq!(found.is_empty(), !is_named, "{found}");
+        let world = world_with(&[("web", web), ("api", api)]).await;
+        pass(5).await;
+
+        let router = world.file().await["http"]["routers"]["skep-a_org__api"].take();
+        assert_eq!(router["middlewares"][0], first_middleware, "{web}, {api}");
+        assert_eq!(problems(&world), "");
     }
 }
 
@@ -252,12 +255,12 @@ async fn a_path_exposes_the_rest_of_its_service_only_on_request() {
 #[tokio::test(start_paused = true)]
 async fn warnings_go_only_to_the_services_and_stacks_that_they_concern() {
     let world = world_with(&[
-        ("web", "skep.https=a.org;skep.https-allow=::1;com.docker.stack.namespace=shop"),
-        ("api", "skep.https=a.org/api"),
+        ("web", "skep.https=a.org/x;com.docker.stack.namespace=shop"),
+        ("www", "skep.https=a.org/x"),
     ])
     .await;
     for (service_id, stack, count) in
-        [("api", "", 1), ("", "shop", 1), ("db", "", 0), ("", "blog", 0)]
+        [("www", "", 1), ("", "shop", 1), ("db", "", 0), ("", "blog", 0)]
     {
         let request = skep_proto::skep::ListCertificatesRequest {
             service_id: service_id.into(),

@@ -199,11 +199,13 @@ async fn a_database_is_backed_up_before_its_new_image_starts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_service_that_could_start_away_from_its_data_keeps_its_image() {
-    let loose = || service("db").image(&image(DB, "a"));
+    let db = || service("db").image(&image(DB, "a"));
     for (spec, phase, starts) in
-        [(loose(), Phase::Postponed, 1), (loose().label("skep.sticky=true"), Phase::Done, 2)]
+        [(db().label("skep.sticky=false"), Phase::Postponed, 1), (db(), Phase::Done, 2)]
     {
         let swarm = Swarm::with(spec, &["node1", "node2"]).await;
+        // Without its label, the first one is like a service from a takeover.
+        swarm.create(db()).await;
         swarm.push(DB, "b");
         swarm.request(&["db"]).await;
         assert_eq!(swarm.end_of_update(1).await.phase(), phase);

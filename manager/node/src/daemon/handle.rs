@@ -105,6 +105,7 @@ impl Daemon {
             data_path_addr: options.data_path_addr.clone(),
             ..EngineJoinOptions::default()
         };
+        options.cluster.data_path_ip = for_engine.data_path_ip();
         if options.force_new_cluster
             && let Some(member) = self.engine_addresses().await
         {

@@ -13,8 +13,6 @@ use super::report::ManagerParts;
 const TAIL: i64 = -6;
 /// Nodes of other programs may ignore the tail.
 const MESSAGES_MAX: usize = 100;
-/// The values of variables whose names contain one of these are hidden.
-const SECRET_NAMES: [&str; 6] = ["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
 /// A shorter value, such as "true", is also a part of ordinary lines.
 const SECRET_BYTES_MIN: usize = 5;
 const HIDDEN: &str = "[hidden]";
@@ -40,7 +38,7 @@ pub async fn fetch(manager: &ManagerParts, task_id: &str) -> Option<String> {
     Some(without_secrets(&last?, secret_values(&view, task)))
 }
 
-/// The lines of the task's secrets, and the values of its variables that look like secrets.
+/// The lines of the task's secrets, and the values of all its variables.
 fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
     let Some(container) = task.container() else { return Vec::new() };
     let mut values = Vec::new();
@@ -49,11 +47,8 @@ fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
         let text = spec.map(|spec| String::from_utf8_lossy(&spec.data)).unwrap_or_default();
         values.extend(text.lines().map(|line| line.trim().to_owned()));
     }
-    for (name, value) in container.env.iter().filter_map(|variable| variable.split_once('=')) {
-        if SECRET_NAMES.iter().any(|part| name.to_uppercase().contains(part)) {
-            values.push(value.to_owned());
-        }
-    }
+    let variables = container.env.iter().filter_map(|variable| variable.split_once('='));
+    values.extend(variables.map(|(_, value)| value.to_owned()));
     values
 }
 
@@ -90,15 +85,15 @@ mod tests {
         store.update(|tx| tx.create(secret)).await.unwrap();
         let container = ContainerSpec {
             secrets: vec![SecretReference { secret_id: "s1".into(), ..Default::default() }],
-            env: vec!["api_key=abc123".into(), "MODE=production".into(), "USE_AUTH=true".into()],
+            env: vec!["SMTP_PW=abc123".into(), "USE_AUTH=true".into()],
             ..Default::default()
         };
         let spec = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
         let task = Task { spec: Some(spec.into()), ..Default::default() };
-        let line = "production true: hunter2, abc123 and pg://app:p@ss@db/shop are wrong";
+        let line = "true: hunter2, abc123 and pg://app:p@ss@db/shop are wrong";
         assert_eq!(
             without_secrets(line, secret_values(&store.view(), &task)),
-            "production true: [hidden], [hidden] and pg://[hidden]@db/shop are wrong"
+            "true: [hidden], [hidden] and pg://[hidden]@db/shop are wrong"
         );
     }
 }

@@ -74,6 +74,11 @@ impl EngineJoinOptions {
         )))
     }
 
+    /// Returns the address for overlay traffic, or the first one of its interface.
+    pub fn data_path_ip(&self) -> Option<IpAddr> {
+        resolved(&self.data_path_addr).ok()?.host.parse().ok()
+    }
+
     /// Replaces the availability active by pause. Returns whether it did.
     pub fn pause_if_active(&mut self) -> bool {
         let is_active = self.availability == Availability::Active;

@@ -21,6 +21,7 @@ use skep_proto::{
 };
 
 use skep_control::raft_timing::{TIMING_FAST, TIMING_LABEL};
+use skep_objects::encryption;
 
 /// How long a node's certificate lives (SwarmKit's default, 90 days).
 pub const NODE_CERT_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -45,6 +46,8 @@ pub struct ClusterSeed {
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them.
     pub data_path_port: u32,
+    /// Whether that traffic is encrypted by default.
+    pub encrypts_networks: bool,
     /// The lifetime of node certificates.
     pub node_cert_expiry: Duration,
     /// The interval between a worker's heartbeats.
@@ -70,6 +73,7 @@ pub fn cluster(seed: &ClusterSeed) -> Cluster {
     let cleanup = ImageCleanup::ON.to_string();
     let mut labels = vec![(image_cleanup::LABEL, cleanup.as_str())];
     labels.extend((!seed.swarmkit_compatible).then_some((TIMING_LABEL, TIMING_FAST)));
+    labels.extend(seed.encrypts_networks.then_some((encryption::LABEL, "true")));
     let unlock_keys = seed.unlock_key.iter().map(|key| EncryptionKey {
         subsystem: cluster::UNLOCK_KEY_SUBSYSTEM.into(),
         key: key.clone(),
@@ -151,17 +155,17 @@ pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
         ..Default::default()
     });
     let configs = config.into_iter().collect();
-    Network {
-        id: NetworkId::random(rng).to_string(),
-        spec: Some(NetworkSpec {
-            annotations: named("ingress", &[]),
-            driver_config: Some(Driver::default()),
-            ipam: Some(IpamOptions { driver: Some(Driver::default()), configs }),
-            ingress: true,
-            ..Default::default()
-        }),
+    let mut spec = NetworkSpec {
+        annotations: named("ingress", &[]),
+        driver_config: Some(Driver::default()),
+        ipam: Some(IpamOptions { driver: Some(Driver::default()), configs }),
+        ingress: true,
         ..Default::default()
+    };
+    if seed.encrypts_networks {
+        encryption::encrypt(&mut spec);
     }
+    Network { id: NetworkId::random(rng).to_string(), spec: Some(spec), ..Default::default() }
 }
 
 /// The networks that every engine on Linux has.
@@ -191,6 +195,7 @@ mod tests {
             default_address_pool: Vec::new(),
             subnet_size: 0,
             data_path_port: cluster::DEFAULT_DATA_PATH_PORT,
+            encrypts_networks: false,
             node_cert_expiry: NODE_CERT_EXPIRY,
             heartbeat_period: cluster::DEFAULT_HEARTBEAT_PERIOD,
             snapshot_interval: SNAPSHOT_INTERVAL,

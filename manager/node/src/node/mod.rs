@@ -83,6 +83,8 @@ pub struct NewClusterOptions {
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them; 0: Docker's default.
     pub data_path_port: u32,
+    /// The address for that traffic, if it is not the advertised one.
+    pub data_path_ip: Option<std::net::IpAddr>,
     /// The lifetime of node certificates.
     pub node_cert_expiry: Duration,
     /// The interval between a worker's heartbeats.
@@ -97,6 +99,7 @@ impl Default for NewClusterOptions {
     fn default() -> NewClusterOptions {
         NewClusterOptions {
             autolock: false,
+            data_path_ip: None,
             default_address_pool: Vec::new(),
             subnet_size: 0,
             data_path_port: 0,

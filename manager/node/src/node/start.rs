@@ -117,6 +117,10 @@ impl NodeStarter<'_> {
         let Issued { identity, credentials } =
             issue(&root, cluster_id, options.node_cert_expiry, now)?;
         let unlock_key = options.autolock.then(UnlockKey::generate);
+        let configured = self.config.advertise.as_ref().map(|addr| addr.host.as_str());
+        let advertised =
+            advertise_ip.as_deref().or(configured).map(|it| it.trim_matches(['[', ']']));
+        let data_path_ip = options.data_path_ip.or_else(|| advertised?.parse().ok());
         let seed = ClusterSeed {
             cluster_id: identity.cluster_id,
             root_ca: wire_root(&root)?,
@@ -127,6 +131,7 @@ impl NodeStarter<'_> {
                 0 => DEFAULT_DATA_PATH_PORT,
                 port => port,
             },
+            encrypts_networks: data_path_ip.is_some_and(skep_objects::encryption::is_public),
             node_cert_expiry: options.node_cert_expiry,
             heartbeat_period: options.heartbeat_period,
             snapshot_interval: options.snapshot_interval,

@@ -1,8 +1,11 @@
 //! Messages about deployments and updates that have failed.
 
-use skep_proto::skep::{NotificationItem as Item, NotificationPart};
+use skep_proto::skep::{NotificationFormat as Format, NotificationItem as Item, NotificationPart};
 
-use super::{down, problem, world::World};
+use super::{
+    down, problem,
+    world::{QUIET_RECEIVER, World},
+};
 
 fn with_evidence(item: Item) -> Item {
     Item { failed_task_id: "t1".into(), impact: "The site still works.".into(), ..item }
@@ -20,6 +23,18 @@ async fn a_failure_has_its_impact_and_its_log_line_once_and_as_plain_text() {
     world.show(&[paused(), with_evidence(deployment)], 30).await;
     let log_line = format!("Last log line: no ＠db {}…", "x".repeat(193));
     assert_eq!(world.lines()[2..], ["The site still works.", &log_line]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_gets_no_log_line_by_default() {
+    let world = World::new().await;
+    world.remove("chat").await;
+    world.add(QUIET_RECEIVER, Format::Json).await;
+    world.outside().log_line = Some("SMTP_PW=swordfish".into());
+
+    world.show(&[paused()], 30).await;
+
+    assert_eq!(world.lines().last().unwrap(), "The site still works.");
 }
 
 #[tokio::test(start_paused = true)]

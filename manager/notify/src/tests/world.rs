@@ -64,6 +64,9 @@ pub async fn pass(seconds: u64) {
     sleep(Duration::from_millis(1)).await;
 }
 
+/// The name of a receiver that has the default for log lines.
+pub const QUIET_RECEIVER: &str = "quiet";
+
 impl World {
     pub async fn new() -> World {
         let began = Instant::now();
@@ -139,6 +142,7 @@ impl World {
             format: format.into(),
             title: "Skep".into(),
             problems_only: false,
+            with_log_line: name != QUIET_RECEIVER,
         };
         self.notifier.add_receiver(tonic::Request::new(request)).await.unwrap();
     }

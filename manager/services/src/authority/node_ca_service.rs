@@ -59,8 +59,12 @@ impl NodeCa for NodeCaService {
         // Anybody may ask, as often as the network allows. So those without proof are refused first
         // and at once: the transaction holds up the cluster's writes.
         if let Some(cluster) = cluster::get(&store.view()) {
-            certificate_request(&caller, &request, cluster)
+            let asked = certificate_request(&caller, &request, cluster)
                 .map_err(|refused| self.refusal(&caller, refused))?;
+            if let (CertificateRequest::First { .. }, Some(ip)) = (asked, caller.remote_ip()) {
+                skep_objects::encryption::check_joiner(&store.view(), ip)
+                    .map_err(|why| Status::permission_denied(why.to_string()))?;
+            }
         }
         verify_key(&request)?;
         let issued = store.update(|tx| {

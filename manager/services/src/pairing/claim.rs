@@ -1,12 +1,15 @@
 //! The transaction in which a daemon claims an engine.
 
+use std::net::IpAddr;
+
 use skep_ca::pairing_proof;
 use skep_control::control::{errors::ControlError, wanted};
 use skep_objects::node::{desired_role, is_paired_daemon};
 use skep_proto::{
     pairing::{
-        DAEMON_LABEL, ENGINE_LABEL, NO_IPVS_LABEL, PLACEMENT_ROLE_LABEL, SOCKET_LABEL,
-        UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair, label, labels_mut, partner_id,
+        DAEMON_LABEL, DATA_PATH_LABEL, ENGINE_LABEL, NO_IPVS_LABEL, PLACEMENT_ROLE_LABEL,
+        SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair, label, labels_mut,
+        partner_id,
     },
     skep::PairRequest,
     swarmkit::{Node, NodeRole, Service, node_status::State},
@@ -50,6 +53,8 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     labels::set(&mut engine, SOCKET_LABEL, socket);
     labels::set(&mut engine, UNLIMITED_LOGS_LABEL, request.has_unlimited_logs.then_some("true"));
     labels::set(&mut engine, NO_IPVS_LABEL, request.lacks_ipvs.then_some("true"));
+    let data_path = request.data_path_ip.parse().ok().map(|ip: IpAddr| ip.to_string());
+    labels::set(&mut engine, DATA_PATH_LABEL, data_path.as_deref());
     labels::write(tx, daemon)?;
     labels::write(tx, engine)?;
     Ok(affected.iter().try_for_each(|id| labels::update_pair(tx, id))?)

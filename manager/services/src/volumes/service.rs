@@ -248,7 +248,8 @@ impl LocalVolumes for VolumesService {
         if request.get_ref().node_id.is_empty() {
             self.queries.read_barrier().await?;
         }
-        Ok(Response::new(self.volumes.export(request.get_ref()).await?.err_into().boxed()))
+        let new_id = self.rng.lock().random_range(1..u64::MAX);
+        Ok(Response::new(self.volumes.export(request.get_ref(), new_id).await?.err_into().boxed()))
     }
 
     async fn upload_volume(

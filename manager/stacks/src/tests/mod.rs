@@ -9,6 +9,7 @@ mod history;
 mod images;
 mod kinds;
 mod losses;
+mod networks;
 mod one_offs;
 mod outcomes;
 mod projects;

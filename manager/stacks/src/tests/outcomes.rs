@@ -211,11 +211,11 @@ async fn a_change_by_somebody_else_is_not_reported_as_success() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_update_that_may_leave_a_volume_behind_is_a_warning() {
+async fn an_update_that_may_leave_a_host_path_behind_is_a_warning() {
     let world = World::new().await;
     let volume = Mount {
-        r#type: mount::Type::Volume.into(),
-        source: "data".into(),
+        r#type: mount::Type::Bind.into(),
+        source: "/srv/data".into(),
         target: "/data".into(),
         ..Default::default()
     };

@@ -46,6 +46,10 @@ fn sticky(wanted: Wanted) -> Wanted {
     labelled(wanted, STICKY, "true")
 }
 
+fn unsticky(wanted: Wanted) -> Wanted {
+    labelled(wanted, STICKY, "false")
+}
+
 fn scale(spec: &mut ServiceSpec, replicas: u64) {
     spec.mode = Some(Mode::Replicated(ReplicatedService { replicas }));
 }
@@ -239,7 +243,7 @@ async fn a_sticky_successor_gets_the_node_of_a_writer_that_has_moved() {
     for (first, last) in [("node1", "node2"), ("node2", "node1")] {
         let world = World::new().await;
         for node in [first, last] {
-            let db = writer("db", "db:1").constraint(&format!("node.hostname=={node}"));
+            let db = unsticky(writer("db", "db:1")).constraint(&format!("node.hostname=={node}"));
             world.succeed(&shop([db])).await;
         }
         world.succeed(&shop([sticky(writer("postgres", "db:1"))])).await;
@@ -262,9 +266,9 @@ async fn another_stack_is_warned_once_of_a_sticky_writer() {
     let world = World::new().await;
     let other = |image: &str| DeploymentRequest {
         stack: "other".into(),
-        ..shop([writer("other_db", image)])
+        ..shop([unsticky(writer("other_db", image))])
     };
-    world.succeed(&shop([writer("db", "db:1")])).await;
+    world.succeed(&shop([unsticky(writer("db", "db:1"))])).await;
     assert_eq!(warnings(&world, other("db:1")).await, [""; 0]);
     world.succeed(&shop([sticky(writer("db", "db:1"))])).await;
     let found = warnings(&world, other("db:1")).await.concat();

@@ -13,6 +13,7 @@ mod curl;
 mod dashboard;
 mod debugging;
 mod draining;
+mod encryption;
 mod holds;
 mod https;
 mod images;

@@ -16,8 +16,8 @@ use skep_objects::{
 use skep_placement::copies;
 use skep_proto::{
     skep::{
-        Leftovers, ListStackObstaclesRequest, ListStackObstaclesResponse, VolumeCommand,
-        volume_command::Action,
+        ImageVolumes, Leftovers, ListStackObstaclesRequest, ListStackObstaclesResponse,
+        VolumeCommand, volume_command::Action,
     },
     swarmkit::{Node, Service},
 };
@@ -56,6 +56,7 @@ impl Volumes {
         let (mut obstacles, mut copies) = (Vec::new(), Vec::new());
         let answers = Vec::from_iter(answers.into_iter().flatten());
         let image_digests = images_of_compose(request, &answers);
+        let image_volumes = volumes_of_images(request, &answers);
         let with_ipv6 = answers.iter().filter(|(_, found)| found.has_ipv6);
         let ipv6_hostnames = with_ipv6.map(|(node, _)| hostname(node).to_owned()).collect();
         let view = self.store.view();
@@ -89,7 +90,7 @@ impl Volumes {
         // The plan must know these volumes, and the inventory may be seconds behind.
         self.store.batch(&copies, inventory::add).await;
         obstacles.truncate(OBSTACLES_MAX);
-        Ok(ListStackObstaclesResponse { obstacles, image_digests, ipv6_hostnames })
+        Ok(ListStackObstaclesResponse { obstacles, image_digests, ipv6_hostnames, image_volumes })
     }
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {
@@ -131,4 +132,20 @@ fn images_of_compose(
     let hosts = all().filter(|found| found.has_project || request.has_run && !is_shown);
     let images = hosts.flat_map(|found| found.image_digests.clone());
     images.filter(|(name, _)| request.image_names.contains(name)).collect()
+}
+
+/// Nodes can have different images under one name, so the paths of all count.
+fn volumes_of_images(
+    request: &ListStackObstaclesRequest,
+    answers: &[(Arc<Node>, Leftovers)],
+) -> BTreeMap<String, ImageVolumes> {
+    let mut all = BTreeMap::<&String, BTreeSet<&String>>::new();
+    for (name, volumes) in answers.iter().flat_map(|(_, found)| &found.image_volumes) {
+        all.entry(name).or_default().extend(&volumes.paths);
+    }
+    all.retain(|name, _| request.image_names.contains(name));
+    let entry = |(name, paths): (&String, BTreeSet<&String>)| {
+        (name.clone(), ImageVolumes { paths: paths.into_iter().cloned().collect() })
+    };
+    all.into_iter().map(entry).collect()
 }

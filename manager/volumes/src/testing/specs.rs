@@ -20,6 +20,11 @@ pub fn service(name: &str) -> Spec {
     without_mounts(name).volume("data")
 }
 
+/// A service that has opted out of sticky placement, so it pins no volume.
+pub fn unsticky(name: &str) -> Spec {
+    service(name).label("skep.sticky=false")
+}
+
 /// A service of the Compose project `shop`.
 pub fn of_project(name: &str) -> Spec {
     without_mounts(name).label("com.docker.stack.namespace=shop").label("skep.compose=true")

@@ -19,8 +19,8 @@ impl Swarm {
 
 #[tokio::test(start_paused = true)]
 async fn a_move_is_refused_if_a_task_could_not_follow() {
-    let swarm = Swarm::with(service("db").never_restarted()).await;
-    let app = || service("app").on("node1");
+    let swarm = Swarm::with(unsticky("db").never_restarted()).await;
+    let app = || unsticky("app").on("node1");
     for (app, reason) in [
         (app(), "app cannot run on node2"),
         (app().volume("other"), "name them all: data other"),
@@ -36,7 +36,7 @@ async fn a_move_is_refused_if_a_task_could_not_follow() {
     swarm.set_availability("node1", Availability::Active).await;
     swarm.lose("node2").await;
     assert_refused(swarm.start_move().await, "node node2 is not ready");
-    swarm.create(service("db").never_restarted().image(MISSING)).await;
+    swarm.create(unsticky("db").never_restarted().image(MISSING)).await;
     assert_refused(swarm.start_move().await, "an update of db has not ended");
     assert_eq!((swarm.starts("db"), swarm.pins()), (vec![0], vec![]));
 }
@@ -79,10 +79,10 @@ async fn only_the_copy_that_tasks_use_is_moved_and_none_is_replaced() {
             MoveVolumesRequest { from_node_ids, replace: true, ..Swarm::move_request(to) };
         swarm.volumes.start_moves(&request).await
     };
-    let swarm = Swarm::with(service("db")).await;
+    let swarm = Swarm::with(unsticky("db")).await;
     swarm.nodes.disk("node2").writes = Some(5);
     assert_refused(move_from(&swarm, "node2", "node3").await, "is not in use on node2");
-    swarm.create(service("app").on("node2")).await;
+    swarm.create(unsticky("app").on("node2")).await;
     assert_refused(move_from(&swarm, "node1", "node2").await, "already pinned or in use on node2");
     swarm.remove("app").await;
     swarm.pin("node1", false).await.unwrap();
@@ -154,11 +154,17 @@ async fn an_old_copy_stays_old_if_its_removal_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_export_names_the_tasks_that_write_meanwhile() {
+async fn an_export_of_a_volume_in_use_needs_a_consistent_copy_unless_it_is_live() {
     let swarm = Swarm::with(database()).await;
     let request = ExportVolumeRequest { name: "data".into(), ..Default::default() };
-    let first = swarm.volumes.export(&request).await.unwrap().next().await.unwrap().unwrap();
-    assert!(first.warning.starts_with("db may write meanwhile"), "{first:?}");
+    let parts: Vec<_> = swarm.volumes.export(&request, 1).await.unwrap().collect().await;
+    assert!(parts.into_iter().all(|part| part.unwrap().warning.is_empty()));
+
+    swarm.nodes.disk("node1").inspection =
+        Some(|facts| (facts.size_bytes, facts.free_bytes) = (1 << 30, 0));
+    assert_refused(swarm.volumes.export(&request, 2).await.map(drop), "Use --stop, or --live");
+    let live = ExportVolumeRequest { is_live: true, ..request };
+    assert!(swarm.volumes.export(&live, 3).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +227,7 @@ async fn the_checks_of_a_move_are_repeated_when_it_is_stored() {
     let (first, second) = tokio::join!(swarm.start_move(), swarm.start_move());
     assert_refused(first.and(second), "is busy");
 
-    let swarm = Swarm::with(service("db")).await;
+    let swarm = Swarm::with(unsticky("db")).await;
     let pin = async {
         tokio::time::sleep(Duration::from_millis(500)).await;
         swarm.pin("node3", true).await.unwrap();

@@ -73,7 +73,7 @@ async fn other_files_are_neither_used_nor_copied_until_they_are_accepted() {
     assert_eq!(swarm.listed(), ["node1: other data"]);
     assert_refused(swarm.start_move().await, "not its pinned data");
     let export = ExportVolumeRequest { name: "data".into(), ..Default::default() };
-    assert_refused(swarm.volumes.export(&export).await.map(drop), "not its pinned data");
+    assert_refused(swarm.volumes.export(&export, 1).await.map(drop), "not its pinned data");
     swarm.create(database()).await;
     assert_refused(swarm.accept(true).await, "has files on node1");
 

@@ -7,7 +7,7 @@ use super::*;
 
 /// A database that is neither sticky nor restarted by its policy.
 async fn plain() -> Swarm {
-    Swarm::with(service("db").never_restarted()).await
+    Swarm::with(unsticky("db").never_restarted()).await
 }
 
 /// Waits until the database has a task on the target of its move.

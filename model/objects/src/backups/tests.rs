@@ -43,6 +43,7 @@ fn refusal(spec: &ServiceSpec) -> String {
 #[test]
 fn the_other_labels_have_defaults() {
     let expected = BackupPolicy {
+        is_default: false,
         mode: Mode::Stop,
         command: String::new(),
         schedule: "0 3 * * *".into(),

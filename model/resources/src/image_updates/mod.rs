@@ -5,7 +5,6 @@ mod status;
 
 use skep_objects::{
     auto_update::{WRITTEN_IMAGE_LABEL, has_data},
-    backups::BackupPolicy,
     containers::tasks_of,
     data_names, labels,
     one_off::purpose_of_service,
@@ -192,7 +191,8 @@ pub fn previous_digest(service: &Service) -> &str {
 
 /// Whether an update can back the service up first.
 pub fn has_backups(tables: &Tables, service: &Service) -> bool {
-    BackupPolicy::of(service).is_some() && crate::keys::<BackupRepository>(tables, &[]).count() > 0
+    crate::backups::policy(tables, service).is_some()
+        && crate::keys::<BackupRepository>(tables, &[]).count() > 0
 }
 
 /// Whether a container of this image has started for the service.

@@ -92,6 +92,21 @@ fn a_node_needs_a_role_and_an_availability() {
 }
 
 #[test]
+fn autolock_changes_only_if_a_spec_names_it() {
+    let encryption_config = Some(swarmkit::EncryptionConfig { auto_lock_managers: true });
+    let locked = swarmkit::ClusterSpec { encryption_config, ..Default::default() };
+    for (sent, is_locked) in [
+        ("{}", true),
+        (r#"{"EncryptionConfig": {}}"#, true),
+        (r#"{"EncryptionConfig": {"AutoLockManagers": false}}"#, false),
+    ] {
+        let spec: shapes::SwarmSpec = read(sent.as_bytes()).unwrap();
+        let merged = spec.merged_into(locked.clone()).unwrap();
+        assert_eq!(merged.encryption_config.unwrap().auto_lock_managers, is_locked, "{sent}");
+    }
+}
+
+#[test]
 fn a_swarm_keeps_what_a_spec_does_not_say() {
     let stored = swarmkit::ClusterSpec {
         raft: Some(swarmkit::RaftConfig { snapshot_interval: 9, ..Default::default() }),

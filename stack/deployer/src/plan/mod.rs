@@ -5,7 +5,7 @@ pub(crate) mod check;
 pub(crate) mod data_groups;
 pub(crate) mod images;
 mod kind;
-mod networks;
+pub(crate) mod networks;
 mod protection;
 pub(crate) mod queue;
 mod restarts;
@@ -21,7 +21,13 @@ use std::{
 
 use prost::Message as _;
 use rand::RngCore;
-use skep_objects::spec_change::stored_spec;
+use skep_objects::{
+    encryption::is_encrypted,
+    https_route,
+    one_off::{Purpose, purpose_of_service},
+    project_networks,
+    spec_change::{first_spec, stored_spec},
+};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
@@ -29,10 +35,10 @@ use skep_proto::{
         ProjectFiles, RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile,
         StackService, Submitter, deployment_request::Source,
     },
-    swarmkit::{Service, ServiceSpec},
+    swarmkit::{Network, NetworkSpec, Service, ServiceSpec},
 };
 use skep_resources::ReadResult as _;
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 use self::{
     check::check,
@@ -42,7 +48,7 @@ use crate::{
     Refused, Swarm, Write,
     cleanup::{Unused, removes_all_unused},
     compare::{action, take_credentials, written_spec},
-    content::{name, start_order},
+    content::{listed, name, start_order},
     files,
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     names::STACK_LABEL,
@@ -50,7 +56,7 @@ use crate::{
     references::{Lookup, Target, by_id, rename},
     release::{self, Releases},
     steps::{self, Steps},
-    swarm::name_of,
+    swarm::{name_of, of_stack},
 };
 
 /// The longest name of a service. That of its stack is a part of it.
@@ -94,6 +100,12 @@ impl NewObjects {
 }
 
 impl Plan {
+    /// Returns the specs of the networks that the deployment replaces when it has its turn.
+    pub fn replacing_networks(&self) -> impl Iterator<Item = &NetworkSpec> {
+        let all = self.changes.networks.iter();
+        all.filter(|change| change.action() == ChangeAction::Replace).flat_map(|change| &change.new)
+    }
+
     /// A spec of the plan as managers would get it, for validation. Objects that do not exist yet
     /// have placeholder IDs.
     pub fn with_ids(&self, tables: &Tables, spec: &ServiceSpec) -> Result<ServiceSpec, Refused> {
@@ -219,7 +231,7 @@ fn plan_as(
     releases.resolve(swarm, &mut deployment, &mut content.services)?;
     let may_convert = converts || changes.rollback_to != 0;
     changes.warnings.extend(kind::check(tables, &stack, &content.services, may_convert)?);
-    changes.networks = networks::changes(tables, &content.networks)?;
+    changes.networks = network_changes(tables, &stack, &content, prune)?;
     let (mut writes, new_objects) = plan_objects(&versions, &mut changes);
     let checked =
         check(swarm, &stack, content.services.iter(), &Planned(tables, &new_objects), prune)?;
@@ -236,6 +248,7 @@ fn plan_as(
     let steps = Steps::new(tables, &stack, changes.rollback_to != 0, Some(now));
     let credentials = plan_services(swarm, steps, &mut content.services, &mut changes);
     restarts::predict(swarm, &deployment, &content.services, &mut changes.services)?;
+    replace_with_networks(swarm, &content.services, &mut changes);
     changes.older_images = releases.older_images(swarm, &content.services);
     changes.warnings.extend(changes.older_images.iter().cloned());
     changes.changes_files = planner == Planner::Leader && release::files::all_managers_can(tables);
@@ -386,6 +399,56 @@ fn from_history<'h>(
     Ok((&record.deployment, record.content(tables).ok_or_else(damaged)?.clone()))
 }
 
+fn network_changes(
+    tables: &Tables,
+    stack: &str,
+    content: &StackContent,
+    prune: bool,
+) -> Result<Vec<NetworkChange>, Refused> {
+    let mut removed = of_stack::<Service>(tables, stack);
+    removed.retain(|service| match purpose_of_service(service) {
+        None => prune,
+        purpose => purpose != Some(Purpose::Run),
+    });
+    let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
+    networks::changes(tables, &content.networks, &networks::Scope::new(stack, specs, removed))
+}
+
+/// Marks the services on the networks that are replaced as replaced too, and names them.
+fn replace_with_networks(
+    swarm: Swarm<'_>,
+    services: &[StackService],
+    changes: &mut DeploymentPlan,
+) {
+    let replaced =
+        changes.networks.iter().filter(|change| change.action() == ChangeAction::Replace);
+    for spec in replaced.filter_map(|change| change.new.as_ref()) {
+        let network = swarm.tables.find_one::<Network>(By::Name(networks::name(spec).to_owned()));
+        let users =
+            network.map(|network| networks::users(swarm.tables, network)).unwrap_or_default();
+
+        let mut names = Vec::new();
+        for (change, service) in changes.services.iter_mut().zip(services) {
+            let Some(live) = users.iter().find(|user| name_of(&****user) == change.name) else {
+                continue;
+            };
+            change.set_action(ChangeAction::Replace);
+            change.old = Some(written_spec(swarm.tables, live));
+            change.old.as_mut().and_then(take_credentials);
+            change.new.clone_from(&service.spec);
+            names.push(change.name.clone());
+        }
+        if !names.is_empty() {
+            let how = if is_encrypted(spec) { "an encrypted one" } else { "a new one" };
+            changes.warnings.push(format!(
+                "network {} is replaced by {how}, so these services stop and start again: {}",
+                networks::name(spec),
+                listed(names, ", ")
+            ));
+        }
+    }
+}
+
 /// The writes for networks, secrets and configs.
 fn plan_objects(versions: &[Version], changes: &mut DeploymentPlan) -> (Vec<Write>, NewObjects) {
     let (mut writes, mut new_objects) = (Vec::new(), NewObjects::default());
@@ -430,10 +493,15 @@ fn plan_services(
         if kind == SpecChange::Revert {
             protection::keep(swarm.tables, spec);
         }
-        if let Some(current) = live.and_then(|live| live.spec.as_ref()) {
-            // The plan must show what the leader will store.
-            *spec = stored_spec(current, spec, kind);
+        // The plan must show what the leader will store.
+        let current = live.and_then(|live| live.spec.as_ref());
+        *spec = current.map_or_else(|| first_spec(spec), |it| stored_spec(it, spec, kind));
+        project_networks::join(swarm.tables, current, spec, skep_objects::names::network);
+        // Other updates leave such a port open, if it is open already.
+        if kind == SpecChange::Update {
+            https_route::close_ports(None, spec);
         }
+
         let service = steps::service_of(spec).and_then(|name| with_steps.get(name));
         let action = match service {
             Some(service) => steps.planned(swarm, spec, service),

@@ -3,11 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{warnings::of_spec, writers::Writers};
+use skep_objects::{
+    https_route::{is_protected, open_ports},
+    project_networks,
+    warnings::of_spec,
+    writers::Writers,
+};
 use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{
     skep::{ChangeAction, ServiceChange},
-    swarmkit::Service,
+    swarmkit::{Service, ServiceSpec},
 };
 
 use crate::{Swarm, content::listed, losses, stack_of, steps::is_step, swarm::name_of};
@@ -24,11 +29,33 @@ pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec
     let specs = changes.iter().flat_map(|change| &change.new);
     local_data(&data, changes)
         .into_iter()
+        .chain(restarts_for_safety(changes))
         .chain(changes.iter().flat_map(losses_of_service).take(WARNINGS_MAX))
         .chain(split_volumes(&data, changes))
         .chain(specs.flat_map(|spec| writers.warnings(spec)).take(WARNINGS_MAX))
         .chain(of_specs(&data, changes).take(WARNINGS_MAX))
         .collect()
+}
+
+/// Names the services that restart because others can reach them past the proxy. Their files may
+/// not have changed.
+fn restarts_for_safety(changes: &[ServiceChange]) -> Vec<String> {
+    let names = |applies: fn(&ServiceSpec, &ServiceSpec) -> bool| -> Vec<String> {
+        let affected = changes.iter().filter(|change| {
+            change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| applies(old, new))
+        });
+        affected.map(|change| change.name.clone()).collect()
+    };
+    let closes_port = |old: &ServiceSpec, new: &ServiceSpec| {
+        !open_ports(old).is_empty() && is_protected(new) && open_ports(new).is_empty()
+    };
+
+    let reasons = [
+        (names(project_networks::leaves_shared), "on a network that other sites cannot reach"),
+        (names(closes_port), "without the published port, where no visitor was checked"),
+    ];
+    let given = reasons.into_iter().filter(|(names, _)| !names.is_empty());
+    given.map(|(names, how)| format!("restarting {} {how}", listed(names, ", "))).collect()
 }
 
 /// Each warning about a spec once, with all services that it concerns.

@@ -4,6 +4,7 @@
 mod handover;
 mod hold;
 mod item;
+mod networks;
 mod order;
 mod prune;
 mod report;
@@ -22,7 +23,7 @@ use skep_objects::{
 use skep_proto::{
     prost_types::Timestamp,
     skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
-    swarmkit::{Service, ServiceSpec},
+    swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
 use tokio::time::Instant;
 
@@ -35,7 +36,7 @@ use crate::{
     Refused, Swarm, Write, compare,
     convergence::PROGRESS_DEADLINE,
     history::is_rollback,
-    plan::{check::check, writers::check_left},
+    plan::{check::check, networks::Scope, writers::check_left},
     ports,
     references::by_id,
     steps::Steps,
@@ -52,6 +53,8 @@ pub struct Rollout {
     items: Vec<Item>,
     /// The services that it removes.
     pruned: Vec<Arc<Service>>,
+    /// The IDs of the networks that it replaces, each with its new spec.
+    outdated_networks: Vec<(String, NetworkSpec)>,
     steps: Steps,
     submitted_at: SystemTime,
     progress_at: Instant,
@@ -111,7 +114,21 @@ impl Rollout {
         let steps =
             Steps::new(swarm.tables, &deployment.stack, is_rollback, deployment.submitted_at);
         let submitted_at = system_time(deployment.submitted_at);
-        Ok(Rollout { items, pruned, steps, submitted_at, progress_at: now, refusal: None })
+        let scope = Scope::new(&deployment.stack, items.iter().map(|item| &item.spec), &pruned);
+        let outdated_networks = if deployment.applied.is_empty() {
+            networks::outdated(swarm.tables, content, &scope)?
+        } else {
+            Vec::new()
+        };
+        Ok(Rollout {
+            items,
+            pruned,
+            outdated_networks,
+            steps,
+            submitted_at,
+            progress_at: now,
+            refusal: None,
+        })
     }
 
     /// Ends the deployment at its next step, because managers have refused a write.
@@ -155,7 +172,10 @@ impl Rollout {
             }
         }
         let mut outcome = self.failure(deployment, successor, now);
-        if outcome.is_none() {
+        if outcome.is_none() && self.has_old_network(swarm.tables) {
+            self.prune(swarm, deployment, false, writes);
+            self.replace_networks(swarm.tables, writes);
+        } else if outcome.is_none() {
             let before = deployment.applied.len();
             self.skip_steps(swarm, deployment, writes);
             let waits_for_steps = hold::update(&mut self.items);

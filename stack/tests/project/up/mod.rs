@@ -12,6 +12,7 @@ mod kinds;
 mod merges;
 mod payload_modes;
 mod removals;
+mod restrictions;
 mod search;
 mod starts;
 mod traefik;

@@ -142,6 +142,26 @@ pub async fn look_up_own_digest(name: &str, requester: &Requester) -> Option<Str
     Some(digest)
 }
 
+/// Whether a registry gives out a tag without a login.
+struct Public;
+
+impl Answer for Public {
+    async fn ask(
+        registry: &Registry,
+        _: &str,
+        image: &ImageReference<'_>,
+        _: Option<&skep_registry::Credentials>,
+    ) -> Result<Public, RegistryError> {
+        registry.own_digest(image, None).await.map(|_| Public)
+    }
+}
+
+/// Returns those of the images that their registries show to anybody.
+pub async fn public_images(images: BTreeSet<&str>) -> BTreeSet<String> {
+    let answers = ask_all::<Public>(images, &Requester::Owner, None).await;
+    answers.into_iter().filter(|(_, answer)| answer.is_ok()).map(|(image, _)| image).collect()
+}
+
 /// Looks up the configuration of each image.
 pub async fn look_up_configs(
     images: BTreeSet<&str>,

@@ -1,13 +1,13 @@
 //! Lets the leader fill volumes from the repository.
 
-use std::{collections::BTreeSet, io::IsTerminal as _};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
-    console::is_captured,
     errors::{Failure, one_line},
     output::{Column, bytes, column},
+    question::confirm,
     session::Session,
 };
 use skep_ctl_operations::repository::{
@@ -19,7 +19,7 @@ use skep_diagnosis::finding::{counted, shortened};
 use skep_proto::skep::{BackupRun, BackupRuns, RestoreBackupsRequest, RunVolume};
 
 use super::Restore;
-use crate::volume::{confirm, kept, warn};
+use crate::volume::{kept, warn};
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),
@@ -32,9 +32,8 @@ const COLUMNS: &[Column] = &[
 
 /// Restores the volumes that are named.
 pub async fn restore(session: &mut Session, options: &Restore) -> Result<(), Failure> {
-    // A script gets the same warnings, and the node keeps the replaced data.
     let mut shown = Vec::new();
-    if !options.dry_run && !options.yes && std::io::stdin().is_terminal() && !is_captured() {
+    if !options.dry_run && !options.yes {
         let plan = send(&session.connection, options, true).await?;
         if plan.has_doubt {
             plan.warnings.iter().for_each(|text| warn(text));

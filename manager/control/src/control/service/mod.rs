@@ -122,7 +122,8 @@ pub fn new_service(
     now: Timestamp,
 ) -> Result<Service, ControlError> {
     nameservers::check_new(None, spec)?;
-    let mut spec = spec.clone();
+    let mut spec = skep_objects::spec_change::first_spec(spec);
+    skep_objects::project_networks::join(tables, None, &mut spec, |network| &network.id);
     pin_image(tables, None, &mut spec)?;
     skep_objects::autoscale::keep_replicas(&mut spec, None);
     let mut service = Service {
@@ -166,7 +167,8 @@ fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlErro
 pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
     host_names::free(tables, spec)?;
-    skep_access::name_conflicts::check_proxy_network(tables, &[spec])
+    skep_objects::project_networks::check(tables, spec)
+        .and_then(|()| skep_access::name_conflicts::check_proxy_network(tables, &[spec]))
         .map_err(|why| ControlError::argument(why.to_string()))?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {
         return Err(ControlError::Precondition(

@@ -92,6 +92,7 @@ pub fn next_service(
     let mut spec = spec.clone();
     if change != SpecChange::Rollback {
         super::pin_image(tables, Some(&current), &mut spec)?;
+        skep_objects::project_networks::join(tables, Some(&current), &mut spec, |it| &it.id);
     }
     let spec = &spec;
     let mut service = match change {

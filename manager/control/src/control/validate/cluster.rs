@@ -7,6 +7,7 @@ use skep_objects::{
     cluster::{
         NAME, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
     },
+    encryption,
     image_cleanup::{self, ImageCleanup},
     labels::boolean,
     quote::shown,
@@ -55,7 +56,7 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     if let Some(Err(why)) = quota.map(|text| parse_quota(text)) {
         return refuse(format!("label {QUOTA_LABEL}: {why}"));
     }
-    for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, CHECKS_LABEL] {
+    for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, CHECKS_LABEL, encryption::LABEL] {
         if let Some(Err(why)) =
             labels.and_then(|labels| labels.get(label)).map(|text| boolean(text))
         {

@@ -65,7 +65,7 @@ async fn every_task_follows_a_pin_that_outlasts_its_label_and_its_service() {
     world.hotfix("db", "image:2").await;
     assert_eq!(world.nodes_of("db"), "node1");
     world.remove("db").await;
-    world.create("app", user("app", 2, &[])).await;
+    world.create("app", user("app", 2, &["skep.sticky=false"])).await;
     assert_eq!(world.nodes_of("app"), "node1 node1");
     assert_eq!(
         skep_orchestrator::rebalance(
@@ -162,6 +162,7 @@ async fn a_task_waits_while_its_volumes_are_apart_or_unknown() {
 #[tokio::test(start_paused = true)]
 async fn warnings_follow_the_nodes_that_constraints_allow() {
     let world = World::new().await;
+    world.set_cluster_label("skep.sticky-default", "false").await;
     world.create("any", user("any", 1, &[]).constraint("node.hostname!=other")).await;
     world.assert_explained("any", "without its local data");
     world.remove("any").await;

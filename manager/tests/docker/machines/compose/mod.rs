@@ -4,6 +4,7 @@
 mod adoption;
 mod applications;
 mod databases;
+mod defaults;
 pub mod histories;
 mod image;
 mod ipvs;

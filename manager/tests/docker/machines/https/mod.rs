@@ -5,6 +5,7 @@ mod dashboard;
 mod dns;
 mod failover;
 mod image_updates;
+mod isolation;
 pub mod lab;
 mod load;
 mod one_machine;

@@ -25,11 +25,7 @@ pub async fn a_volume_is_exported_imported_and_drained_whole() {
     ));
     let events = manager.converse("skep events --type volume-operation");
 
-    assert!(
-        manager
-            .sh("skep volume export files | gzip > live.tar.gz")
-            .contains("app may write meanwhile")
-    );
+    assert_eq!(manager.sh("skep volume export files | gzip > live.tar.gz"), "");
     manager.sh(&format!("skep volume import --node {here} copy live.tar.gz"));
     assert_eq!(describe(manager, "copy"), expected);
     manager.sh("skep volume export --stop -o files.tar files");

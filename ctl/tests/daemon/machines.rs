@@ -47,3 +47,19 @@ fn a_manager_and_its_engine_are_one_node() {
     assert!(refusal.contains(&format!("node {own} is a cluster manager")), "{refusal}");
     assert_eq!(run("skep node inspect self --format '{{json .Spec.Labels}}'"), r#"{"db":"yes"}"#);
 }
+
+#[test]
+fn a_script_drains_no_node_whose_tasks_would_start_without_their_data() {
+    let daemon = Daemon::dev(&["--workers", "2"]);
+    let run = |command: &str| text(&daemon.run(command)).trim().to_owned();
+    run("skep service create --quiet --name db --mount type=bind,src=/srv/db,dst=/data db:1");
+    let nodes = "skep service ps --filter desired-state=running --format '{{.Node}}' db";
+    let node = run(nodes);
+
+    let refusal = run(&format!("skep node drain --quiet {node}"));
+    assert!(refusal.contains("db.1 would start without its data"), "{refusal}");
+    assert_eq!(run(nodes), node);
+
+    run(&format!("skep node drain --quiet --leave-data-behind {node}"));
+    assert_ne!(run(nodes), node);
+}

@@ -65,6 +65,10 @@ impl Found<'_> {
             };
         }
         entry.attributes = Attributes::at(self.parent, self.name).read()?;
+        // Only files and folders can have these, so one of them has just taken the name.
+        if entry.attributes.iter().any(|attribute| attribute.name.starts_with(b"user.")) {
+            return Err(Errno::NOENT.into());
+        }
         Ok(Opened { entry, file: None })
     }
 

@@ -9,6 +9,7 @@ use skep_ctl_base::{
     name_arg::NameArg,
     objects::Stored as _,
     output::{Column, column},
+    question,
     resolve::resolve_node,
     session::Session,
     stored,
@@ -48,6 +49,9 @@ pub struct Drain {
     /// First move the volumes that tasks need to other nodes, and drain only if that succeeds
     #[arg(long, conflicts_with = "detach")]
     move_volumes: bool,
+    /// Also move tasks that then start without their local data
+    #[arg(long)]
+    leave_data_behind: bool,
     /// Print the tasks that would move and the data that they would leave behind; change nothing
     #[arg(long)]
     dry_run: bool,
@@ -100,6 +104,9 @@ impl Drain {
 
         if self.move_volumes {
             check_none_waits(&leaving)?;
+        }
+        if !self.leave_data_behind {
+            confirm_left_data(&leaving)?;
         }
 
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
@@ -237,6 +244,19 @@ impl Activate {
         }
         stored::all_done(failures)
     }
+}
+
+/// Fails if a task would start on another node without its data, unless the user accepts that.
+fn confirm_left_data(leaving: &[LeavingTask]) -> Result<(), Failure> {
+    let Some(task) = leaving.iter().find(|task| task.leaves_needed_data()) else { return Ok(()) };
+    if question::is_accepted("Drain, and leave that data behind?")? {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "nothing was drained, because {} would start without its data; add --move-volumes, or \
+         --leave-data-behind",
+        task.name
+    ))))
 }
 
 /// The refusal of a move can advise an option that only `skep volume move` has.

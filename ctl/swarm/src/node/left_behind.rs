@@ -18,7 +18,7 @@ use skep_objects::{
     volumes::{Mounted, of_task},
 };
 use skep_proto::{
-    local_data::local_data,
+    local_data::{is_disposable, local_data},
     skep::NodeData,
     swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
 };
@@ -37,6 +37,16 @@ pub struct LeavingTask {
     pub volumes: Vec<Mounted>,
     /// A volume for which it waits in the same way.
     pub pinned_volume: Option<String>,
+    /// Whether its service has declared that it does not need its data.
+    is_disposable: bool,
+}
+
+impl LeavingTask {
+    /// Whether its replacement starts on another node, without data that it needs.
+    pub fn leaves_needed_data(&self) -> bool {
+        let waits = self.is_sticky || self.pinned_volume.is_some();
+        !waits && !self.is_disposable && !self.data.is_empty()
+    }
 }
 
 /// The tasks that a drain of these nodes replaces elsewhere. Warns of the proxies that it stops.
@@ -74,6 +84,7 @@ pub async fn leaving_tasks_if(
             .map(|volume| volume.name)
             .find(|name| pinned.iter().any(|pin| pin.name == *name && pin.node_id == task.node_id)),
         is_sticky: sticky.contains(&task.service_id),
+        is_disposable: is_disposable(task.service_annotations.as_ref()),
         name: name(task, &names),
         node: nodes
             .iter()

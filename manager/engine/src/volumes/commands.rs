@@ -298,7 +298,7 @@ impl Volumes {
             )));
         }
         for container in containers {
-            self.docker.delete(&format!("/containers/{}", container.id)).await?;
+            self.docker.remove_container(&container.id).await?;
         }
         Ok(())
     }

@@ -159,6 +159,21 @@ impl Docker {
         }
     }
 
+    /// Removes a stopped container. The engine refuses that while it is removing it itself, as it
+    /// does with the containers of removed tasks.
+    pub async fn remove_container(&self, id: &str) -> Result<(), Status> {
+        let path = format!("/containers/{id}");
+        let mut request = get(&path);
+        *request.method_mut() = Method::DELETE;
+        let removal = self.0.call(request, TIMEOUT).await;
+        if removal.is_err_and(|error| error.status() == StatusCode::CONFLICT) {
+            // The second attempt reports what is left of the failure.
+            let wait = post(&format!("{path}/wait?condition=removed"), &json!({}));
+            let _ = self.read::<Value>(wait).await;
+        }
+        self.delete(&path).await
+    }
+
     /// The names of the networks that are not the swarm's.
     pub async fn local_networks(&self) -> Result<Vec<String>, Status> {
         let all: Vec<Value> = self.read(get("/networks")).await?;

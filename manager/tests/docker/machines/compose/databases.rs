@@ -135,7 +135,7 @@ secrets: {{ root: {{ file: root.txt }} }}",
         assert_eq!(machine.sh(&format!("{ENGINE} volume ls -q | grep -c skep-transfer")), "1");
 
         for (id, rows) in backups {
-            machine.sh(&format!("skep volume restore --quiet --stop --id {id} shop_data"));
+            machine.sh(&format!("skep volume restore --quiet --yes --stop --id {id} shop_data"));
             let checked = self.query(self.database.check);
             assert!(checked.to_lowercase().ends_with("ok"), "{checked}");
             let whole =
@@ -151,7 +151,7 @@ secrets: {{ root: {{ file: root.txt }} }}",
         let said = self.machine.sh("skep backup drill --quiet shop_db");
         assert!(said.contains(&format!("it has all {rows} rows of the dump's 1 table")), "{said}");
         self.query("delete from orders");
-        self.machine.sh("skep volume restore --quiet --stop shop_data");
+        self.machine.sh("skep volume restore --quiet --yes --stop shop_data");
         assert_eq!(self.query("select count(*) from orders"), rows);
     }
 }

@@ -83,11 +83,9 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     machine.sh("cd shop && skep down --volumes --keep-folders");
     machine.sh(UP);
     assert_eq!(inside("cat /data/a; stat -c %a /run/secrets/key"), "rows\n600");
-    assert!(
-        machine
-            .sh("cd shop && skep down --volumes")
-            .contains("what the swarm has in ./conf, ./data, ./large")
-    );
+    let said = machine.sh("cd shop && skep down --volumes");
+    assert!(said.contains("the data of ./conf, ./data, ./large stays"), "{said}");
+    machine.sh("cd shop && skep down --volumes --yes");
     machine.sh_until("skep volume ls --kept", "shop_data-");
     assert!(machine.sh(&format!("{UP} --detach")).contains("skep volume restore --kept"));
 }

@@ -55,8 +55,8 @@ pub async fn a_volume_is_exported_imported_and_drained_whole() {
     assert_eq!(describe(worker, "files"), expected);
     manager.sh_until("skep volume ls files", "kept data");
     manager.refuses("skep volume restore files", 1, "in use by app; add --stop");
-    manager.sh("skep volume restore --stop files && skep exec app test -e /files/later");
-    manager.sh("skep volume restore --stop files");
+    manager.sh("skep volume restore --yes --stop files && skep exec app test -e /files/later");
+    manager.sh("skep volume restore --yes --stop files");
     assert_eq!(describe(worker, "files"), expected);
 
     manager.refuses(&format!("skep volume rm --node {there} files"), 1, "app uses volume files");

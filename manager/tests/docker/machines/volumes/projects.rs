@@ -34,7 +34,7 @@ async fn a_project_gets_its_host_paths_and_its_files() {
     manager.sh("test ! -e /run/new && test ! -e /run/media");
 
     manager.refuses("docker stack deploy -c shop/compose.yaml shop", 1, "deployed with 'skep up'");
-    let removed = manager.sh("skep down --volumes -p shop -f shop/compose.yaml");
+    let removed = manager.sh("skep down --volumes --yes -p shop -f shop/compose.yaml");
     assert!(removed.contains("Removed volume shop_"), "{removed}");
     worker.sh("! docker volume ls -q | grep shop_ && test -d /run/new/logs");
 }

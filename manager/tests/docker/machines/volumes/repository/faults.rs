@@ -12,7 +12,7 @@ use crate::docker::machines::{
 };
 
 const BACKUP: &str = "skep backup run shop_data";
-const RESTORE: &str = "skep volume restore --stop shop_data";
+const RESTORE: &str = "skep volume restore --yes --stop shop_data";
 /// restic gives up sooner if the repository is down at its start. Later on, it waits for minutes.
 const OUTAGE_SECONDS: u32 = 12;
 

@@ -54,7 +54,7 @@ async fn a_project_with_host_paths_is_rebuilt_from_nothing_and_restored_in_place
     assert_eq!(new.sh("skep exec shop_notes cat /notes/note"), "saved");
 
     new.sh("skep exec shop_app sh -c 'echo newer | tee /media/link /data/link /settings'");
-    new.sh("skep volume restore --quiet --stop --together shop_data");
+    new.sh("skep volume restore --quiet --yes --stop --together shop_data");
     assert_eq!(list(new), saved);
     assert_eq!(new.sh("cat srv/media.replaced-*/link srv/settings.replaced-*"), "newer\nnewer");
     assert!(!new.sh("ls -A srv").contains(".skep-restore"));
@@ -104,7 +104,7 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
         .sh(&format!("echo saved | skep exec -i app tee {files} && skep backup run --quiet app"));
     machine.sh(&format!("echo newer | skep exec -i app tee {files}"));
     machine.refuses("skep volume restore --stop --together data", 1, "add --mix");
-    let said = machine.sh("skep volume restore --quiet --stop --together --mix data");
+    let said = machine.sh("skep volume restore --quiet --yes --stop --together --mix data");
     assert!(said.contains("is a mount point, and keeps its present files"), "{said}");
     assert_eq!(machine.sh(&format!("skep exec app cat {files}")), "saved\nsaved\nnewer");
     assert_eq!(machine.sh("mountpoint -q 'app/a disk' && ls app.replaced-*"), "page");
@@ -150,6 +150,6 @@ async fn a_host_path_that_cannot_fit_is_refused_before_its_download() {
          --mount type=bind,src=/var/lib/disk/media,dst=/media --volume-backup files {IMAGE} sleep 9999
          skep backup run --quiet app"
     ));
-    let restore = "skep volume restore --quiet --stop app:/var/lib/disk/media";
+    let restore = "skep volume restore --quiet --yes --stop app:/var/lib/disk/media";
     machine.refuses(restore, 1, "the backup needs at least");
 }

@@ -25,6 +25,8 @@ pub struct Project {
     pub(crate) unused_profiles: Vec<String>,
     /// The keys of the services whose profiles are not active.
     pub(crate) inactive_services: Vec<String>,
+    /// The keys of the services that others need, whether or not those are active.
+    pub(crate) needed_services: std::collections::BTreeSet<String>,
     pub(crate) file_system: FileSystem,
     pub(crate) layout: Layout,
     pub(crate) trace: Trace,

@@ -249,7 +249,7 @@ fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_versio
     assert_eq!(setup.pinned("shop_db").0, first);
     let second = release(17, 2);
     let said = setup.succeed(up);
-    assert!(said.contains("add --pull always") && said.contains(&second), "{said}");
+    assert!(said.contains("add --pull always") && said.contains(&second[":latest@".len()..]), "{said}");
     assert_eq!(setup.pinned("shop_db").0, first);
     setup.succeed(&format!("{up} --yes"));
     assert_eq!(setup.pinned("shop_db").0, second);

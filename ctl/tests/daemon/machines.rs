@@ -50,7 +50,7 @@ fn a_manager_and_its_engine_are_one_node() {
 
 #[test]
 fn a_script_drains_no_node_whose_tasks_would_start_without_their_data() {
-    let daemon = Daemon::dev(&["--workers", "2"]);
+    let daemon = Daemon::with_workers(2);
     let run = |command: &str| text(&daemon.run(command)).trim().to_owned();
     run("skep service create --quiet --name db --mount type=bind,src=/srv/db,dst=/data db:1");
     let nodes = "skep service ps --filter desired-state=running --format '{{.Node}}' db";

@@ -1,6 +1,6 @@
 //! Profiles, which enable optional services.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::Selection;
 use crate::{
@@ -18,6 +18,8 @@ pub struct Applied {
     pub unused: Vec<String>,
     /// The services that were removed.
     pub inactive: Vec<String>,
+    /// The services that others need, also those others that were removed.
+    pub needed: BTreeSet<String>,
 }
 
 /// Removes the services whose profiles are not active, and checks that nothing depends on them. A
@@ -27,8 +29,10 @@ pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Resul
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
     let mut inactive = HashSet::new();
+    let mut needed = BTreeSet::new();
     let root = Entry::root(tree);
     if let Some(services) = root.get("services") {
+        needed = super::selection::needed_by_any(&services)?;
         for (name, service) in services.entries()? {
             let profiles = service.read_or_default("profiles", Entry::texts)?;
             unused.retain(|name| !profiles.contains(name));
@@ -52,7 +56,7 @@ pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Resul
     {
         services.retain(|name, _| !inactive.contains(name));
     }
-    Ok(Applied { unused, inactive: Vec::from_iter(inactive) })
+    Ok(Applied { unused, inactive: Vec::from_iter(inactive), needed })
 }
 
 fn check_dependencies(

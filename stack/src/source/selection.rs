@@ -45,6 +45,18 @@ impl Selection {
     }
 }
 
+/// Returns the keys of the services that any other service needs.
+pub(super) fn needed_by_any(services: &Entry) -> Result<BTreeSet<String>, Error> {
+    let mut keys = BTreeSet::new();
+    for (_, service) in services.entries()? {
+        for field in NEEDING_FIELDS.iter().filter_map(|field| service.get(field)) {
+            // A field that is invalid is refused where it is translated.
+            keys.extend(needed(&field).unwrap_or_default());
+        }
+    }
+    Ok(keys)
+}
+
 fn needed(field: &Entry) -> Result<Vec<String>, Error> {
     if let Value::Map(_) = field.node.value {
         return Ok(field.entries()?.map(|(key, _)| key.to_owned()).collect());

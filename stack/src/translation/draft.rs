@@ -75,11 +75,6 @@ impl<'t> Draft<'t> {
         self.mounts.iter().any(|mounted| Path::new(&mounted.mount.target) == target)
     }
 
-    /// Returns the names of the services that this one starts after.
-    pub fn dependencies(&self) -> impl Iterator<Item = &str> {
-        self.after.iter().map(|after| after.service.as_str())
-    }
-
     /// Starts the service after another, unless `depends_on` says how.
     pub fn start_after(&mut self, service: &str) {
         if service != self.name() && self.after.iter().all(|after| after.service != service) {

@@ -312,7 +312,8 @@ impl ComposeProject {
             updates::start_first(draft, report);
             engines::require(draft, context, report);
         }
-        restart::mark_one_shots(&self.services()?, &mut drafts, context, report);
+        let (written, needed) = (self.services()?, &self.project.needed_services);
+        restart::mark_one_shots(&written, needed, &mut drafts, context, report);
         binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();
         Ok(())

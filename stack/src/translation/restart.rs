@@ -1,6 +1,6 @@
 //! When a container is restarted, and which services run only once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use skep_objects::{
     https::router_labels,
@@ -77,12 +77,11 @@ pub fn rewrite(
 /// has the services as they were before [`rewrite`].
 pub fn mark_one_shots(
     written: &[(&str, Entry)],
+    needed: &BTreeSet<String>,
     drafts: &mut [Draft],
     context: &Context,
     report: &mut Report,
 ) {
-    let needed: HashSet<String> =
-        drafts.iter().flat_map(Draft::dependencies).map(str::to_owned).collect();
     let written: HashMap<&str, &Entry> = written.iter().map(|(key, entry)| (*key, entry)).collect();
 
     for draft in drafts {
@@ -90,7 +89,7 @@ pub fn mark_one_shots(
         if is_job_spec(&draft.spec) || has_policy(written) {
             continue;
         }
-        if needed.contains(draft.name()) || is_server(written, draft, context) {
+        if needed.contains(draft.key) || is_server(written, draft, context) {
             report.change(&draft.entry, "is restarted unless it exits with code 0");
         } else {
             report.change(&draft.entry, "is not restarted after its own exit, as under Compose");

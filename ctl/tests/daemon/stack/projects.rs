@@ -43,7 +43,7 @@ fn a_project_is_updated_rolled_back_removed_and_finds_its_node_again() {
     daemon.write("site.conf", "two");
     let said = succeeds(&daemon, "skep up -q");
     assert!(said.ends_with("Updating service shop_web\n") && !said.contains("worker"), "{said}");
-    succeeds(&daemon, "skep stack rollback -q shop");
+    succeeds(&daemon, "skep stack rollback -q --yes shop");
     assert_eq!(succeeds(&daemon, CONFIG), first);
 
     let said = succeeds(&daemon, "skep down");
@@ -72,7 +72,7 @@ fn a_project_is_edited_without_its_folder() {
     assert!(succeeds(&daemon, "skep stack files shop compose.yaml").contains("app:2"));
     assert!(fails(&daemon, "skep stack files shop site.conf").contains("it has compose.yaml"));
 
-    succeeds(&daemon, "skep stack rollback -q shop");
+    succeeds(&daemon, "skep stack rollback -q --yes shop");
     assert_eq!(succeeds(&daemon, "skep stack files shop"), PROJECT);
     succeeds(&daemon, "skep service scale -d shop_web=2");
     assert!(succeeds(&daemon, "skep stack files shop").contains("changed since deployment 3"));
@@ -87,9 +87,9 @@ fn nothing_of_another_profile_or_another_kind_of_stack_is_removed() {
     assert!(fails(&daemon, "skep up -q --remove-orphans").contains("also remove shop_debug"));
 
     let said = succeeds(&daemon, "skep stack deploy -q -c compose.yaml blog");
-    for warning in ["'./site.conf' is not sent", "share volume blog_uploads may run on different"] {
-        assert!(said.contains(warning), "{said}");
-    }
+    assert!(said.contains("'./site.conf' is not sent"), "{said}");
+    let nodes = succeeds(&daemon, &NODES.replace("shop", "blog"));
+    assert_eq!(nodes.lines().count(), 1, "the services that share a volume are apart: {nodes}");
     assert!(fails(&daemon, "skep down -p blog").contains("'skep stack rm blog'"));
     assert!(fails(&daemon, "skep up -q -p blog").contains("--convert"));
 }

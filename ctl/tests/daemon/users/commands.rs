@@ -158,7 +158,7 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
                 "4 operator 3 deployer 2 deployer 1 deployer",
             ),
             ("operator: skep stack diff shop", "exit 10"),
-            ("operator: skep stack rollback --to 1 shop", "exit 0"),
+            ("operator: skep stack rollback --yes --to 1 shop", "exit 0"),
             ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
             ("deployer: skep swarm join-token manager", "lacks the permission 'administer'"),
             ("deployer: skep swarm leave --force", "about one machine"),

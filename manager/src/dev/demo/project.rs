@@ -12,7 +12,7 @@ use skep_client::backend::Backend;
 use skep_objects::proxy;
 use skep_proto::skep::{
     Deployment, DeploymentRequest, DeploymentRequestPart, DeploymentState,
-    ImportCertificateRequest, ProjectRecord, WaitDeploymentRequest, deployment_request,
+    GetProjectRequest, ImportCertificateRequest, ProjectNetwork, ProjectRecord, WaitDeploymentRequest, deployment_request,
 };
 use skep_stack::{Context, Objects, Project, ProxyFile, Search, Source, load, load_project};
 use time::{Duration, OffsetDateTime};
@@ -29,24 +29,29 @@ pub async fn deploy(backend: &Backend, folder: &Path) -> anyhow::Result<PathBuf>
     let proxy_file = folder.join("proxy.yaml");
     fs::write(&proxy_file, ProxyFile::default().text())?;
     let files = load(&source(&proxy_file))?;
-    submit(backend, request(proxy::STACK, &files, files.objects(proxy::STACK)?)).await?;
+    let of_proxy = request(proxy::STACK, &files, files.objects(proxy::STACK)?);
+    wait(backend, submit(backend, of_proxy).await?).await?;
     import_certificate(backend).await?;
+
+    let asked = GetProjectRequest { stack: "shop".into(), ..Default::default() };
+    let found = backend.deployments().get_project(asked).await?.into_inner();
+    let network = found.project_network.context("the proxy has no network for the project")?;
 
     let project_folder = folder.join("shop");
     fs::create_dir(&project_folder)?;
     let file = project_folder.join("compose.yaml");
     for text in [&FILE.replace(IMAGE, EARLIER_IMAGE), FILE] {
         fs::write(&file, text)?;
-        wait(backend, submit(backend, translate(&file)?).await?).await?;
+        wait(backend, submit(backend, translate(&file, network.clone())?).await?).await?;
     }
     Ok(file)
 }
 
-fn translate(file: &Path) -> anyhow::Result<DeploymentRequest> {
+fn translate(file: &Path, project_network: ProjectNetwork) -> anyhow::Result<DeploymentRequest> {
     let project = load_project(&Search { source: source(file), ..Search::default() })?;
     let salt = rand::random::<[u8; 16]>().to_vec().into();
     let record = ProjectRecord { salt, ..ProjectRecord::default() };
-    let context = Context { has_proxy: true, record, ..Context::default() };
+    let context = Context { has_proxy: true, project_network, record, ..Context::default() };
     let translation = project.translate(&context).map_err(|errors| anyhow!("{errors:?}"))?;
     Ok(DeploymentRequest {
         project: Some(translation.record),

@@ -54,7 +54,10 @@ fn write_project(machine: &Machine, storage: &Minio) {
         "command": ["sh", "-c", "echo Hostname: $$HOSTNAME > index.html; httpd -f"],
         "stop_signal": "SIGKILL",
     });
-    let overrides = json!({ "services": { "web": web, "db": database_service() } });
+    // The tutorial's database has no label.
+    let mut database = database_service();
+    database["deploy"] = json!({});
+    let overrides = json!({ "services": { "web": web, "db": database } });
     write(machine, "compose.override.yaml", &overrides.to_string());
     write(machine, "s3.env", &storage.env_file());
 }

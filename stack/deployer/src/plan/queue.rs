@@ -63,11 +63,10 @@ pub fn queue(
     }
     let digest = &new.deployment.content_digest;
     let same = history.records.first().filter(|last| last.deployment.content_digest == *digest);
-    // An undo passes over updates of images, so a user's request does not join one.
-    let may_join = |last: &Deployment| {
-        last.prune == new.deployment.prune
-            && (last.origin == IMAGE_ORIGIN) == (new.deployment.origin == IMAGE_ORIGIN)
-    };
+    // An undo passes over updates of images, so a user's request neither joins nor replaces one.
+    let is_update = |deployment: &Deployment| deployment.origin == IMAGE_ORIGIN;
+    let same = same.filter(|last| is_update(&last.deployment) == is_update(&new.deployment));
+    let may_join = |last: &Deployment| last.prune == new.deployment.prune;
     // A running deployment does not apply a service twice, so a corrected login needs a new one.
     let lacks_login = |last: &Deployment| {
         let has =

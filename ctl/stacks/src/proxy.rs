@@ -169,6 +169,13 @@ impl Enable {
         } else if !is_dry_run {
             self.account.register(&connection).await?;
         }
+        if current.is_some() && deployed.is_none() {
+            eprintln!(
+                "Note: the proxy restarts; then run 'skep up' in each project with a site, which \
+                 gives it a network of its own"
+            );
+        }
+
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("proxy.yaml");
         let spec = current.and_then(|current| current.spec);

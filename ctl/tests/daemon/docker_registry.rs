@@ -20,9 +20,9 @@ pub const ACCOUNT: &str = "ann:secret";
 const HTPASSWD: &str = "ann:$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW\n";
 const CONFIG: &str = "version: 0.1
 storage: { filesystem: { rootdirectory: data } }
-auth: { htpasswd: { realm: test, path: htpasswd } }
 http: { addr: '127.0.0.1:0', tls: { certificate: cert.pem, key: key.pem } }
 ";
+const AUTHENTICATION: &str = "auth: { htpasswd: { realm: test, path: htpasswd } }\n";
 pub const DOCKER_IMAGE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 pub const OCI_IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -38,13 +38,22 @@ pub struct DockerRegistry {
 impl DockerRegistry {
     /// Starts a registry. Returns `None` if the test has to be skipped.
     pub fn start() -> Option<DockerRegistry> {
+        DockerRegistry::with_config(&format!("{CONFIG}{AUTHENTICATION}"))
+    }
+
+    /// Like [`DockerRegistry::start`], for one that needs no login.
+    pub fn start_public() -> Option<DockerRegistry> {
+        DockerRegistry::with_config(CONFIG)
+    }
+
+    fn with_config(config: &str) -> Option<DockerRegistry> {
         if skipped(missing_programs("tests with a registry", &["docker-registry", "curl"])) {
             return None;
         }
         let folder = tempfile::tempdir().unwrap();
         let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         for (name, content) in [
-            ("config.yml", CONFIG),
+            ("config.yml", config),
             ("htpasswd", HTPASSWD),
             ("cert.pem", &tls.cert.pem()),
             ("key.pem", &tls.signing_key.serialize_pem()),

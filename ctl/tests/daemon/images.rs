@@ -249,7 +249,10 @@ fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_versio
     assert_eq!(setup.pinned("shop_db").0, first);
     let second = release(17, 2);
     let said = setup.succeed(up);
-    assert!(said.contains("add --pull always") && said.contains(&second[":latest@".len()..]), "{said}");
+    assert!(
+        said.contains("add --pull always") && said.contains(&second[":latest@".len()..]),
+        "{said}"
+    );
     assert_eq!(setup.pinned("shop_db").0, first);
     setup.succeed(&format!("{up} --yes"));
     assert_eq!(setup.pinned("shop_db").0, second);
@@ -272,4 +275,21 @@ fn a_database_whose_running_version_is_unknown_keeps_its_image() {
     setup.succeed("skep up -q -p shop --pull never");
     assert!(setup.warn("skep up -q -p shop").contains("may be another major version"));
     assert_eq!(setup.pinned("shop_db").0, ":latest");
+}
+
+#[test]
+fn a_login_goes_to_the_nodes_only_for_an_image_that_needs_it() {
+    for (registry, is_sent) in
+        [(DockerRegistry::start(), true), (DockerRegistry::start_public(), false)]
+    {
+        let Some(registry) = registry else { return };
+        let setup = Setup { registry, daemon: Daemon::init() };
+        setup.log_in(ACCOUNT);
+        setup.registry.push_image("latest", OCI_IMAGE, "amd64", 1);
+        setup.daemon.write("compose.yaml", "services: {web: {image: $APP, scale: 0}}");
+
+        let said = setup.succeed("skep up -p shop");
+
+        assert_eq!(said.contains("shop_web get your registry login"), is_sent, "{said}");
+    }
 }

@@ -8,6 +8,7 @@ use skep_objects::{
     https::is_proxy,
     names,
     node::machines,
+    project_networks,
     proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, without_gateways},
     settings::ServiceSettings,
     traefik_options::TraefikOptions,
@@ -25,7 +26,7 @@ pub fn options(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(service) = facts.tables.and_then(own_proxy) else { return Vec::new() };
     let faults = service.spec.as_ref().map(proxy::improvements).unwrap_or_default();
     if faults.is_empty() {
-        return Vec::new();
+        return facts.tables.and_then(shared_sites).into_iter().collect();
     }
     let title = title!("the proxy lacks the current defaults");
     let what = format!("the proxy {}", faults.join(", and "));
@@ -37,6 +38,30 @@ pub fn options(facts: &Facts<'_>) -> Vec<Finding> {
             .actions([Action::run(Risk::StopsTasks, ["skep", "proxy", "enable"])])
             .objects([objects::service(service)]),
     ]
+}
+
+/// Reports the sites that have not been deployed since the proxy has networks for projects.
+fn shared_sites(tables: &Tables) -> Option<Finding> {
+    let is_shared = |spec| project_networks::is_shared_unasked(tables, spec);
+    let all =
+        tables.all::<Service>().filter(|service| service.spec.as_ref().is_some_and(is_shared));
+    let services: Vec<&Service> = all.map(|service| &**service).collect();
+    let mut sorted: Vec<&str> = services.iter().map(|it| names::service(it)).collect();
+    sorted.sort_unstable();
+    if sorted.is_empty() {
+        return None;
+    }
+
+    let what = format!(
+        "other sites can reach {} on any port, through the network {}",
+        shortened(&sorted),
+        proxy::STACK
+    );
+    let title = title!("sites share the proxy's network");
+    let advice = "Run 'skep up' in each of these projects; it restarts these services.";
+    let finding = Finding::new(Id::ProxyOptions, Severity::Warning, title, what);
+    let listed = services.into_iter().take(LISTED_MAX).map(objects::service);
+    Some(finding.advice(Risk::StopsTasks, advice).objects(listed))
 }
 
 fn own_proxy(tables: &Tables) -> Option<&Service> {
@@ -137,13 +162,37 @@ mod tests {
     use skep_objects::https::PROXY_FOLDER;
     use skep_proto::{
         skep::NodeReport,
-        swarmkit::{ContainerSpec, Mount, ServiceSpec, TaskSpec, task_spec::Runtime},
+        swarmkit::{
+            ContainerSpec, Mount, NetworkAttachmentConfig, ServiceSpec, TaskSpec,
+            task_spec::Runtime,
+        },
     };
     use skep_store::{Store, solo::lead_alone};
     use skep_usage::Reports;
 
     use super::*;
     use crate::samples::*;
+
+    #[tokio::test]
+    async fn a_site_on_the_shared_network_is_named_unless_its_file_asks_for_that() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        for (name, aliases) in [("old", vec![]), ("asked", vec!["web".to_owned()])] {
+            let mut site = named(name);
+            site.labels.insert("skep.compose".into(), "true".into());
+            site.labels.insert("skep.https".into(), format!("{name}.example.org"));
+            let target = proxy::STACK.into();
+            let networks = vec![NetworkAttachmentConfig { target, aliases, ..Default::default() }];
+            let task = Some(TaskSpec { networks, ..Default::default() }.into());
+            let spec = ServiceSpec { annotations: Some(site), task, ..Default::default() };
+            let service = Service { id: name.into(), spec: Some(spec), ..Default::default() };
+            store.update(|tx| tx.create(service)).await.unwrap();
+        }
+
+        let found = shared_sites(&store.view()).unwrap();
+
+        assert!(found.detail.starts_with("other sites can reach old on any port"), "{found:?}");
+    }
 
     #[tokio::test]
     async fn a_shared_address_is_a_problem_only_if_a_list_includes_it() {

@@ -14,7 +14,7 @@ use twox_hash::XxHash3_64;
 use crate::{
     containers,
     dns_names::attachments,
-    https,
+    host_paths, https,
     labels::{self, STACK},
     names, proxy,
     task::has_ended,
@@ -51,13 +51,20 @@ pub fn of_stack(tables: &Tables, stack: &str) -> Option<ProjectNetwork> {
 
 /// Puts a service of a stack on that network if it has a site, and no network of the proxy.
 /// `target` gives the network's ID or name. A service whose site was unreachable before stays as it
-/// is, so that an unrelated update does not restart it.
+/// is, so that an unrelated update does not restart it. A rollback to a release of 0.7 does not
+/// return a site to the shared network.
 pub fn join(
     tables: &Tables,
     current: Option<&ServiceSpec>,
     spec: &mut ServiceSpec,
     target: fn(&Network) -> &str,
 ) {
+    let is_on_own = |spec| attachments(spec).any(|config| is_name(name_of(tables, config)));
+    if current.is_some_and(is_on_own) && is_shared_unasked(tables, spec) {
+        let task = spec.task.get_or_insert_default();
+        task.networks.retain(|config| name_of(tables, config) != proxy::STACK);
+    }
+
     if !lacks_network(tables, spec) || current.is_some_and(|spec| lacks_network(tables, spec)) {
         return;
     }
@@ -75,12 +82,23 @@ pub fn join(
 
 /// Whether the spec has a site, and is neither on a network of the proxy nor on that of the host.
 fn lacks_network(tables: &Tables, spec: &ServiceSpec) -> bool {
-    let suffices = |config: &NetworkAttachmentConfig| {
-        let network = tables.get_text::<Network>(&config.target);
-        let name = network.map_or(config.target.as_str(), |network| names::network(network));
-        name == "host" || proxy::is_network(name)
+    let mut names = attachments(spec).map(|config| name_of(tables, config));
+    https::is_routed(spec) && !names.any(|name| name == "host" || proxy::is_network(name))
+}
+
+/// Whether `skep up` has put a site on the shared network, for want of one for its project. A
+/// service whose file names that network has an alias there.
+pub fn is_shared_unasked(tables: &Tables, spec: &ServiceSpec) -> bool {
+    let is_unasked = |config: &NetworkAttachmentConfig| {
+        name_of(tables, config) == proxy::STACK && config.aliases.is_empty()
     };
-    https::is_routed(spec) && !attachments(spec).any(suffices)
+    host_paths::is_compose(spec) && https::is_routed(spec) && attachments(spec).any(is_unasked)
+}
+
+/// Returns the name of an attachment's network, whether the attachment has its ID or its name.
+fn name_of<'t>(tables: &'t Tables, config: &'t NetworkAttachmentConfig) -> &'t str {
+    let network = tables.get_text::<Network>(&config.target);
+    network.map_or(&config.target, |network| names::network(network))
 }
 
 /// Whether the spec, with networks by name, moves from the proxy's shared network to one of these.

@@ -165,7 +165,7 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
             ("deployer: skep stack rm shop", "exit 0"),
             (
                 "skep audit --user deployer --format '{{.Source}} {{.Action}} {{.Object}} {{.Result}}'",
-                "remote:127.0.0.1 SubmitDeployment blog refused",
+                "remote:127.0.0.1 PlanDeployment blog refused",
             ),
             (
                 "skep audit --stack shop --format '{{.User}} {{.Action}} {{.Object}} {{.Result}}'",

@@ -11,8 +11,9 @@ use prost::Message as _;
 use skep_client::backend::Backend;
 use skep_objects::proxy;
 use skep_proto::skep::{
-    Deployment, DeploymentRequest, DeploymentRequestPart, DeploymentState,
-    GetProjectRequest, ImportCertificateRequest, ProjectNetwork, ProjectRecord, WaitDeploymentRequest, deployment_request,
+    Deployment, DeploymentRequest, DeploymentRequestPart, DeploymentState, GetProjectRequest,
+    ImportCertificateRequest, ProjectNetwork, ProjectRecord, WaitDeploymentRequest,
+    deployment_request,
 };
 use skep_stack::{Context, Objects, Project, ProxyFile, Search, Source, load, load_project};
 use time::{Duration, OffsetDateTime};

@@ -50,7 +50,7 @@ async fn a_changed_network_is_replaced_whenever_the_leader_changes() {
         world.start_controller();
         let outcome = world.outcome(plan.deployment.unwrap()).await;
 
-        assert!(plan.warnings.concat().ends_with("stop and start again: shop_db"), "{millis}");
+        assert!(plan.warnings.concat().ends_with("or run again: shop_db"), "{millis}");
         assert_eq!(outcome.error, "", "{millis}");
         assert!(is_internal(&world), "{millis}");
         assert_eq!([world.starts("shop_db"), world.starts("shop_web")], [2, 1], "{millis}");
@@ -123,12 +123,17 @@ async fn each_stack_with_a_site_gets_a_network_of_its_own_and_keeps_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_leaves_the_shared_network_is_named() {
+async fn a_site_that_leaves_the_shared_network_is_named_and_no_rollback_returns_it() {
     let world = with_proxy().await;
-    world.succeed(&stack("blog", [], on(site("blog"), proxy::STACK))).await;
+    let of_project = || labelled(site("blog"), COMPOSE, "true");
+    world.succeed(&stack("blog", [], on(of_project(), proxy::STACK))).await;
     assert_eq!(networks_of(&world, "blog_web"), [proxy::STACK]);
 
-    let plan = world.submit(&stack("blog", [], site("blog"))).await;
-
+    let plan = world.submit(&stack("blog", [], of_project())).await;
     assert_eq!(plan.warnings, ["restarting blog_web on a network that other sites cannot reach"]);
+    world.outcome(plan.deployment.unwrap()).await;
+    let own = networks_of(&world, "blog_web");
+
+    world.succeed(&DeploymentRequest { stack: "blog".into(), ..rollback() }).await;
+    assert_eq!(networks_of(&world, "blog_web"), own);
 }

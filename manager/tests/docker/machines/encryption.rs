@@ -88,7 +88,9 @@ async fn plain_traffic_is_a_problem_unless_the_swarm_has_opted_out() {
     let token = manager.sh("skep swarm join-token --quiet worker");
 
     manager.sh("skep swarm update --encrypt-networks=false");
-    worker.sh(&format!("skep swarm join --token {token} 203.0.113.1:2377"));
+    worker.sh(&format!(
+        "skep swarm join --advertise-addr 203.0.113.2 --token {token} 203.0.113.1:2377"
+    ));
     manager.sh("skep network create back");
     assert_eq!(manager.sh(PLAIN_NETWORKS), "back ingress");
     assert!(!manager.try_sh("skep doctor").1.contains("not encrypted"));

@@ -76,6 +76,6 @@ async fn releases_do_not_fill_the_disk_and_can_be_rolled_back_without_the_regist
     registry.send("\n");
     registry.expect("ended.");
     let oldest = last + 1 - KEPT;
-    machine.sh(&format!("skep service rollback --detach --to {oldest} app"));
+    machine.sh(&format!("skep service rollback --detach --yes --to {oldest} app"));
     wait_for(machine, oldest);
 }

@@ -290,10 +290,10 @@ async fn a_layer_can_refuse_reads_from_the_local_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_knows_the_entrance_of_a_write_on_a_follower() {
-    let cluster =
-        SkepdCluster::form_with(["manager-1", "manager-2"].map(|name| {
-            SkepdOptions::new(skepd(), name).argument("--log-level=info,skep_node=debug,skep_control=debug")
-        }));
+    let cluster = SkepdCluster::form_with(["manager-1", "manager-2"].map(|name| {
+        SkepdOptions::new(skepd(), name)
+            .argument("--log-level=info,skep_node=debug,skep_control=debug")
+    }));
     let cluster = cluster.await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let (leader, follower) = (&cluster.managers[leader], &cluster.managers[1 - leader]);

@@ -441,7 +441,7 @@ fn replace_with_networks(
         if !names.is_empty() {
             let how = if is_encrypted(spec) { "an encrypted one" } else { "a new one" };
             changes.warnings.push(format!(
-                "network {} is replaced by {how}, so these services stop and start again: {}",
+                "network {} is replaced by {how}, so these services restart, or run again: {}",
                 networks::name(spec),
                 listed(names, ", ")
             ));

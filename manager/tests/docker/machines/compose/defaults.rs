@@ -37,7 +37,7 @@ networks: {{default: {{{network}}}}}"
     save(manager, &project("internal: true"));
     let said = manager.sh(UP);
 
-    assert!(said.contains("stop and start again: shop_db, shop_app"), "{said}");
+    assert!(said.contains("or run again: shop_db, shop_app"), "{said}");
     manager.sh_until("skep exec shop_app timeout 3 wget -qO- db", "row");
     assert!(!manager.sh("skep exec shop_app ip route").contains("default"));
     assert_eq!(manager.sh(UP), "");

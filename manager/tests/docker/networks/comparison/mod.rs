@@ -69,6 +69,10 @@ async fn allocations_are_the_same_as_those_of_a_stock_manager() {
     compare_keys(&sessions.0, &sessions.1);
     let (stock, ours) = (stock.finish().await, ours.finish().await);
     let mut found = differences(&stock, &ours, ALLOWED);
+    // A node that returns to a network soon gets its old address, which its engine may still have.
+    found.retain(|text| {
+        !text.starts_with("attached/node <worker>/attachment <network attachable>.addresses")
+    });
     if *IS_NEWER_ENGINE {
         // These engines reuse a released subnet first, and give macvlan endpoints random addresses.
         found.retain(|text| {

@@ -118,6 +118,8 @@ pub struct Context {
     /// Whether the image has a health check with less than [`START_PERIOD`], by the name of the
     /// service. A service without an entry keeps its start period.
     pub image_checks: BTreeMap<String, bool>,
+    /// The names of the swarm's internal networks.
+    pub internal_networks: BTreeSet<String>,
     /// Whether the network of Skep's proxy exists.
     pub has_proxy: bool,
     /// The network on which that proxy reaches the sites of this project, and no other.
@@ -229,7 +231,7 @@ impl ComposeProject {
     pub fn translate(&self, context: &Context) -> Result<Translation, Vec<Error>> {
         let mut report = Report::new(context);
         losses::check(&self.project.tree, &mut report);
-        let objects = self.rewritten(&mut report).and_then(|tree| {
+        let objects = self.rewritten(context, &mut report).and_then(|tree| {
             objects::make_with(&self.project, &tree, &self.name, |stack, services, objects| {
                 self.finish(stack, services, objects, context, &mut report)
             })
@@ -251,7 +253,7 @@ impl ComposeProject {
         Ok(all.collect())
     }
 
-    fn rewritten(&self, report: &mut Report) -> Result<Node, Error> {
+    fn rewritten(&self, context: &Context, report: &mut Report) -> Result<Node, Error> {
         let (root, services) = (Entry::root(&self.project.tree), self.services()?);
         if root.node.get("services").and_then(Node::as_map).is_none_or(|all| all.is_empty()) {
             let advice = "add one, or activate a profile with --profile";
@@ -264,7 +266,7 @@ impl ComposeProject {
             networks::rewrite_mode(&self.name, key, service, &mut tree, report)?;
             let Some(node) = edit::get_mut(&mut tree, &["services", key]) else { continue };
             fields::rewrite(service, node, report)?;
-            let reach = networks::reach(&root, service)?;
+            let reach = networks::reach(&root, service, context)?;
             ports::rewrite(&names::dns_label(&self.name, key), service, reach, node, report)?;
             restart::rewrite(service, awaited.contains(key), node, report)?;
         }

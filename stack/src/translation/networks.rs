@@ -33,7 +33,7 @@ pub enum Reach {
 }
 
 /// Reads what the networks of a service say about its ports.
-pub fn reach(root: &Entry, service: &Entry) -> Result<Reach, Error> {
+pub fn reach(root: &Entry, service: &Entry, context: &Context) -> Result<Reach, Error> {
     if service.node.get("network_mode").and_then(Node::as_text) == Some("none") {
         return Ok(Reach::Nowhere);
     }
@@ -52,9 +52,18 @@ pub fn reach(root: &Entry, service: &Entry) -> Result<Reach, Error> {
     for key in keys {
         let network = root.get("networks").and_then(|all| all.get(&key));
         let field = |name: &str| network.as_ref()?.get(name);
-        if field("internal").is_some_and(|internal| internal.boolean() == Ok(true)) {
+        let is_set = |name: &str| field(name).is_some_and(|flag| flag.boolean() == Ok(true));
+        let old_name = field("external").and_then(|external| external.get("name"));
+        let is_internal = if is_set("external") || old_name.is_some() {
+            let name = old_name.or_else(|| field("name")).and_then(|name| name.node.as_text());
+            context.internal_networks.contains(name.unwrap_or(&key))
+        } else {
+            is_set("internal")
+        };
+        if is_internal {
             continue;
         }
+
         // The engine binds by one of the networks. The narrowest one is safe.
         if let Some(option) = field("driver_opts").and_then(|all| all.get(BINDING_OPTION)) {
             let address = port::parse_address(option.text()?).map_err(|why| option.refuse(why))?;

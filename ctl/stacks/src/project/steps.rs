@@ -94,6 +94,10 @@ impl ComposeOptions {
         if let Some(lists) = remembered.volume_files.as_mut().filter(|_| self.adoption.is_some()) {
             lists.clear();
         }
+
+        let networks = Network::list(connection, Selection::default()).await;
+        let networks = networks.map_err(Failure::call("list networks"))?;
+        let internal = networks.iter().filter(|it| it.spec.as_ref().is_some_and(|it| it.internal));
         Ok(Context {
             host_names,
             in_place: self.in_place.clone(),
@@ -110,7 +114,8 @@ impl ComposeOptions {
             volumes: volumes.names.into_iter().collect(),
             removed_volumes: volumes.kept_names.into_iter().collect(),
             running,
-            has_proxy: has_proxy(connection).await?,
+            has_proxy: networks.iter().any(|network| network.name() == proxy::STACK),
+            internal_networks: internal.map(|network| network.name().to_owned()).collect(),
             ..remembered
         })
     }
@@ -258,10 +263,4 @@ async fn running(
 ) -> Result<BTreeMap<String, ServiceSpec>, Failure> {
     let specs = services(connection, stack).await?.into_iter().filter_map(|service| service.spec);
     Ok(specs.map(|spec| (name(Some(&spec)).to_owned(), spec)).collect())
-}
-
-async fn has_proxy(connection: &Connection) -> Result<bool, Failure> {
-    let selection = Selection { names: vec![proxy::STACK.into()], ..Selection::default() };
-    let networks = Network::list(connection, selection).await;
-    Ok(!networks.map_err(Failure::call("list networks"))?.is_empty())
 }

@@ -67,6 +67,7 @@ async fn take_over_and_undo(count: u8) {
         other.skep(&["takeover", "run", "--yes", "--until", "join"]).unwrap();
     }
     println!("{}", first.skep(&["takeover", "run", "--yes"]).unwrap());
+    first.sh("ls skep-takeover/*.json && ! ls skep-takeover/*.backup");
     assert!(machines.iter().all(|machine| machine.engine_docker(NODES).is_err()));
     wait_for_output(&nodes, || first.docker(NODES));
     first.docker(&["service", "rollback", "--detach", "shop_proxy"]).unwrap();

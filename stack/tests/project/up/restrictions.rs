@@ -31,12 +31,14 @@ fn a_service_with_only_internal_networks_publishes_no_port() {
     let up = file(
         "services:
   db: {image: a, ports: ['5432:5432'], networks: [back]}
+  cache: {image: a, ports: ['6379:6379'], networks: [shared]}
   web: {image: a, ports: ['8080:80'], networks: [back, default]}
-networks: {back: {internal: true}}",
+networks: {back: {internal: true}, shared: {external: true, name: closed}}",
     )
-    .up();
+    .up_with(&Context { internal_networks: ["closed".into()].into(), ..Context::default() });
 
-    assert_eq!([published(&up, "db"), published(&up, "web")], [vec![], vec![8080]]);
+    let ports = ["db", "cache", "web"].map(|key| published(&up, key));
+    assert_eq!(ports, [vec![], vec![], vec![8080]]);
 }
 
 #[test]

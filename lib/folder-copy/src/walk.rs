@@ -66,7 +66,8 @@ impl Found<'_> {
         }
         entry.attributes = Attributes::at(self.parent, self.name).read()?;
         // Only files and folders can have these, so one of them has just taken the name.
-        if entry.attributes.iter().any(|attribute| attribute.name.starts_with(b"user.")) {
+        let has_user_attribute = entry.attributes.iter().any(|it| it.name.starts_with(b"user."));
+        if has_user_attribute && entry.kind() != FileType::Directory {
             return Err(Errno::NOENT.into());
         }
         Ok(Opened { entry, file: None })

@@ -163,11 +163,13 @@ impl Docker {
     /// does with the containers of removed tasks.
     pub async fn remove_container(&self, id: &str) -> Result<(), Status> {
         let path = format!("/containers/{id}");
-        let mut request = get(&path);
-        *request.method_mut() = Method::DELETE;
-        let removal = self.0.call(request, TIMEOUT).await;
-        if removal.is_err_and(|error| error.status() == StatusCode::CONFLICT) {
-            // The second attempt reports what is left of the failure.
+        if self.delete(&path).await.is_ok() {
+            return Ok(());
+        }
+
+        let state = self.read::<Value>(get(&format!("{path}/json"))).await;
+        if state.is_ok_and(|container| container["State"]["Status"] == "removing") {
+            // The second attempt reports a failure.
             let wait = post(&format!("{path}/wait?condition=removed"), &json!({}));
             let _ = self.read::<Value>(wait).await;
         }

@@ -72,10 +72,11 @@ impl Node {
     /// The service does one thing on the backup, and another on empty volumes.
     fn new(on_backup: Program, on_nothing: Program) -> Node {
         // Virtual time jumps to the next timer while a socket is waited for. Without these ticks,
-        // that would be the timeout of the request.
+        // that would be the timeout of the request. Each wait costs a tick, so a drill's many waits
+        // must stay far below its timeout.
         tokio::spawn(async {
             loop {
-                sleep(Duration::from_millis(100)).await;
+                sleep(Duration::from_millis(5)).await;
             }
         });
         let containers = Containers::new(move |config| {

@@ -128,7 +128,13 @@ pub struct TaskDefaults<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EncryptionConfig {
+    /// `None` if a request omits it.
+    #[serde(serialize_with = "false_if_absent")]
     pub auto_lock_managers: Option<bool>,
+}
+
+fn false_if_absent<S: serde::Serializer>(flag: &Option<bool>, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_bool(flag.unwrap_or(false))
 }
 
 /// The body of `POST /swarm/init`.

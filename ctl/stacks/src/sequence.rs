@@ -12,10 +12,12 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::{
+    connect::Connection,
     console::{is_captured, was_interrupted},
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::listed;
 use skep_objects::volumes::spec_name;
 use skep_proto::{
@@ -82,7 +84,7 @@ impl Sequence {
         };
         let Translation { mut objects, changes, empty_paths, merges, record, .. } = translation;
 
-        self.add_logins(&mut objects).await?;
+        self.add_logins(&session.connection, &mut objects).await?;
         if let Input::Stack(_, StackOptions { resolve_image, .. }) = input {
             images::resolve(&session.connection, &stack, resolve_image, &mut objects).await?;
         }
@@ -161,18 +163,26 @@ impl Sequence {
         }
     }
 
-    async fn add_logins(&self, objects: &mut Objects) -> Result<(), Failure> {
+    async fn add_logins(
+        &self,
+        connection: &Connection,
+        objects: &mut Objects,
+    ) -> Result<(), Failure> {
         match self.login {
             Login::None => {}
             Login::Required => images::add_credentials(objects)?,
-            Login::IfNeeded => match images::add_needed_credentials(objects).await {
-                Ok(names) if names.is_empty() || self.rollout.is_quiet() => {}
-                Ok(names) => eprintln!(
-                    "Note: the nodes of {} get your registry login, because the image is not public",
-                    one_line(&listed(names, ", "))
-                ),
-                Err(why) => eprintln!("Warning: no registry login is sent: {why}"),
-            },
+            Login::IfNeeded => {
+                // A user of the dashboard may not reach every registry.
+                let Some(requester) = Requester::of(connection).await? else { return Ok(()) };
+                match images::add_needed_credentials(objects, &requester).await {
+                    Ok(names) if names.is_empty() || self.rollout.is_quiet() => {}
+                    Ok(names) => eprintln!(
+                        "Note: the nodes of {} get your registry login, because the image is not public",
+                        one_line(&listed(names, ", "))
+                    ),
+                    Err(why) => eprintln!("Warning: no registry login is sent: {why}"),
+                }
+            }
         }
         Ok(())
     }

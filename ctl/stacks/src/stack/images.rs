@@ -91,12 +91,16 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
 
 /// Like [`add_credentials`], except for the images that anybody can pull. Their services also lose
 /// the login that they have. Returns the names of the services that get one.
-pub async fn add_needed_credentials(objects: &mut Objects) -> Result<Vec<String>, Failure> {
+pub async fn add_needed_credentials(
+    objects: &mut Objects,
+    requester: &Requester,
+) -> Result<Vec<String>, Failure> {
     add_credentials(objects)?;
     let containers = objects.services.iter().filter_map(|service| service.spec.container());
     let with_login = containers.filter(|container| container.pull_options.is_some());
     let public =
-        public_images(with_login.map(|container| container.image.as_str()).collect()).await;
+        public_images(with_login.map(|container| container.image.as_str()).collect(), requester)
+            .await;
 
     let mut names = Vec::new();
     for Service { spec, .. } in &mut objects.services {

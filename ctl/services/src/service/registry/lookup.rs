@@ -157,8 +157,8 @@ impl Answer for Public {
 }
 
 /// Returns those of the images that their registries show to anybody.
-pub async fn public_images(images: BTreeSet<&str>) -> BTreeSet<String> {
-    let answers = ask_all::<Public>(images, &Requester::Owner, None).await;
+pub async fn public_images(images: BTreeSet<&str>, requester: &Requester) -> BTreeSet<String> {
+    let answers = ask_all::<Public>(images, requester, None).await;
     answers.into_iter().filter(|(_, answer)| answer.is_ok()).map(|(image, _)| image).collect()
 }
 

@@ -8,6 +8,7 @@ mod kind;
 pub(crate) mod networks;
 mod protection;
 pub(crate) mod queue;
+mod replacements;
 mod restarts;
 mod reuse;
 mod versions;
@@ -22,10 +23,7 @@ use std::{
 use prost::Message as _;
 use rand::RngCore;
 use skep_objects::{
-    encryption::is_encrypted,
-    https_route,
-    one_off::{Purpose, purpose_of_service},
-    project_networks,
+    https_route, project_networks,
     spec_change::{first_spec, stored_spec},
 };
 use skep_proto::{
@@ -35,10 +33,10 @@ use skep_proto::{
         ProjectFiles, RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile,
         StackService, Submitter, deployment_request::Source,
     },
-    swarmkit::{Network, NetworkSpec, Service, ServiceSpec},
+    swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
 use skep_resources::ReadResult as _;
-use skep_store::{By, Tables};
+use skep_store::Tables;
 
 use self::{
     check::check,
@@ -48,7 +46,7 @@ use crate::{
     Refused, Swarm, Write,
     cleanup::{Unused, removes_all_unused},
     compare::{action, take_credentials, written_spec},
-    content::{listed, name, start_order},
+    content::{name, start_order},
     files,
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     names::STACK_LABEL,
@@ -56,7 +54,7 @@ use crate::{
     references::{Lookup, Target, by_id, rename},
     release::{self, Releases},
     steps::{self, Steps},
-    swarm::{name_of, of_stack},
+    swarm::name_of,
 };
 
 /// The longest name of a service. That of its stack is a part of it.
@@ -231,7 +229,7 @@ fn plan_as(
     releases.resolve(swarm, &mut deployment, &mut content.services)?;
     let may_convert = converts || changes.rollback_to != 0;
     changes.warnings.extend(kind::check(tables, &stack, &content.services, may_convert)?);
-    changes.networks = network_changes(tables, &stack, &content, prune)?;
+    changes.networks = replacements::of_networks(tables, &stack, &content, prune)?;
     let (mut writes, new_objects) = plan_objects(&versions, &mut changes);
     let checked =
         check(swarm, &stack, content.services.iter(), &Planned(tables, &new_objects), prune)?;
@@ -248,7 +246,7 @@ fn plan_as(
     let steps = Steps::new(tables, &stack, changes.rollback_to != 0, Some(now));
     let credentials = plan_services(swarm, steps, &mut content.services, &mut changes);
     restarts::predict(swarm, &deployment, &content.services, &mut changes.services)?;
-    replace_with_networks(swarm, &content.services, &mut changes);
+    replacements::mark_services(swarm, &content.services, &mut changes);
     changes.older_images = releases.older_images(swarm, &content.services);
     changes.warnings.extend(changes.older_images.iter().cloned());
     changes.changes_files = planner == Planner::Leader && release::files::all_managers_can(tables);
@@ -397,56 +395,6 @@ fn from_history<'h>(
         ))
     };
     Ok((&record.deployment, record.content(tables).ok_or_else(damaged)?.clone()))
-}
-
-fn network_changes(
-    tables: &Tables,
-    stack: &str,
-    content: &StackContent,
-    prune: bool,
-) -> Result<Vec<NetworkChange>, Refused> {
-    let mut removed = of_stack::<Service>(tables, stack);
-    removed.retain(|service| match purpose_of_service(service) {
-        None => prune,
-        purpose => purpose != Some(Purpose::Run),
-    });
-    let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
-    networks::changes(tables, &content.networks, &networks::Scope::new(stack, specs, removed))
-}
-
-/// Marks the services on the networks that are replaced as replaced too, and names them.
-fn replace_with_networks(
-    swarm: Swarm<'_>,
-    services: &[StackService],
-    changes: &mut DeploymentPlan,
-) {
-    let replaced =
-        changes.networks.iter().filter(|change| change.action() == ChangeAction::Replace);
-    for spec in replaced.filter_map(|change| change.new.as_ref()) {
-        let network = swarm.tables.find_one::<Network>(By::Name(networks::name(spec).to_owned()));
-        let users =
-            network.map(|network| networks::users(swarm.tables, network)).unwrap_or_default();
-
-        let mut names = Vec::new();
-        for (change, service) in changes.services.iter_mut().zip(services) {
-            let Some(live) = users.iter().find(|user| name_of(&****user) == change.name) else {
-                continue;
-            };
-            change.set_action(ChangeAction::Replace);
-            change.old = Some(written_spec(swarm.tables, live));
-            change.old.as_mut().and_then(take_credentials);
-            change.new.clone_from(&service.spec);
-            names.push(change.name.clone());
-        }
-        if !names.is_empty() {
-            let how = if is_encrypted(spec) { "an encrypted one" } else { "a new one" };
-            changes.warnings.push(format!(
-                "network {} is replaced by {how}, so these services restart, or run again: {}",
-                networks::name(spec),
-                listed(names, ", ")
-            ));
-        }
-    }
 }
 
 /// The writes for networks, secrets and configs.

@@ -1,7 +1,9 @@
 //! `skep backup create`.
 
 use std::{
+    fs::{File, Permissions},
     io::{self, IsTerminal as _},
+    os::{fd::AsFd as _, unix::fs::PermissionsExt as _},
     path::PathBuf,
 };
 
@@ -51,6 +53,7 @@ impl Create {
             ));
         }
         if passphrase.is_none() {
+            restrict_output_file().map_err(Failure::Output)?;
             eprintln!("{OPEN}");
         }
         let wrong = |error: BackupError| match error {
@@ -58,5 +61,18 @@ impl Create {
             other => Failure::Invalid(format!("cannot write the backup: {other}")),
         };
         receive(connection, io::stdout().lock(), passphrase.as_ref(), wrong).await.map(drop)
+    }
+}
+
+/// Lets only its owner read the file to which the shell has redirected the standard output.
+fn restrict_output_file() -> io::Result<()> {
+    let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if !output.metadata()?.is_file() {
+        return Ok(());
+    }
+    match output.set_permissions(Permissions::from_mode(0o600)) {
+        // The file belongs to another user, who has chosen its mode, or its file system has none.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        result => result,
     }
 }

@@ -52,14 +52,25 @@ fn a_manager_and_its_engine_are_one_node() {
 fn a_script_drains_no_node_whose_tasks_would_start_without_their_data() {
     let daemon = Daemon::with_workers(2);
     let run = |command: &str| text(&daemon.run(command)).trim().to_owned();
+    run("skep swarm update --sticky-default=false");
     run("skep service create --quiet --name db --mount type=bind,src=/srv/db,dst=/data db:1");
     let nodes = "skep service ps --filter desired-state=running --format '{{.Node}}' db";
     let node = run(nodes);
 
-    let refusal = run(&format!("skep node drain --quiet {node}"));
-    assert!(refusal.contains("db.1 would start without its data"), "{refusal}");
-    assert_eq!(run(nodes), node);
+    for drain in ["drain --quiet", "update --availability drain"] {
+        let refusal = run(&format!("skep node {drain} {node}"));
+        assert!(refusal.contains("db.1 would start without its data"), "{refusal}");
+        assert_eq!(run(nodes), node);
+    }
 
     run(&format!("skep node drain --quiet --leave-data-behind {node}"));
     assert_ne!(run(nodes), node);
+}
+
+#[test]
+fn only_its_owner_can_read_an_unsealed_backup_from_the_standard_output() {
+    let daemon = Daemon::with_workers(0);
+    let script = "file=$(mktemp) && chmod 644 $file && skep backup create - > $file 2> /dev/null
+                  stat -c %a $file; rm $file";
+    assert_eq!(text(&daemon.run(script)).trim(), "600");
 }

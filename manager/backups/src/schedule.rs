@@ -7,14 +7,15 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use prost::Message as _;
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
 use skep_objects::{autoscale, containers, containers::service, data_names, quote::bare, volumes};
 use skep_placement::pins;
 use skep_proto::{
     skep::{
-        BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus,
-        StartBackupRunsRequest,
+        BackupFailure, BackupRepository, BackupRun, BackupRuns, BackupStatus, CredentialKind,
+        StartBackupRunsRequest, User,
         backup_run::{Kind, Mode},
     },
     swarmkit::Service,
@@ -22,12 +23,13 @@ use skep_proto::{
 use skep_resources::{
     ReadError, ReadResult as _, Typed as _,
     backups::{open_runs, repository, status_key, statuses, unscheduled},
-    delete, get, get_readable, repair, save, select,
+    delete, get, get_readable, list_readable, repair, save, select,
 };
 use skep_store::{Selector, Tables, Tx};
 use skep_volumes::{Result, Rights, refuse};
 use skep_work::{Activity, Attempts, Failure};
 use tokio::time::timeout;
+use twox_hash::XxHash3_64;
 
 use crate::{
     Backups, drill,
@@ -252,6 +254,11 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
         };
         let is_first_state = old.is_none() && run.kind() == Kind::Swarm;
         let mut is_due = advance(&mut new, plan, &schedule, now) || is_first_state;
+        // A restore of the newest state must not bring back what was revoked.
+        if run.kind() == Kind::Swarm && !is_state_being_saved(tables) {
+            let digest = users_digest(tables);
+            is_due |= std::mem::replace(&mut new.users_digest, digest) != digest;
+        }
         if new.last.is_some() && is_dump_of_stopped_service(tables, run) {
             // Its data does not change, and no task could make the dump.
             new.overdue_at = overdue_after(&schedule, new.handled_at);
@@ -262,6 +269,20 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
         }
     }
     changes
+}
+
+/// Whether a run is open, which may have read the state already.
+fn is_state_being_saved(tables: &Tables) -> bool {
+    open_runs(tables).iter().any(|run| run.kind() == Kind::Swarm)
+}
+
+/// Hashes the grants and credentials of all users, apart from sessions. Without users, it is 0.
+fn users_digest(tables: &Tables) -> u64 {
+    let hash = |mut user: User| {
+        user.credentials.retain(|credential| credential.kind() != CredentialKind::Session);
+        XxHash3_64::oneshot(&user.encode_to_vec())
+    };
+    list_readable::<User>(tables, &[]).map(hash).fold(0, u64::wrapping_add)
 }
 
 fn is_dump_of_stopped_service(tables: &Tables, run: &BackupRun) -> bool {

@@ -8,11 +8,12 @@ use skep_store::Tables;
 
 use crate::{
     cluster::{self, STICKY_DEFAULT_LABEL},
+    host_paths,
     labels::{self, STICKY_BY_DEFAULT},
     quote::bare,
     settings::ServiceSettings,
     task_source::TaskSource,
-    volumes::{of_slot, other_data},
+    volumes::{mounts, of_slot, other_data},
 };
 
 /// Whether the labels make the service sticky; `None` if they leave it to the cluster's default.
@@ -54,20 +55,31 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
     }
 }
 
-/// Marks a service as sticky by default when it gets its first named volume, and carries that mark
-/// over. A service that had volumes without the mark stays as it is: its data may be on any node.
+/// Marks a service as sticky by default when it gets its first named volume or host path with data,
+/// and carries that mark over. A service that had those without the mark stays as it is: its data
+/// may be on any node.
 pub fn mark(current: Option<&ServiceSpec>, next: &mut ServiceSpec) {
-    let writes_volume = |spec: &ServiceSpec| {
-        matches!(spec.mode, Some(Mode::Replicated(_)))
-            && of_slot(spec, 1).iter().any(|volume| !volume.is_read_only)
-    };
     if let Some(current) = current {
         labels::copy_if_absent(current, next, STICKY_BY_DEFAULT);
     }
-    if writes_volume(next) && label(next).is_none() && !current.is_some_and(writes_volume) {
+    if !matches!(next.mode, Some(Mode::Replicated(_))) || label(next).is_some() {
+        return;
+    }
+
+    let is_new = |has: fn(&ServiceSpec) -> bool| has(next) && !current.is_some_and(has);
+    if is_new(writes_volume) || is_new(writes_host_path) {
         let labels = &mut next.annotations.get_or_insert_default().labels;
         labels.insert(STICKY_BY_DEFAULT.to_owned(), "true".to_owned());
     }
+}
+
+fn writes_volume(spec: &ServiceSpec) -> bool {
+    of_slot(spec, 1).iter().any(|volume| !volume.is_read_only)
+}
+
+fn writes_host_path(spec: &ServiceSpec) -> bool {
+    let written = mounts(spec.task.as_deref()).iter().filter(|mount| !mount.readonly);
+    written.filter_map(host_paths::source).any(|path| !host_paths::is_of_system(path))
 }
 
 /// The warning for an update that drops the label, where no pinned volume keeps the slots.
@@ -96,7 +108,11 @@ mod tests {
     fn with_volumes(count: usize) -> ServiceSpec {
         let mount =
             Mount { r#type: Type::Volume.into(), source: "data".into(), ..Default::default() };
-        let container = ContainerSpec { mounts: vec![mount; count], ..Default::default() };
+        with_mounts(vec![mount; count])
+    }
+
+    fn with_mounts(mounts: Vec<Mount>) -> ServiceSpec {
+        let container = ContainerSpec { mounts, ..Default::default() };
         let task = TaskSpec { runtime: Some(Runtime::Container(container)), ..Default::default() };
         let mode = Some(Mode::Replicated(Default::default()));
         ServiceSpec { task: Some(task.into()), mode, ..Default::default() }
@@ -105,6 +121,21 @@ mod tests {
     fn marked(current: Option<&ServiceSpec>, mut next: ServiceSpec) -> ServiceSpec {
         mark(current, &mut next);
         next
+    }
+
+    #[test]
+    fn a_new_service_is_sticky_if_it_writes_to_a_host_path_outside_the_system() {
+        for (path, readonly, is_sticky) in [
+            ("/srv/db", false, true),
+            ("/srv/db", true, false),
+            ("/etc/localtime", false, false),
+            ("/var/run/docker.sock", false, false),
+        ] {
+            let source = path.to_owned();
+            let mount = Mount { r#type: Type::Bind.into(), source, readonly, ..Default::default() };
+            let spec = marked(None, with_mounts(vec![mount]));
+            assert_eq!(is_sticky_in(|| None, &spec), is_sticky, "{path}");
+        }
     }
 
     #[test]

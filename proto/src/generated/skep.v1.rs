@@ -9811,6 +9811,9 @@ pub struct BackupStatus {
     pub accepted_from_bytes: u64,
     #[prost(uint64, tag = "25")]
     pub accepted_to_bytes: u64,
+    /// For the swarm's state: a digest of the users' grants and credentials when the last run became due.
+    #[prost(fixed64, tag = "26")]
+    pub users_digest: u64,
 }
 /// Nested message and enum types in `BackupStatus`.
 pub mod backup_status {

@@ -62,10 +62,12 @@ impl Merges {
                 MergeBase::Unknown => match dry_run(connection, &merge).await {
                     Ok(found) => first_comparison(&merge, found),
                     // It may be on a node that can get no files, and has worked without them.
-                    Err(failure) if merge.forced.is_empty() => {
-                        eprintln!("Warning: changed files are not deployed: {failure}");
-                        continue;
-                    }
+                    Err(failure) if merge.forced.is_empty() => match merge.options_to_keep() {
+                        Some(keep) => Err(Failure::Invalid(one_line(&format!(
+                            "{failure}; to deploy with the files that the volume has, add {keep}"
+                        )))),
+                        None => continue,
+                    },
                     failed => failed,
                 },
             };

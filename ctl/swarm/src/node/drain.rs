@@ -9,7 +9,6 @@ use skep_ctl_base::{
     name_arg::NameArg,
     objects::Stored as _,
     output::{Column, column},
-    question,
     resolve::resolve_node,
     session::Session,
     stored,
@@ -26,7 +25,7 @@ use skep_proto::{
     swarmkit::{Node, node_spec::Availability},
 };
 
-use super::left_behind::{LeavingTask, leaving_tasks, warn_about_drain};
+use super::left_behind::{LeavingTask, confirm_left_data, leaving_tasks, warn_about_drain};
 
 const COLUMNS: &[Column] =
     &[column("Task", "TASK"), column("Node", "NODE"), column("Data", "DATA LEFT BEHIND")];
@@ -244,19 +243,6 @@ impl Activate {
         }
         stored::all_done(failures)
     }
-}
-
-/// Fails if a task would start on another node without its data, unless the user accepts that.
-fn confirm_left_data(leaving: &[LeavingTask]) -> Result<(), Failure> {
-    let Some(task) = leaving.iter().find(|task| task.leaves_needed_data()) else { return Ok(()) };
-    if question::is_accepted("Drain, and leave that data behind?")? {
-        return Ok(());
-    }
-    Err(Failure::Invalid(one_line(&format!(
-        "nothing was drained, because {} would start without its data; add --move-volumes, or \
-         --leave-data-behind",
-        task.name
-    ))))
 }
 
 /// The refusal of a move can advise an option that only `skep volume move` has.

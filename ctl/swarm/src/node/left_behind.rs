@@ -6,6 +6,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
+    question,
 };
 use skep_ctl_operations::{
     cluster::{cluster, pinned_volumes},
@@ -153,4 +154,17 @@ pub fn warn_about_data(tasks: &[LeavingTask]) {
         };
         eprintln!("Warning: {}", one_line(&text));
     }
+}
+
+/// Fails if a task would start on another node without its data, unless the user accepts that.
+pub fn confirm_left_data(leaving: &[LeavingTask]) -> Result<(), Failure> {
+    let Some(task) = leaving.iter().find(|task| task.leaves_needed_data()) else { return Ok(()) };
+    if question::is_accepted("Drain, and leave that data behind?")? {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "nothing was drained, because {} would start without its data; run 'skep node drain \
+         --move-volumes {}', or add --leave-data-behind",
+        task.name, task.node
+    ))))
 }

@@ -16,7 +16,7 @@ use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
 use super::{
-    left_behind::{leaving_tasks, warn_about_drain},
+    left_behind::{confirm_left_data, leaving_tasks, warn_about_drain},
     preview,
 };
 use crate::swarm::Availability;
@@ -39,6 +39,9 @@ pub struct Update {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Drain also if tasks then start without their local data
+    #[arg(long, requires = "availability")]
+    leave_data_behind: bool,
     /// Only print the tasks that would have to leave the node
     #[arg(long)]
     dry_run: bool,
@@ -118,6 +121,9 @@ impl Update {
             let nodes = std::slice::from_ref(&node);
             let leaving = leaving_tasks(&session.connection, nodes).await?;
             warn_about_drain(&session.connection, nodes, &leaving, &[]).await;
+            if !self.leave_data_behind {
+                confirm_left_data(&leaving)?;
+            }
         }
 
         update_node(&session.connection, node, |spec| {

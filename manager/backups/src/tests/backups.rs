@@ -27,6 +27,23 @@ async fn only_the_mode_stop_restarts_the_service_and_the_label_pins_its_volume()
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_state_is_saved_at_once_when_a_credential_is_revoked() {
+    let swarm = Swarm::with_backup().await;
+    let credentials = vec![Default::default()];
+    let user = skep_proto::skep::User { name: "ci".into(), credentials, ..Default::default() };
+    let revoked = skep_proto::skep::User { credentials: Vec::new(), ..user.clone() };
+
+    let mut backups = BTreeSet::new();
+    for user in [&user, &revoked, &revoked] {
+        let saved = swarm.volumes.store.batch([user], |tx, user| skep_resources::save(tx, user));
+        assert!(saved.await.iter().all(|result| result.is_ok()));
+        pass(30).await;
+        backups.insert(swarm.status(Kind::Swarm).succeeded_at);
+    }
+    assert_eq!(backups.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repository_that_is_down_stops_nothing_and_the_backup_is_retried() {
     let spec = labelled("stop").label("skep.volume-backup.schedule=@hourly");
     let swarm = Swarm::with_repository(spec).await;

@@ -223,6 +223,12 @@ async fn an_update_that_may_leave_a_host_path_behind_is_a_warning() {
         service("db", image).with_task(|task| container(task).unwrap().mounts.push(volume.clone()))
     };
     world.succeed(&shop([db("db:1")])).await;
+    // A service from an earlier release is not sticky by default.
+    let mut earlier = skep_proto::swarmkit::Service::clone(&world.named("db").unwrap());
+    let annotations = earlier.spec.as_mut().unwrap().annotations.as_mut().unwrap();
+    annotations.labels.remove(skep_objects::labels::STICKY_BY_DEFAULT).unwrap();
+    world.store.update(|tx| tx.update(earlier)).await.unwrap();
+
     let warnings = async |db| {
         world.deployer.plan(Default::default(), shop([db])).await.unwrap().changes.warnings.concat()
     };

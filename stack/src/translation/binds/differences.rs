@@ -96,9 +96,11 @@ impl Differences<'_, '_> {
         match why {
             Unknown::Unreadable(_) if is_database => {}
             Unknown::Unreadable(error) => {
-                let what =
-                    format!("{shown} cannot be read ({error}), so its changes are not deployed");
-                self.report.warn(self.entry, what, format!("{keep} accepts that"));
+                let cause = format!(
+                    "{shown} cannot be read ({error}): run the command as a user who can read it, \
+                     or add {keep} to deploy without its changes"
+                );
+                self.report.refuse(self.entry, cause);
             }
             Unknown::OtherDatabase if list.follows_removals && !is_untracked => {
                 let cause = format!(

@@ -43,6 +43,8 @@ pub struct FileMerge {
     pub forced: Vec<String>,
     /// Whether a service may write to the volume.
     pub is_written: bool,
+    /// Whether `--keep` names all paths of the volume.
+    is_kept: bool,
     /// The code in `wanted` that is not from this checkout; `None` without a checkout.
     foreign: Option<Vec<String>>,
     roots: Vec<Root>,
@@ -101,6 +103,14 @@ impl FileMerge {
         }
         let options: Vec<_> = advised.iter().map(|path| shell_option(option, path)).collect();
         (named, options.join(" "))
+    }
+
+    /// Returns the options that deploy without the code of this volume. `None` if the volume is
+    /// to get no files anyway.
+    pub fn options_to_keep(&self) -> Option<String> {
+        let has_code = self.wanted.paths.values().any(|path| !path.is_data);
+        let options = self.roots.iter().map(|root| shell_option("keep", &root.shown));
+        (has_code && !self.is_kept).then(|| Vec::from_iter(options).join(" "))
     }
 
     /// The highest folder above a path that the checkout lacks, or else the path.
@@ -224,6 +234,8 @@ pub fn plan(
         let mut merge = unchanged(stack.name, &members, base);
         if stack.file_system.edit().is_none() {
             let scan = scan_members(&merge, &members, places, context);
+            merge.is_kept =
+                merge.roots.iter().all(|root| choices.above(&root.absolute) == Some(Side::Swarm));
             kinds::decide(&mut merge, &scan, &members, choices, report);
             update(&mut merge, &scan, &members, choices, context, report);
         } else if merge.base == MergeBase::Unknown {
@@ -258,7 +270,7 @@ fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
             ..VolumeFiles::default()
         },
     };
-    FileMerge { wanted, base, forced: Vec::new(), is_written, foreign: None, roots }
+    FileMerge { wanted, base, forced: Vec::new(), is_written, is_kept: false, foreign: None, roots }
 }
 
 fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: &Context) -> Scan {

@@ -30,17 +30,17 @@ mod tree;
 pub use build_file::BuildFile;
 pub use builds::Build;
 pub use error::{Error, Note, grouped};
-pub use forms::port;
+pub use forms::{image::with_tag, port, template::unescaped};
 pub use kept::{Edit, Edited};
 pub use names::{dns_label as service_name, is_anonymous_volume, is_path_volume};
 pub use objects::{Condition, Dependency, Objects, Seed, Service};
 pub use project::Project;
 pub use proxy::ProxyFile;
 pub use source::{
-    ProjectName, Search, Selection, Source, cleaned, find_name, load, load_project, load_selection,
-    load_uploaded, load_uploaded_project, project_name, read_env_file,
+    ProjectName, Search, Selection, Source, cleaned, find_files, find_name, load, load_project,
+    load_selection, load_uploaded, load_uploaded_project, project_name, read_env_file, relative,
 };
 pub use translation::{
     AdoptedVolume, Checkout, ComposeProject, Context, FileMerge, Image, MergeBase, Pull,
-    START_PERIOD, Translation, common_platforms, shell_option,
+    START_PERIOD, Translation, common_platforms, shell_option, shell_word,
 };

@@ -53,6 +53,8 @@ pub struct Service {
     pub platform: Option<String>,
     /// Whether `build` has `platforms`.
     pub lists_platforms: bool,
+    /// The ID of an image of the local engine that is sent in place of a build.
+    pub existing_image: Option<String>,
 }
 
 /// The image of a service.
@@ -91,8 +93,16 @@ impl Builds<'_> {
         tags: &mut Vec<String>,
     ) -> Result<BTreeMap<String, Built>, Failure> {
         let mut images: BTreeMap<&str, Vec<LocalImage>> = BTreeMap::new();
-        for platform in BTreeSet::from_iter(needs.iter().flat_map(|(_, platforms)| platforms)) {
-            let services = needs.iter().filter(|(_, platforms)| platforms.contains(platform));
+        let mut to_build = Vec::new();
+        for need @ (service, _) in needs {
+            match &service.existing_image {
+                Some(id) => images.entry(&service.key).or_default().push(inspect(id).await?),
+                None => to_build.push(need),
+            }
+        }
+
+        for platform in BTreeSet::from_iter(to_build.iter().flat_map(|(_, platforms)| platforms)) {
+            let services = to_build.iter().filter(|(_, platforms)| platforms.contains(platform));
             // Another build on the same engine may move the usual tag.
             let tagged =
                 services.map(|(it, _)| (*it, format!("skep-build:{}", temporary_tags::unique())));
@@ -205,6 +215,9 @@ impl Service {
                 format!("linux/{platform}")
             }]
             .into();
+        }
+        if self.existing_image.is_some() {
+            return [format!("linux/{}", own_architecture())].into();
         }
         let constraints = Constraints::parse(&self.constraints).unwrap_or_default();
         let allowed = Platforms::of(nodes.iter().filter(|node| constraints.matches(node)));

@@ -1,12 +1,14 @@
 //! Calls the user's engine through its socket, if it runs on this machine. A call takes a few
 //! milliseconds, and a start of `docker` ten times as long.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use data_encoding::BASE64;
 use http::{Method, Request, StatusCode, header::CONTENT_TYPE};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use serde_json::{Value, json};
 use skep_ctl_base::errors::{Failure, one_line};
+use skep_unix_http::Reply;
 use tokio::sync::OnceCell;
 
 use crate::docker::{self, LocalImage};
@@ -25,10 +27,10 @@ impl LocalEngine {
     /// The engine of Docker's context, unless it is on another machine. Docker is asked only once.
     pub async fn get() -> Option<&'static LocalEngine> {
         static ENGINE: OnceCell<Option<LocalEngine>> = OnceCell::const_new();
-        ENGINE.get_or_init(LocalEngine::find).await.as_ref()
+        ENGINE.get_or_init(LocalEngine::locate).await.as_ref()
     }
 
-    async fn find() -> Option<LocalEngine> {
+    async fn locate() -> Option<LocalEngine> {
         let arguments = ["context", "inspect", "--format", "{{.Endpoints.docker.Host}}"];
         let host = docker::output(&arguments).await.ok()?;
         let engine = LocalEngine(host.strip_prefix("unix://")?.into());
@@ -72,6 +74,25 @@ impl LocalEngine {
         Ok(serde_json::from_str(&self.call(Method::GET, path).await?).unwrap_or_default())
     }
 
+    /// Reads an object; `None` if it does not exist.
+    pub async fn find(&self, path: &str) -> Result<Option<Value>, Failure> {
+        let reply = self.request(Method::GET, path, &Value::Null).await?;
+        if reply.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        Ok(Some(serde_json::from_str(&body_of(&reply)?).unwrap_or_default()))
+    }
+
+    /// Reads the `size`, `mode` and `mtime` of a path in a container; `None` if that fails.
+    pub async fn stat(&self, container: &str, path: &Path) -> Option<Value> {
+        let path = percent_encode(path.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC);
+        let request = Request::head(format!("/containers/{container}/archive?path={path}"));
+        let response =
+            skep_unix_http::send(&self.0, request.body(String::new()).ok()?).await.ok()?;
+        let header = response.headers().get("x-docker-container-path-stat")?;
+        serde_json::from_slice(&BASE64.decode(header.as_bytes()).ok()?).ok()
+    }
+
     /// Creates or changes an object. With `Value::Null`, the request has no body.
     pub async fn post(&self, path: &str, body: &Value) -> Result<(), Failure> {
         self.send(Method::POST, path, body).await.map(drop)
@@ -86,12 +107,10 @@ impl LocalEngine {
     }
 
     async fn send(&self, method: Method, path: &str, body: &Value) -> Result<String, Failure> {
-        let failed = |why: &str| {
-            Failure::Invalid(format!(
-                "a request to the Docker Engine has failed: {}",
-                one_line(why)
-            ))
-        };
+        body_of(&self.request(method, path, body).await?)
+    }
+
+    async fn request(&self, method: Method, path: &str, body: &Value) -> Result<Reply, Failure> {
         let uri = format!("/{}", utf8_percent_encode(path, ESCAPED));
         let head = Request::builder().method(method).uri(uri).header("x-registry-auth", NO_LOGIN);
         let (head, body) = match body {
@@ -99,13 +118,21 @@ impl LocalEngine {
             object => (head.header(CONTENT_TYPE, "application/json"), object.to_string()),
         };
         let reply = skep_unix_http::call(&self.0, head, body.into(), RESPONSE_BYTES_MAX).await;
-        let reply = reply.map_err(|_| failed("it does not answer; check that Docker runs"))?;
-        // The second status is that of a container which is started or stopped already.
-        if reply.status.is_success() || reply.status == StatusCode::NOT_MODIFIED {
-            return Ok(String::from_utf8_lossy(&reply.body).into_owned());
-        }
-        Err(failed(reply.text_field("message").as_deref().unwrap_or(reply.status.as_str())))
+        reply.map_err(|_| failed("it does not answer; check that Docker runs"))
     }
+}
+
+/// Returns the body of a reply, or the engine's error.
+fn body_of(reply: &Reply) -> Result<String, Failure> {
+    // The second status is that of a container which is started or stopped already.
+    if reply.status.is_success() || reply.status == StatusCode::NOT_MODIFIED {
+        return Ok(String::from_utf8_lossy(&reply.body).into_owned());
+    }
+    Err(failed(reply.text_field("message").as_deref().unwrap_or(reply.status.as_str())))
+}
+
+fn failed(why: &str) -> Failure {
+    Failure::Invalid(format!("a request to the Docker Engine has failed: {}", one_line(why)))
 }
 
 /// A push that fails has the status 200, and an error among its messages.

@@ -1,9 +1,9 @@
 //! The steps of `skep up`, `stack deploy` and `stack redeploy`, after they have loaded their files.
 //!
 //! 1. Check the files, and print their warnings.
-//! 2. Build the images, if asked, and send them to the managers. An adoption then stops the
-//!    containers of Compose.
-//! 3. Make the objects. The translation of a Compose project also pins its images.
+//! 2. Build the images, if asked, and send them to the managers.
+//! 3. Make the objects. The translation of a Compose project also pins its images. An adoption
+//!    compares them with the containers of Compose, and then stops those.
 //! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
 //! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and send the
 //!    files that have changed to the nodes of the others.
@@ -76,9 +76,7 @@ impl Sequence {
                 let mut context = options.check(session, project).await?;
                 running.clone_from(&context.running);
                 options.build(&self, &session.connection, project, &mut context).await?;
-                options.stop_compose(&self, session, project, &context).await?;
-                let translation =
-                    options.translate(&self, &session.connection, project, context).await?;
+                let translation = options.translate(&self, session, project, context).await?;
                 (project.name().to_owned(), translation)
             }
         };
@@ -122,11 +120,12 @@ impl Sequence {
         }
         self.rollout.confirm(&session.connection, &request).await?;
         if let (Input::Compose(_, options), Some(Source::File(file))) = (&input, &request.source) {
-            // In the dry run of an adoption, the containers of Compose still run.
-            if options.adoption.is_none() || !self.rollout.is_dry_run() {
-                let with_ipv6 = volumes::check_unused(session, &stack, file, empty_paths).await?;
-                ports::warn_of_ipv6(file, &running, with_ipv6);
+            let obstacles = volumes::obstacles(&session.connection, &stack, file).await?;
+            // An adoption has examined the containers itself, and changes nothing for other ones.
+            if options.adoption.is_none() {
+                volumes::refuse_obstacles(&obstacles.obstacles, &empty_paths)?;
             }
+            ports::warn_of_ipv6(file, &running, obstacles.ipv6_hostnames);
             anonymous::check(&session.connection, &request).await?;
             let mut merges = Merges::check(&session.connection, merges).await?;
             if self.rollout.is_dry_run() {

@@ -2400,6 +2400,10 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    #[prost(message, optional, tag = "16")]
+    pub options: ::core::option::Option<project_record::Options>,
+    #[prost(message, optional, tag = "17")]
+    pub adoption: ::core::option::Option<project_record::Adoption>,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {
@@ -2438,6 +2442,46 @@ pub mod project_record {
         pub path: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
         pub hostname: ::prost::alloc::string::String,
+    }
+    /// The options of 'skep up' that say how the project is read. Paths are from the project's folder.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Options {
+        #[prost(string, repeated, tag = "1")]
+        pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(string, repeated, tag = "2")]
+        pub env_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Those of all deployments so far.
+        #[prost(string, repeated, tag = "3")]
+        pub profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The value of HOME, if an adoption has found that Compose had another.
+        #[prost(string, tag = "4")]
+        pub home: ::prost::alloc::string::String,
+    }
+    /// What a project keeps from the containers of Compose that it has replaced.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Adoption {
+        /// Random. The machine has the same ID until the containers are removed.
+        #[prost(fixed64, tag = "1")]
+        pub id: u64,
+        /// Whether the last deployment was the adoption itself.
+        #[prost(bool, tag = "2")]
+        pub is_under_way: bool,
+        #[prost(message, optional, tag = "3")]
+        pub folder: ::core::option::Option<Folder>,
+        /// By service.
+        #[prost(btree_map = "string, message", tag = "4")]
+        pub containers: ::prost::alloc::collections::BTreeMap<
+            ::prost::alloc::string::String,
+            adoption::Containers,
+        >,
+    }
+    /// Nested message and enum types in `Adoption`.
+    pub mod adoption {
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Containers {
+            #[prost(string, repeated, tag = "1")]
+            pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        }
     }
 }
 /// Stored: the variables of 'skep env'.

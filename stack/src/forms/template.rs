@@ -4,3 +4,8 @@
 pub fn escaped(text: &str) -> String {
     text.replace("{{", r#"{{"{{"}}"#)
 }
+
+/// Returns the text that [`escaped`] has made a template of.
+pub fn unescaped(template: &str) -> String {
+    template.replace(r#"{{"{{"}}"#, "{{")
+}

@@ -37,8 +37,8 @@ pub use paths::{absolute, cleaned, device_of, relative, unkept_files};
 use read::Reader;
 pub use search::{
     FILES_VARIABLE, HOME_VARIABLE, NAME_VARIABLE, ProjectName, Search, WORKING_FOLDER_VARIABLE,
-    find_name, is_true, load_project, load_project_from, load_selection, load_uploaded_project,
-    project_name,
+    find_files, find_name, is_true, load_project, load_project_from, load_selection,
+    load_uploaded_project, project_name,
 };
 pub use selection::Selection;
 use state::LoadState;

@@ -68,6 +68,11 @@ pub fn find_name(search: &Search) -> Result<ProjectName, Error> {
     Ok(ProjectName { name: found.name, folder: found.has_name_of_folder.then_some(found.folder) })
 }
 
+/// Returns the folder of a project and its Compose files.
+pub fn find_files(search: &Search) -> Result<(PathBuf, Vec<PathBuf>), Error> {
+    search.find(&LoadState::default()).map(|found| (found.folder, found.files))
+}
+
 /// Reads a project with the meaning that it has for `docker compose`.
 pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
     load_selection(search, &Selection::default())

@@ -2,16 +2,24 @@
 
 use std::collections::HashMap;
 
-use super::{draft::Draft, report::Report};
+use super::{Context, draft::Draft, report::Report};
 use crate::Error;
 
-/// Adds the names of `container_name`, `hostname` and `links`.
-pub fn add(drafts: &mut [Draft], external: &[String], report: &mut Report) -> Result<(), Error> {
+/// Adds the names of `container_name`, `hostname` and `links`, and those of adopted containers.
+pub fn add(
+    drafts: &mut [Draft],
+    external: &[String],
+    context: &Context,
+    report: &mut Report,
+) -> Result<(), Error> {
     for draft in drafts.iter_mut() {
         if let Some(entry) = draft.entry.get("container_name")
             && add_alias(draft, entry.text()?, |_| true)
         {
             report.change(&entry, format!("other services reach it as {}", entry.text()?));
+        }
+        for name in context.adopted_containers(draft.name()) {
+            add_alias(draft, name, |_| true);
         }
         let name = draft.container.hostname.clone();
         // On a shared network, a public name would take the lookups of other stacks.

@@ -16,6 +16,7 @@ use skep_proto::{
 };
 
 use super::{
+    Context,
     draft::Draft,
     report::Report,
     volumes::{FIRST_SLOT, SLOT},
@@ -67,6 +68,25 @@ pub fn assign(drafts: &mut [Draft], report: &mut Report) {
         } else if local.clone().next().is_some() && local.all(|mounted| is_system(&mounted.mount)) {
             // The leader would warn that it may lose data.
             draft.labels().insert(STICKY.into(), "false".into());
+        }
+    }
+}
+
+/// During an adoption, starts each service on the machine that has the containers. That has their
+/// host paths and images, and visitors know its address. From the next deployment on, only sticky
+/// services stay there.
+pub fn keep_on_adopted_machine(drafts: &mut [Draft], context: &Context) {
+    let adoption = context.record.adoption.as_ref().filter(|adoption| adoption.is_under_way);
+    let Some(folder) = adoption.and_then(|adoption| adoption.folder.as_ref()) else { return };
+    if context.ipvs.nodes == 1 {
+        return;
+    }
+
+    let constraint = format!("node.hostname=={}", folder.hostname);
+    for draft in drafts.iter_mut().filter(|draft| !is_spread(draft)) {
+        let constraints = &mut draft.task.placement.get_or_insert_default().constraints;
+        if !constraints.contains(&constraint) {
+            constraints.push(constraint.clone());
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Deploys services without virtual IPs and ingress ports where nodes lack IPVS.
 //!
 //! Such a service works as under Compose: its name resolves to its containers, and its ports are
-//! open on the machine that runs it. `stack/deployer/DECISIONS.md` has the reasons for the rules.
+//! open on the machine that runs it. An adopted service has such ports on any kernel.
+//! `stack/deployer/DECISIONS.md` has the reasons for the rules.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,18 @@ pub fn adapt(
         if asks_for_ipvs(draft, &ports, context, report)
             || !must_avoid_ipvs(draft, is_needed, context, report)
         {
+            if keeps_ports_of_compose(draft, &ports, context) {
+                for (entry, target) in &ports {
+                    report.change(
+                        entry,
+                        format!("port {target} stays a port of its node, as under Compose"),
+                    );
+                }
+                if !use_host_ports(draft).is_empty() {
+                    keep_ports_in_place(draft, context, report);
+                }
+                continue;
+            }
             for (entry, target) in &ports {
                 let what = "is open on all nodes over IPv4; for IPv6, give it 'mode: host'";
                 report.change(entry, format!("port {target} {what}"));
@@ -72,6 +85,12 @@ pub fn adapt(
         }
     }
     Ok(())
+}
+
+/// Whether an adopted service has host ports, which keep IPv6 and the addresses of its clients.
+fn keeps_ports_of_compose(draft: &Draft, ports: &[(Entry, u32)], context: &Context) -> bool {
+    let has_mode = ports.iter().any(|(entry, _)| entry.get("mode").is_some());
+    !context.adopted_containers(draft.name()).is_empty() && draft.is_single() && !has_mode
 }
 
 /// Whether the file names the mode `vip` or `ingress`. Refuses it if no node has IPVS.
@@ -128,16 +147,21 @@ fn must_avoid_ipvs(draft: &Draft, is_needed: bool, context: &Context, report: &m
 
 /// Changes the modes of the endpoint. Returns whether a changed port has a fixed number.
 fn use_dns_and_host_ports(draft: &mut Draft) -> bool {
-    let endpoint = draft.spec.endpoint.get_or_insert_default();
-    endpoint.set_mode(ResolutionMode::Dnsrr);
+    draft.spec.endpoint.get_or_insert_default().set_mode(ResolutionMode::Dnsrr);
+    let numbers = use_host_ports(draft);
+    draft.labels().insert(WITHOUT_IPVS.into(), numbers.join(","));
+    !numbers.is_empty()
+}
 
+/// Changes the ingress ports to host ports. Returns those of their numbers that are fixed.
+fn use_host_ports(draft: &mut Draft) -> Vec<String> {
+    let ports = draft.spec.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);
     let mut numbers = Vec::new();
-    for port in endpoint.ports.iter_mut().filter(|port| is_ingress_port(port)) {
+    for port in ports.filter(|port| is_ingress_port(port)) {
         port.set_publish_mode(PublishMode::Host);
         numbers.extend((port.published_port != 0).then(|| port.published_port.to_string()));
     }
-    draft.labels().insert(WITHOUT_IPVS.into(), numbers.join(","));
-    !numbers.is_empty()
+    numbers
 }
 
 /// Keeps each task on its node, so that the address of its port does not change.
@@ -165,17 +189,5 @@ fn keep_ports_in_place(draft: &mut Draft, context: &Context, report: &mut Report
     }
     if !has_opted_out(draft) {
         draft.labels().entry(STICKY.into()).or_insert_with(|| "true".into());
-    }
-
-    // Visitors know the address of the machine on which Compose has run the service. From the next
-    // deployment on, the sticky slot keeps it there.
-    if let Some(hostname) = &context.adopted_from
-        && nodes > 1
-        && mode.replicas == 1
-    {
-        let constraints = &mut draft.task.placement.get_or_insert_default().constraints;
-        if constraints.is_empty() {
-            constraints.push(format!("node.hostname=={hostname}"));
-        }
     }
 }

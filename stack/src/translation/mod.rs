@@ -48,7 +48,7 @@ use skep_proto::{
 };
 
 pub use self::{
-    binds::{Checkout, FileMerge, MergeBase, shell_option},
+    binds::{Checkout, FileMerge, MergeBase, shell_option, shell_word},
     groups::common_platforms,
     images::{Image, Pull},
     starts::START_PERIOD,
@@ -133,8 +133,6 @@ pub struct Context {
     pub host_names: BTreeMap<String, HostNames>,
     /// Set if the deployment takes over the containers of Compose: their anonymous volumes.
     pub adopted: Option<Vec<AdoptedVolume>>,
-    /// The host name of the machine that has these containers.
-    pub adopted_from: Option<String>,
 }
 
 /// An anonymous volume of a container of Compose.
@@ -152,6 +150,12 @@ impl Context {
     /// The spec of a service that was translated before.
     pub fn translated(&self, service: &str) -> Option<&ServiceSpec> {
         self.running.get(service).filter(|spec| labels::text(spec, COMPOSE).is_some())
+    }
+
+    /// Returns the names of the containers of Compose that a service has replaced.
+    fn adopted_containers(&self, service: &str) -> &[String] {
+        let found = self.record.adoption.as_ref().and_then(|it| it.containers.get(service));
+        found.map_or(&[], |containers| &containers.names)
     }
 
     /// The container of that spec.
@@ -204,6 +208,24 @@ impl ComposeProject {
     /// Whether the file has this service, and its profile is active.
     pub fn has_service(&self, key: &str) -> bool {
         self.services().is_ok_and(|all| all.iter().any(|(other, _)| *other == key))
+    }
+
+    /// Returns the profiles of each active service, by its key.
+    pub fn profiles(&self) -> BTreeMap<String, Vec<String>> {
+        let profiles = |(key, service): (&str, Entry)| {
+            (key.to_owned(), service.read_or_default("profiles", Entry::texts).unwrap_or_default())
+        };
+        self.services().unwrap_or_default().into_iter().map(profiles).collect()
+    }
+
+    /// Returns the mounted paths that are written with `~` or `$HOME`.
+    pub fn home_paths(&self) -> impl Iterator<Item = &std::path::Path> {
+        self.home_paths.iter().map(PathBuf::as_path)
+    }
+
+    /// Returns the paths of the project that services mount.
+    pub fn own_paths(&self) -> impl Iterator<Item = &std::path::Path> {
+        self.own_paths.iter().map(PathBuf::as_path)
     }
 
     /// Whether a service mounts a path of the project.
@@ -302,10 +324,11 @@ impl ComposeProject {
         objects.seeds.extend(anonymous::adopted_seeds(stack.name, &drafts, context));
         report.record.mounts = earlier.next_mounts(&drafts, &paths);
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
-        aliases::add(&mut drafts, &objects.external_networks, report)?;
+        aliases::add(&mut drafts, &objects.external_networks, context, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         traefik::copy_labels(&mut drafts, context, report)?;
         ipvs::adapt(&mut drafts, objects, context, report)?;
+        groups::keep_on_adopted_machine(&mut drafts, context);
         groups::assign(&mut drafts, report);
         for draft in &mut drafts {
             let host_names = servers::host_names(draft, context);

@@ -24,6 +24,11 @@ pub fn folder_id(folder: &Path) -> Option<u64> {
     Some(age.as_nanos() as u64 ^ metadata.ino().rotate_left(32))
 }
 
+/// Returns the ID of a folder as a project's record has it; empty if there is none.
+pub fn folder_id_text(folder: &Path) -> String {
+    folder_id(folder).map(|id| format!("{id:x}")).unwrap_or_default()
+}
+
 /// A folder without an ID counts as another checkout in each run.
 pub async fn read(project: &ComposeProject) -> Checkout {
     let folder = project.folder();

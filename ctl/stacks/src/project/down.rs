@@ -15,7 +15,7 @@ use skep_objects::labels::{self, COMPOSE};
 use skep_stack::{is_anonymous_volume, is_path_volume, project_name, service_name};
 
 use super::{
-    choice::key, files::ProjectOptions, stored_project::StoredProject, to_compose::Return, volumes,
+    choice::key, files::ProjectOptions, handover::WayBack, stored_project::StoredProject, volumes,
 };
 use crate::stack::{files::invalid, list::services, remove::Removal};
 
@@ -39,7 +39,7 @@ pub struct Down {
     /// With --volumes, keep the data of mounted folders and files, as Compose does
     #[arg(long, help_heading = HEADING, requires = "volumes")]
     keep_folders: bool,
-    /// With --volumes, remove the data of mounted folders without asking
+    /// Do not ask: with --volumes, remove the data of mounted folders; with --to-compose, accept differences
     #[arg(short, long, help_heading = HEADING)]
     yes: bool,
     /// Accepted for scripts of Compose; all services of the stack are removed anyway
@@ -58,7 +58,12 @@ pub struct Down {
 impl Down {
     /// Removes the project. As in Compose, one that is not there is no error.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let stack = project_name(&self.project.search()).map_err(invalid)?;
+        let search = self.project.search();
+        let stack = if self.to_compose {
+            WayBack::find_stack(&session.connection, &search).await?
+        } else {
+            project_name(&search).map_err(invalid)?
+        };
         if let Some(key) = self.services.first() {
             return Err(Failure::Usage(one_line(&format!(
                 "'skep down' removes the whole project; 'skep stop {key}' stops one service, and 'skep service rm {}' removes it",
@@ -84,12 +89,8 @@ impl Down {
             names_left_data: !self.volumes && !self.to_compose,
         };
         if self.to_compose {
-            let back = Return::check(&session.connection, &self.project, &stack).await?;
-            if !removal.is_dry_run {
-                return back.run(&mut session, &removal, &services).await;
-            }
-            removal.remove_if_present(&mut session, &stack).await?;
-            return back.preview(&mut session);
+            let way_back = WayBack::new(&session.connection, &search, &stack).await?;
+            return way_back.run(&mut session, &removal, self.yes).await;
         }
         match removal.remove(&mut session, &stack).await {
             Err(Failure::NotFound { noun: "stack", .. }) => {

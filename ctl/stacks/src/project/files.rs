@@ -1,6 +1,6 @@
 //! The options that name a project, as `docker compose` has them.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::path::PathBuf;
 
 use skep_ctl_base::input::variables;
 use skep_stack::{Search, Source};
@@ -37,15 +37,5 @@ impl ProjectOptions {
             ..Source::default()
         };
         Search { source, name: self.project_name.clone(), working_folder: PathBuf::new() }
-    }
-
-    /// The same options for `docker compose`, and the name of the project.
-    pub fn arguments_of_compose(&self, name: &str) -> Vec<OsString> {
-        let mut pairs = vec![("--project-name", OsString::from(name))];
-        pairs.extend(self.files.iter().map(|file| ("--file", file.into())));
-        pairs.extend(self.project_directory.iter().map(|it| ("--project-directory", it.into())));
-        pairs.extend(self.env_file.iter().map(|file| ("--env-file", file.into())));
-        pairs.extend(self.profile.iter().map(|profile| ("--profile", profile.into())));
-        pairs.into_iter().flat_map(|(option, value)| [option.into(), value]).collect()
     }
 }

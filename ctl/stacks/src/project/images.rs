@@ -236,7 +236,7 @@ impl Images {
         for skep_stack::Service { spec, .. } in &objects.services {
             images.insert(name(Some(spec)).to_owned(), image(spec).unwrap_or_default().to_owned());
         }
-        images.retain(|_, image| has_registry(image) && image.contains('@'));
+        images.retain(|_, image| image.contains('@'));
         images
     }
 

@@ -73,7 +73,8 @@ async fn check_stopped(connection: &Connection, stack: &str) -> Result<(), Failu
     Ok(())
 }
 
-fn this_folder(project: &ComposeProject) -> Result<Folder, Failure> {
+/// Returns the project's folder and the name of this machine.
+pub fn this_folder(project: &ComposeProject) -> Result<Folder, Failure> {
     let unknown = |what: &'static str| move |source| Failure::Input { what: what.into(), source };
     // A link such as `current` may lead to another folder next time.
     let path = project.folder().canonicalize().map_err(unknown("the project's folder"))?;

@@ -2,16 +2,15 @@
 //!
 //! The crate `skep-stack` translates the project, and [`crate::stack`] deploys and removes the
 //! result like any other stack. `stored_project` reads what the swarm has of earlier deployments.
-//! `adoption` takes a project over from `docker compose`, and `to_compose` gives it back.
+//! `handover` takes a project over from `docker compose`, and gives it back.
 
-mod adoption;
 pub(crate) mod anonymous;
 mod checkout;
 pub(crate) mod choice;
-mod containers;
 mod down;
 pub mod env;
 mod files;
+mod handover;
 mod host_names;
 mod images;
 mod in_place;
@@ -26,7 +25,6 @@ mod restarts;
 pub(crate) mod seed;
 mod steps;
 pub(crate) mod stored_project;
-mod to_compose;
 mod up;
 pub(crate) mod volumes;
 

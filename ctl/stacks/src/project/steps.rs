@@ -12,14 +12,14 @@ use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
 use skep_objects::{proxy, swarm_images::has_registry};
 use skep_proto::{
-    skep::project_record::Folder,
+    skep::project_record::{Folder, Options},
     swarmkit::{Network, ServiceSpec},
 };
 use skep_resources::image_updates::image_of;
 use skep_stack::{Checkout, ComposeProject, Context, Note, Translation, fields::is_ignorable};
 
 use super::{
-    adoption::Adoption,
+    handover::{Adoption, Machine, Planned, neighbours},
     host_names,
     images::{Images, PullPolicy},
     new_images, other_stacks, restarts,
@@ -30,6 +30,7 @@ use crate::{
     sequence::Sequence,
     stack::{
         builds::ProjectBuilds,
+        deployments,
         files::{invalid, warn_of_files},
         list::services,
     },
@@ -53,6 +54,10 @@ pub struct ComposeOptions {
     pub checkout: Option<Checkout>,
     /// The folder whose paths the services mount in place.
     pub in_place: Option<Folder>,
+    /// The options that name the project's files; `None` in an edit and an upload.
+    pub files: Option<Options>,
+    /// This machine, if it is a node and the project may still run under Compose.
+    pub machine: Option<Machine>,
     pub adoption: Option<Arc<Adoption>>,
 }
 
@@ -79,30 +84,19 @@ impl ComposeOptions {
         warn_of_files(project.files());
         warn_of_engine(connection).await;
         let running = running(connection, project.name()).await?;
-        let mut volumes = volumes::list(connection, project.name()).await?;
-        if self.adoption.is_some() {
-            // The adoption makes them anew.
-            volumes.names.retain(|name| !volumes::is_copy(project.name(), name));
-        } else if self.folder_id.is_some() && running.is_empty() && volumes.names.is_empty() {
+        let volumes = volumes::list(connection, project.name()).await?;
+        let is_new = self.adoption.is_none() && running.is_empty() && volumes.names.is_empty();
+        if is_new && self.folder_id.is_some() {
             other_stacks::warn_of_same_services(connection, project).await?;
         }
-        let host_names = match &self.adoption {
-            Some(adoption) => adoption.host_names(),
-            None => host_names::of_tasks(connection, project.name(), &running).await?,
-        };
-        let mut remembered = self.stored_project.context();
-        if let Some(lists) = remembered.volume_files.as_mut().filter(|_| self.adoption.is_some()) {
-            lists.clear();
-        }
+        let host_names = host_names::of_tasks(connection, project.name(), &running).await?;
 
         let networks = Network::list(connection, Selection::default()).await;
         let networks = networks.map_err(Failure::call("list networks"))?;
         let internal = networks.iter().filter(|it| it.spec.as_ref().is_some_and(|it| it.internal));
-        Ok(Context {
+        let mut context = Context {
             host_names,
             in_place: self.in_place.clone(),
-            adopted: self.adoption.as_ref().map(|adoption| adoption.volumes()),
-            adopted_from: self.adoption.as_ref().map(|adoption| adoption.hostname().to_owned()),
             ignored: self.ignored.clone(),
             seeded: self.seed.clone(),
             code: self.code.clone(),
@@ -116,8 +110,12 @@ impl ComposeOptions {
             running,
             has_proxy: networks.iter().any(|network| network.name() == proxy::STACK),
             internal_networks: internal.map(|network| network.name().to_owned()).collect(),
-            ..remembered
-        })
+            ..self.stored_project.context()
+        };
+        if let Some(adoption) = &self.adoption {
+            adoption.prepare(&mut context);
+        }
+        Ok(context)
     }
 
     /// Gives the services with `build` their images.
@@ -128,8 +126,15 @@ impl ComposeOptions {
         project: &mut ComposeProject,
         context: &mut Context,
     ) -> Result<(), Failure> {
-        let builds = ProjectBuilds::of(project.files(), project.name())?;
-        if !sequence.build || builds.is_empty() {
+        let mut builds = ProjectBuilds::of(project.files(), project.name())?;
+        if let Some(adoption) = &self.adoption {
+            // A build could differ from what runs, so the services get the containers' images.
+            builds = builds.with_existing_images(adoption.image_ids().await?);
+            if !sequence.build {
+                builds = builds.without_named_images(|_| true);
+            }
+        }
+        if !sequence.build && self.adoption.is_none() || builds.is_empty() {
             let runs_build = |key: &str| {
                 let running = context.running.get(&project.service_name(key));
                 self.pull != Some(PullPolicy::Always)
@@ -150,33 +155,43 @@ impl ComposeOptions {
         Ok(())
     }
 
-    /// In an adoption, stops the containers of Compose. That comes after the builds, and before
-    /// the translation, which lists the files of the mounted folders.
-    pub async fn stop_compose(
+    /// Compares a first deployment with the containers on this machine. An adoption then stops
+    /// those of Compose. Returns whether it has, so that files may have changed.
+    async fn take_over(
         &self,
         sequence: &Sequence,
         session: &mut Session,
-        project: &ComposeProject,
-        context: &Context,
-    ) -> Result<(), Failure> {
-        let Some(adoption) = &self.adoption else { return Ok(()) };
-        // A mistake in the file must stop nothing.
-        translate(project, context)?;
-        if sequence.rollout.is_dry_run() {
-            adoption.preview();
-            return Ok(());
+        planned: Planned<'_>,
+    ) -> Result<bool, Failure> {
+        let Planned { project, translation, context, .. } = planned;
+        let (objects, rollout) = (&translation.objects, &sequence.rollout);
+        let Some(adoption) = &self.adoption else {
+            if let Some(machine) = self.machine.as_ref().filter(|_| context.running.is_empty()) {
+                neighbours::confirm_writers(machine, project, objects, rollout)?;
+            }
+            return Ok(false);
+        };
+
+        adoption.review(&planned, rollout).await?;
+        if rollout.is_dry_run() {
+            return Ok(false);
         }
-        adoption.stop(session).await
+        // What the leader refuses must stop nothing.
+        let request = sequence.request(project.name(), project.files(), objects.clone());
+        deployments::plan(&session.connection, &request).await?;
+        adoption.stop(session).await?;
+        Ok(true)
     }
 
     /// Makes the objects, prints the warnings, and pins the images.
     pub async fn translate(
         &self,
         sequence: &Sequence,
-        connection: &Connection,
+        session: &mut Session,
         project: &ComposeProject,
         mut context: Context,
     ) -> Result<Translation, Failure> {
+        let connection = &session.connection.clone();
         let is_dry_run = sequence.rollout.is_dry_run();
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         let nobody = Requester::User { local_registries: Vec::new() };
@@ -186,15 +201,26 @@ impl ComposeOptions {
         images.renews_latest = is_from_folder;
         images.look_up(&context).await;
         let is_new = context.running.is_empty() && self.stored_project.record().is_none();
-        if (is_from_folder && is_new) || self.adoption.is_some() {
-            new_images::adopt(&mut images, connection, project.name(), !self.seed.is_empty())
-                .await?;
+        let updates_images = self.pull == Some(PullPolicy::Always);
+        match &self.adoption {
+            Some(adoption) if !updates_images => adoption.pin_images(&mut images).await?,
+            None if is_from_folder && is_new => {
+                let has_run = !self.seed.is_empty();
+                new_images::adopt(&mut images, connection, project.name(), has_run).await?;
+            }
+            _ => {}
         }
         new_images::review(&mut images, connection, &context, &sequence.rollout).await?;
         images.read_configs(connection, project.name(), &mut context).await?;
 
         let mut translation = translate(project, &context)?;
         images.pin(&mut translation.objects, &context).await;
+        let planned =
+            Planned { project, translation: &translation, context: &context, updates_images };
+        if self.take_over(sequence, session, planned).await? {
+            translation = translate(project, &context)?;
+            images.pin(&mut translation.objects, &context).await;
+        }
         if !translation.postponed.is_empty() {
             let request = sequence.request(project.name(), project.files(), translation.objects);
             context.restarting = restarts::unavoidable(connection, &request).await?;
@@ -210,7 +236,18 @@ impl ComposeOptions {
         images.warn(&translation.objects);
         translation.record.images = images.record(&translation.objects, &context);
         translation.record.folder_id = self.folder_id.clone().unwrap_or(context.record.folder_id);
+        translation.record.options = self.options_to_record(context.record.options);
+        translation.record.adoption = context.record.adoption;
         Ok(translation)
+    }
+
+    /// Returns the options for the record. The services of earlier profiles still run.
+    fn options_to_record(&self, earlier: Option<Options>) -> Option<Options> {
+        let Some(mut options) = self.files.clone() else { return earlier };
+        options.profiles.extend(earlier.unwrap_or_default().profiles);
+        options.profiles.sort();
+        options.profiles.dedup();
+        Some(options)
     }
 
     /// Names the stored variables that a file has hidden.

@@ -76,6 +76,9 @@ impl StoredProject {
         if record.salt.is_empty() {
             record.salt = rand::random::<[u8; 16]>().to_vec().into();
         }
+        if let Some(adoption) = &mut record.adoption {
+            adoption.is_under_way = false;
+        }
         let lists = found.volume_files.iter().map(|list| (list.volume.clone(), list.clone()));
         Context {
             record,

@@ -1,6 +1,9 @@
 //! `skep up`.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use skep_ctl_base::{
     console::{Uploads, is_captured, uploads},
@@ -11,21 +14,20 @@ use skep_ctl_base::{
 };
 use skep_stack::{
     ComposeProject, ProjectName, Search, Selection, find_name, load_selection,
-    load_uploaded_project,
+    load_uploaded_project, project_name,
 };
 
 use super::{
-    ComposeOptions,
-    adoption::{Adoption, Consent},
-    checkout,
+    ComposeOptions, checkout,
     files::ProjectOptions,
+    handover::{self, Adoption, Consent, Machine},
     images::PullPolicy,
     in_place, orphans, other_stacks,
     stored_project::StoredProject,
 };
 use crate::{
     sequence::{Input, Login, Sequence},
-    stack::{RolloutOptions, files::invalid},
+    stack::{RolloutOptions, files::invalid, list::services},
 };
 
 const HEADING: &str = "Translation";
@@ -118,19 +120,30 @@ impl Up {
             ..ComposeOptions::ignoring(&self.ignore)?
         };
         let selection = Selection { services: self.services, without_dependencies: self.no_deps };
+        let consent = consent(self.adopt, &selection, &rollout)?;
+        let mut search = self.project.search();
         let project = match uploads() {
-            Some(files) => {
-                load_upload(&session, self.project.search(), files, &mut options).await?
+            Some(files) => load_upload(&session, search.clone(), files, &mut options).await?,
+            None => {
+                options.machine = find_machine(&session, self.adopt, consent, &mut search).await?;
+                load_folder(&session, &mut search, &selection, consent, &mut options).await?
             }
-            None => load_folder(&session, self.project.search(), &selection, &mut options).await?,
         };
         let rollout = rollout.leaving(project.inactive_services());
         let prune = selection.services.is_empty()
             && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         options.in_place = options.stored_project.in_place();
         if options.checkout.is_some() {
-            let choice = Choice { adopts: self.adopt, in_place: self.in_place };
-            choice.apply(&session, &project, &selection, &rollout, &mut options).await?;
+            let choice = Choice { consent, in_place: self.in_place };
+            choice.apply(&session, &project, &search, &mut options).await?;
+        }
+        if let Some(machine) = &options.machine
+            && self.adopt
+            && !rollout.is_dry_run()
+            && !machine.has_project(project.name())
+        {
+            // Compose has left only its networks, whose names the stack needs.
+            machine.remove_networks(project.name()).await?;
         }
         let adoption = options.adoption.clone();
         let needs_note = rollout.is_detached() && !rollout.is_quiet() && !is_captured();
@@ -152,9 +165,61 @@ impl Up {
     }
 }
 
+/// Decides whether the command may adopt containers of Compose.
+fn consent(
+    adopts: bool,
+    selection: &Selection,
+    rollout: &RolloutOptions,
+) -> Result<Consent, Failure> {
+    if adopts && rollout.is_detached() {
+        let why = "--adopt waits for the result, to start Compose's containers again after a failure; leave out --detach";
+        return Err(Failure::Usage(why.into()));
+    }
+    let is_whole = selection.services.is_empty() && !rollout.is_detached();
+    Ok(if adopts || is_whole && rollout.is_dry_run() {
+        Consent::Given
+    } else if is_whole && rollout.may_ask() && has_terminal() {
+        Consent::Ask
+    } else {
+        Consent::Missing
+    })
+}
+
+/// Returns this machine if it is a node, and if the project may still run under Compose. With
+/// consent, `search` gets the options with which Compose has started the project.
+async fn find_machine(
+    session: &Session,
+    adopts: bool,
+    consent: Consent,
+    search: &mut Search,
+) -> Result<Option<Machine>, Failure> {
+    if !adopts && is_deployed(session, search).await {
+        return Ok(None);
+    }
+
+    let machine = Machine::find(&session.connection).await?;
+    if adopts && machine.is_none() && !is_deployed(session, search).await {
+        let why = "--adopt needs the Docker of a node; run it as root on the machine that has the containers, in the project's folder";
+        return Err(Failure::Invalid(why.into()));
+    }
+    if let Some(machine) = machine.as_ref().filter(|_| consent != Consent::Missing) {
+        let given = search.clone();
+        handover::options::take_from_containers(search, &machine.containers)?;
+        handover::options::print_added(&given, search, "Docker Compose");
+    }
+    Ok(machine)
+}
+
+/// Whether the project has services. It counts as deployed if a file is missing or the daemon does
+/// not answer, which the next steps report.
+async fn is_deployed(session: &Session, search: &Search) -> bool {
+    let Ok(name) = project_name(search) else { return true };
+    !services(&session.connection, &name).await.is_ok_and(|all| all.is_empty())
+}
+
 /// The options that concern this machine.
 struct Choice {
-    adopts: bool,
+    consent: Consent,
     in_place: Option<bool>,
 }
 
@@ -164,26 +229,20 @@ impl Choice {
         mut self,
         session: &Session,
         project: &ComposeProject,
-        selection: &Selection,
-        rollout: &RolloutOptions,
+        search: &Search,
         options: &mut ComposeOptions,
     ) -> Result<(), Failure> {
-        if self.adopts && rollout.is_detached() {
-            let why = "--adopt waits for the result, to start Compose's containers again after a failure; leave out --detach";
-            return Err(Failure::Usage(why.into()));
+        let (connection, consent) = (&session.connection, self.consent);
+        if let Some(machine) = &options.machine {
+            let stored = &options.stored_project;
+            let found = Adoption::find(connection, machine, (project, search), stored, consent);
+            options.adoption = found.await?.map(Arc::new);
         }
-        let is_whole = selection.services.is_empty() && !rollout.is_detached();
-        let consent = if self.adopts || is_whole && rollout.is_dry_run() {
-            Consent::Given
-        } else if is_whole && rollout.may_ask() && has_terminal() {
-            Consent::Ask
-        } else {
-            Consent::Missing
-        };
-        let connection = &session.connection;
-        options.adoption = Adoption::find(connection, project, &options.stored_project, consent)
-            .await?
-            .map(Arc::new);
+        if options.adoption.is_some() {
+            // The way back finds the stack by its folder, whatever its name is.
+            options.folder_id = Some(checkout::folder_id_text(project.folder()));
+        }
+
         let is_open = self.in_place.is_none() && options.in_place.is_none();
         if options.adoption.is_some()
             && consent == Consent::Ask
@@ -204,28 +263,50 @@ impl Choice {
 /// Reads the project of this machine, and what the swarm has of it.
 async fn load_folder(
     session: &Session,
-    mut search: Search,
+    search: &mut Search,
     selection: &Selection,
+    consent: Consent,
     options: &mut ComposeOptions,
 ) -> Result<ComposeProject, Failure> {
-    let ProjectName { name, folder } = find_name(&search).map_err(invalid)?;
-    let folder_id = folder.map(|folder| checkout::folder_id(&folder));
-    options.folder_id = folder_id.map(|id| id.map(|id| format!("{id:x}")).unwrap_or_default());
+    let ProjectName { name, folder } = find_name(search).map_err(invalid)?;
+    options.folder_id = folder.map(|folder| checkout::folder_id_text(&folder));
     let folder_id = options.folder_id.as_deref().unwrap_or_default();
     options.stored_project = match StoredProject::read(&session.connection, &name, folder_id).await
     {
         Ok(stored_project) => stored_project,
         // An error of the files comes before that of a daemon which does not run.
         Err(failure) => {
-            return load_selection(&search, selection).map_err(invalid).and(Err(failure));
+            return load_selection(search, selection).map_err(invalid).and(Err(failure));
         }
     };
     other_stacks::check_renamed(&options.stored_project, &name)?;
     search.source.stored = options.stored_project.variables();
-    search.name = Some(name);
-    let project = load_selection(&search, selection).map_err(invalid)?;
+    // After the way back, the new containers of Compose have given the options.
+    let has_containers = options.machine.as_ref().is_some_and(|it| it.has_project(&name));
+    if !has_containers || consent == Consent::Missing {
+        use_options_of_adoption(search, &options.stored_project);
+    }
+
+    let project = load_selection(&Search { name: Some(name), ..search.clone() }, selection);
+    let project = project.map_err(invalid)?;
     options.checkout = Some(checkout::read(&project).await);
+    options.files = Some(handover::options::to_record(search, project.folder()));
     Ok(project)
+}
+
+/// In the folder of an adopted project, the user need not repeat the options that Compose had.
+fn use_options_of_adoption(search: &mut Search, stored_project: &StoredProject) {
+    let Some(record) = stored_project.record() else { return };
+    let adopted = record.adoption.as_ref().and_then(|adoption| adoption.folder.as_ref());
+    let (Some(adopted), Some(remembered)) = (adopted, &record.options) else { return };
+
+    let folder = handover::options::folder(search);
+    let is_here = hostname::get().is_ok_and(|name| name.eq_ignore_ascii_case(&adopted.hostname));
+    if is_here && folder.canonicalize().is_ok_and(|folder| folder == Path::new(&adopted.path)) {
+        let given = search.clone();
+        handover::options::take_from_record(search, remembered, &folder);
+        handover::options::print_added(&given, search, "the last deployment");
+    }
 }
 
 /// Reads the files that a browser has sent, and nothing of this machine.

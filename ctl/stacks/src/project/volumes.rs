@@ -127,16 +127,13 @@ async fn leftovers(
     }
 }
 
-/// Refuses a project that still runs under `docker compose`, and one whose data the leader would
-/// not keep with its services. `empty_paths` are those that get no data from `docker compose`.
-/// Returns the nodes that have a public IPv6 address.
-pub async fn check_unused(
-    session: &mut Session,
+/// Asks the nodes what `docker compose` still has of a project. Refuses a project whose data the
+/// leader would not keep with its services.
+pub async fn obstacles(
+    connection: &Connection,
     stack: &str,
     file: &StackFile,
-    empty_paths: Vec<String>,
-) -> Result<Vec<String>, Failure> {
-    let connection = &session.connection;
+) -> Result<ListStackObstaclesResponse, Failure> {
     let specs = Vec::from_iter(file.services.iter().filter_map(|service| service.spec.as_ref()));
     check_leader(connection, stack, &specs).await?;
     let networks = file.networks.iter().filter_map(|network| network.annotations.as_ref());
@@ -146,10 +143,14 @@ pub async fn check_unused(
         network_names: networks.map(|network| network.name.clone()).collect(),
         ..Default::default()
     };
-    let ListStackObstaclesResponse { obstacles, ipv6_hostnames, .. } =
-        leftovers(connection, request).await?;
+    leftovers(connection, request).await
+}
+
+/// Refuses a project that still runs under `docker compose`. `empty_paths` are those that would get
+/// no data from there.
+pub fn refuse_obstacles(obstacles: &[String], empty_paths: &[String]) -> Result<(), Failure> {
     if obstacles.is_empty() {
-        return Ok(ipv6_hostnames);
+        return Ok(());
     }
     let loss = if empty_paths.is_empty() {
         String::new()

@@ -12,6 +12,8 @@ use super::{RolloutOptions, files::invalid};
 pub struct ProjectBuilds {
     stack: String,
     builds: Vec<Build>,
+    /// The IDs of the images that take the place of builds, by the keys of their services.
+    existing: BTreeMap<String, String>,
 }
 
 impl ProjectBuilds {
@@ -19,7 +21,14 @@ impl ProjectBuilds {
         Ok(ProjectBuilds {
             stack: stack.to_owned(),
             builds: project.builds(stack).map_err(invalid)?,
+            existing: BTreeMap::new(),
         })
+    }
+
+    /// Sends these images of the local engine in place of building them. `existing` has their IDs
+    /// by the keys of the services.
+    pub fn with_existing_images(self, existing: BTreeMap<String, String>) -> ProjectBuilds {
+        ProjectBuilds { existing, ..self }
     }
 
     /// Leaves out the services that name an image of a registry. A short name is only that of the
@@ -67,6 +76,7 @@ impl ProjectBuilds {
             constraints: build.constraints.clone(),
             platform: build.platform.clone(),
             lists_platforms: build.lists_platforms,
+            existing_image: self.existing.get(&build.key).cloned(),
         };
         let BuildFile { text, folder, env } = project.build_file().map_err(invalid)?;
         let builds = Builds {

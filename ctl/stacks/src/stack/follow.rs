@@ -60,7 +60,7 @@ pub struct RolloutOptions {
     /// Let --dry-run print the values of variables, also those from .env and env_file
     #[arg(long, requires = "dry_run")]
     show_values: bool,
-    /// Give a service with data a new or an older image without asking
+    /// Do not ask: give a service with data a new or an older image, and accept the differences of an adoption
     #[arg(short, long)]
     yes: bool,
     /// The services that the user has left out on purpose.
@@ -140,6 +140,10 @@ impl RolloutOptions {
             return question::is_accepted(question);
         }
         Ok(self.yes || question::can_be_accepted())
+    }
+
+    pub(crate) fn is_yes(&self) -> bool {
+        self.yes
     }
 
     pub(crate) fn may_ask(&self) -> bool {

@@ -132,6 +132,11 @@ impl Choices {
 
 /// An option with a path, as it can be pasted into a shell.
 pub fn shell_option(name: &str, path: &str) -> String {
+    format!("--{name} {}", shell_word(path))
+}
+
+/// Quotes a path or a name, so that a shell reads it as one word.
+pub fn shell_word(text: &str) -> String {
     // A NUL is all that quoting cannot express, and no path has one.
-    format!("--{name} {}", shlex::Quoter::new().allow_nul(true).quote(path).unwrap_or_default())
+    shlex::Quoter::new().allow_nul(true).quote(text).unwrap_or_default().into_owned()
 }

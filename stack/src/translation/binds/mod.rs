@@ -38,7 +38,7 @@ use skep_proto::{
 
 pub use self::{
     checkout::Checkout,
-    choices::shell_option,
+    choices::{shell_option, shell_word},
     files::{access_in_container, allow_empty_payloads},
     merges::{FileMerge, MergeBase},
 };

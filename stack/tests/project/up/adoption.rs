@@ -3,7 +3,13 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{host_names::HostNames, labels::HOST_NAMES, ports::KEEPALIVE_SYSCTL};
-use skep_proto::skep::project_record::Folder;
+use skep_proto::{
+    skep::{
+        IpvsSupport, ProjectRecord,
+        project_record::{Adoption, Folder, adoption::Containers},
+    },
+    swarmkit::port_config::PublishMode,
+};
 use skep_stack::{AdoptedVolume, Context};
 
 use crate::{Files, container, service};
@@ -151,4 +157,44 @@ fn the_home_of_postgres_gets_a_volume_only_if_the_data_needs_it() {
     }
     let running = Context { image_volumes, ..service(old_path).up_with(&context).deployed() };
     assert!(service(&with_variable).up_with(&running).mounts("web")[0].contains(" volume "));
+}
+
+/// A swarm of two nodes with IPVS, in which `web` has replaced a container on the node `one`.
+fn adopted(is_under_way: bool) -> Context {
+    let adoption = Adoption {
+        is_under_way,
+        folder: Some(Folder { path: "/srv/shop".into(), hostname: "one".into() }),
+        containers: [("shop_web".into(), Containers { names: vec!["shop-web-1".into()] })].into(),
+        ..Default::default()
+    };
+    let record = ProjectRecord { adoption: Some(adoption), ..Default::default() };
+    Context { record, ipvs: IpvsSupport { nodes: 2, nodes_without: 0 }, ..Context::default() }
+}
+
+#[test]
+fn only_the_adoption_itself_ties_a_service_to_its_machine() {
+    for (is_under_way, expected) in [(true, vec!["node.hostname==one"]), (false, vec![])] {
+        let up = service("volumes: ['/srv:/srv:ro']").up_with(&adopted(is_under_way));
+        let placement = up.spec("web").task.as_ref().unwrap().placement.clone();
+        assert_eq!(placement.unwrap_or_default().constraints, expected);
+    }
+}
+
+#[test]
+fn an_adopted_service_keeps_the_name_of_its_container() {
+    let up = service(DATA).up_with(&adopted(false));
+    assert_eq!(up.spec("web").task.as_ref().unwrap().networks[0].aliases, ["web", "shop-web-1"]);
+}
+
+#[test]
+fn an_adopted_service_has_host_ports_unless_the_file_needs_the_routing_mesh() {
+    for (fields, expected) in [
+        ("ports: ['8080:80']", PublishMode::Host),
+        ("ports: [{published: 8080, target: 80, mode: ingress}]", PublishMode::Ingress),
+        ("ports: ['8080:80']\nscale: 3", PublishMode::Ingress),
+    ] {
+        let up = service(fields).up_with(&adopted(false));
+        let port = &up.spec("web").endpoint.as_ref().unwrap().ports[0];
+        assert_eq!(port.publish_mode(), expected, "{fields}");
+    }
 }

@@ -92,14 +92,3 @@ fn a_fixed_host_port_makes_updates_stop_the_old_task_first() {
         assert_eq!(starts_first(up.spec("web")), expected, "{port}");
     }
 }
-
-#[test]
-fn an_adopted_port_stays_on_its_machine() {
-    let context = Context { adopted_from: Some("one".into()), ..on(2, 2, Context::default()) };
-    let up = file(SHOP).up_with(&context);
-
-    let constraints =
-        |key| up.spec(key).task.as_ref().unwrap().placement.clone().unwrap().constraints;
-    assert_eq!(constraints("web"), ["node.hostname==one"]);
-    assert_eq!(constraints("db"), [""; 0]);
-}

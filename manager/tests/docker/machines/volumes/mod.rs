@@ -30,7 +30,7 @@ pub fn form_swarm(machines: &[Machine]) {
     wait_for_reports(&machines[0]);
 }
 
-fn wait_for_reports(manager: &Machine) {
+pub fn wait_for_reports(manager: &Machine) {
     manager.sh_until("skep node ls --format '{{.Status}}' > states && ! grep -v Ready states && skep volume ls > list 2>&1 && ! grep Warning list && echo all-report", "all-report");
 }
 

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use crate::docker::machines::machine::{IMAGE, Machine};
+use crate::docker::machines::{
+    machine::{IMAGE, Machine},
+    volumes::form_swarm,
+};
 
 const COMPOSE: &str = "cd shop && env -u DOCKER_HOST docker-compose --progress quiet";
 const SKEP: &str = "cd shop && SKEP_RESOLVE_IMAGE=never skep";
@@ -49,9 +52,10 @@ async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
     machine.sh(&format!("{COMPOSE} start"));
     refuses("up --adopt --detach", 2, "leave out --detach");
     save(machine, ", pre_start: [{command: 'false'}]");
-    refuses("up --adopt --quiet", 3, "The containers of Compose are as they were before");
+    refuses("up --adopt --quiet", 3, "The containers of Compose run again, on the current data");
     save(machine, "");
     assert_eq!((in_compose(STATE), machine.sh(containers)), (first.clone(), before));
+    machine.sh("rm -r shop.before-skep-*");
     machine.sh(&format!("{COMPOSE} exec -T web ping -c 1 db"));
 
     skep("up --adopt --quiet");
@@ -135,6 +139,75 @@ async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
     // No container of Compose gets this volume, so it must stay.
     let file = machine.sh("cat shop/compose.yaml").replace(", /cache]", "]");
     fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
-    assert!(skep("down --to-compose").contains("Compose has not got the data of these volumes"));
+    machine.refuses(&format!("{SKEP} down --to-compose"), 1, "/cache would lose the data");
+    let said = skep("down --to-compose --yes");
+    assert!(said.contains("Compose has not got the data of these volumes"));
     assert!(machine.sh("skep volume ls").contains("shop_db-cache-"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_adoption_keeps_what_the_services_have_written() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    machine.sh("mkdir shop");
+    save(machine, "");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    machine.sh(&format!("{COMPOSE} exec -T db sh -c 'echo 1 | tee /data/app.db /cache/file'"));
+
+    // The step of `web` fails when the test has written to `db`.
+    let step =
+        "pre_start: [{command: [sh, -c, 'until [ -e /tmp/fail ]; do sleep 0.1; done; false']}]";
+    save(machine, &format!(", {step}"));
+    let write = "until skep exec db sh -c 'echo 2 | tee /data/app.db /cache/file'; do sleep 0.2; done
+                 until skep exec shop_web-pre-start-1 touch /tmp/fail; do kill -0 $! || break; sleep 0.2; done";
+    let adopt =
+        format!("cd shop; SKEP_RESOLVE_IMAGE=never skep up --adopt --quiet & {write}; wait $!");
+    machine.refuses(&adopt, 3, "run again, on the current data");
+
+    let read = format!("{COMPOSE} exec -T db cat /data/app.db /cache/file");
+    assert_eq!(machine.sh(&read), "2\n2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_directions_can_be_repeated_after_a_kill_at_each_step_of_later_round_trips() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    machine.sh("mkdir shop; mkfifo said");
+    // A named volume keeps the record of the project through the round trips.
+    save(machine, ", volumes: [named:/named]");
+    machine.sh("printf '\\nvolumes: {named: {}}' >> shop/compose.yaml");
+    machine.sh(&format!("{COMPOSE} up --detach"));
+    let kill_and_repeat = |words: &str, text: &str| {
+        let command = format!("SKEP_RESOLVE_IMAGE=never skep {words}");
+        machine.sh(&format!(
+            "cd shop; {command} > ../said 2>&1 & grep -m 1 '{text}' ../said && kill -9 $!; wait; {command}"
+        ));
+    };
+
+    for (round, (adoption, way_back)) in [
+        ("Stopping", "Removing service"),
+        ("Created volume", "Removing network"),
+        ("Creating network", "Copied volume shop_data"),
+        ("Creating service shop_web", "Copied volume shop_db-cache"),
+        ("Created volume shop_db-cache", "Removed volume"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let write = |text: &str| {
+            format!("sh -c 'echo {text} {round} | tee /data/app.db /cache/file; hostname'")
+        };
+        let read = "sh -c 'cat /cache/file; hostname; cmp /data/app.db /cache/file'";
+
+        let written = machine.sh(&format!("{COMPOSE} exec -T db {}", write("compose")));
+        kill_and_repeat("up --adopt", adoption);
+        assert_eq!(machine.sh(&format!("{SKEP} exec db {read}")), written);
+        assert_eq!(machine.sh(&format!("{COMPOSE} ps --all --quiet")), "");
+
+        let written = machine.sh(&format!("{SKEP} exec db {}", write("skep")));
+        kill_and_repeat("down --to-compose", way_back);
+        assert_eq!(machine.sh(&format!("{COMPOSE} exec -T db {read}")), written);
+    }
 }

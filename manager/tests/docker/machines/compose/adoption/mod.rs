@@ -1,0 +1,6 @@
+//! `skep up --adopt` and `skep down --to-compose`, with a real engine and Docker Compose.
+
+mod differential;
+mod random;
+mod remedies;
+mod ways;

@@ -10,7 +10,7 @@ use skep_objects::{
     update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::swarmkit::{Service, Task};
-use skep_resources::image_updates::may_have_migrated;
+use skep_resources::image_updates::update_may_have_migrated;
 use skep_store::{By, Tables};
 
 use super::{Facts, LISTED_MAX, actions, objects, services::shortfall};
@@ -21,7 +21,7 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
         let phase = UpdatePhase::of(service);
         let update = service.update_status.as_ref().filter(|_| phase.has_failed())?;
         // A rollback is not safe then. The image update has a finding of its own.
-        if may_have_migrated(facts.tables?, service) {
+        if update_may_have_migrated(facts.tables?, service) {
             return None;
         }
         let name = names::service(service);

@@ -2,13 +2,14 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message as _;
+use skep_objects::containers::tasks_of;
 use skep_proto::{
     skep::ProvenSpec,
-    swarmkit::{Placement, TaskSpec},
+    swarmkit::{Placement, Service, ServiceSpec, TaskSpec},
 };
 use skep_store::Tables;
 
-use crate::{ReadError, Typed};
+use crate::{ReadError, ReadResult as _, Typed};
 
 impl Typed for ProvenSpec {
     const KIND: &'static str = "skep.proven-spec";
@@ -23,6 +24,27 @@ impl Typed for ProvenSpec {
 /// The record of a service; `None` if no spec has proved itself under a leader that records that.
 pub fn get(tables: &Tables, service_id: &str) -> Result<Option<ProvenSpec>, ReadError> {
     crate::get(tables, &[service_id])
+}
+
+/// Returns the last spec of the service that has proved itself. Its slots return to it after a
+/// failed update.
+pub fn spec(tables: &Tables, service: &Service) -> Option<ServiceSpec> {
+    let proven = get(tables, &service.id).unreadable_as_absent()?;
+    let is_good = |task: Option<&TaskSpec>| {
+        task.is_some_and(|task| containers_digest(task) == proven.containers_digest)
+    };
+    let mut stored = service.spec.iter().chain(&service.previous_spec);
+    if let Some(spec) = stored.find(|spec| is_good(spec.task.as_deref())) {
+        return Some(spec.clone());
+    }
+    // A task has the labels of the spec that it was made from.
+    let task = tasks_of(tables, service).find(|task| is_good(task.spec.as_deref()))?;
+    Some(ServiceSpec {
+        annotations: task.service_annotations.clone(),
+        task: task.spec.clone(),
+        endpoint: task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.clone()),
+        ..service.spec.clone()?
+    })
 }
 
 /// Identifies the containers of a spec. Constraints and registry credentials do not count, because

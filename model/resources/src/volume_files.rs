@@ -106,7 +106,8 @@ pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String])
         }
         // Nothing in a database or a large folder changes, not even by force.
         let was_never_merged = matches!(old.kind(), Kind::Database | Kind::Large);
-        if was_never_merged || is_within_never_merged(&wanted, path) {
+        let becomes_file = new.kind() == Kind::File && !new.digest.is_empty();
+        if was_never_merged && !becomes_file || is_within_never_merged(&wanted, path) {
             continue;
         }
         let kind = match new.kind() {

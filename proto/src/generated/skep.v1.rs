@@ -2352,13 +2352,13 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         project_record::Place,
     >,
-    /// The variables that had a value, each with the file that gave it; empty for the shell and for stored ones.
+    /// Written before 0.8, in place of `inputs`: the variables that had a value, each with the file that gave it.
     #[prost(btree_map = "string, string", tag = "5")]
     pub variables: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The files of env_file and label_file that were read.
+    /// The files of env_file and label_file that were read, which the way back to Compose must keep.
     #[prost(string, repeated, tag = "6")]
     pub env_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// By service.
@@ -2373,19 +2373,16 @@ pub struct ProjectRecord {
     /// Random. It keeps the digests in labels from revealing the content of files.
     #[prost(bytes = "bytes", tag = "9")]
     pub salt: ::prost::bytes::Bytes,
-    /// The files that became configs or secrets and that Git does not track, each with its checkout. A folder stands for all its files.
+    /// Written before 0.8: the files that became configs or secrets and that Git does not track. A folder stands for all its files.
     #[prost(btree_map = "string, fixed64", tag = "10")]
     pub untracked_files: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         u64,
     >,
-    /// The checkout that was deployed. Clients before 0.7 set neither this field nor the next ones.
-    #[prost(fixed64, tag = "11")]
-    pub checkout: u64,
-    /// Those of `variables` that came from the stored ones.
+    /// The variables that came from the stored ones.
     #[prost(string, repeated, tag = "12")]
     pub stored_variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A salted digest of the value of each of `variables`.
+    /// Written before 0.8: a salted digest of the value of each of `variables`.
     #[prost(btree_map = "string, fixed64", tag = "13")]
     pub variable_digests: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -2404,6 +2401,8 @@ pub struct ProjectRecord {
     pub options: ::core::option::Option<project_record::Options>,
     #[prost(message, optional, tag = "17")]
     pub adoption: ::core::option::Option<project_record::Adoption>,
+    #[prost(message, repeated, tag = "18")]
+    pub inputs: ::prost::alloc::vec::Vec<ProjectInput>,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {
@@ -2481,6 +2480,118 @@ pub mod project_record {
         pub struct Containers {
             #[prost(string, repeated, tag = "1")]
             pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        }
+    }
+}
+/// A value or a file that a deployment has read besides its Compose files.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProjectInput {
+    #[prost(enumeration = "project_input::Kind", tag = "1")]
+    pub kind: i32,
+    /// The service that has the env_file, or the mounted folder that has the file. Empty for others.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    /// The name of the variable, or the path of the file in its folder or in the project.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The file that has given a variable, from the project's folder.
+    #[prost(string, tag = "4")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(enumeration = "project_input::Source", tag = "5")]
+    pub source: i32,
+    /// Salted. 0 if the value is unknown.
+    #[prost(fixed64, tag = "6")]
+    pub digest: u64,
+    /// The users or logins who have deployed this very value.
+    #[prost(string, repeated, tag = "7")]
+    pub origins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `ProjectInput`.
+pub mod project_input {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// A variable of the Compose files.
+        Variable = 0,
+        /// A variable that a service has got from its env_file.
+        EnvFileEntry = 1,
+        /// The file of a secret or config, or a mounted file that was sent as one.
+        File = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Variable => "KIND_VARIABLE",
+                Self::EnvFileEntry => "KIND_ENV_FILE_ENTRY",
+                Self::File => "KIND_FILE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_VARIABLE" => Some(Self::Variable),
+                "KIND_ENV_FILE_ENTRY" => Some(Self::EnvFileEntry),
+                "KIND_FILE" => Some(Self::File),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Source {
+        /// A file that Git does not track, or an unknown source.
+        LocalFile = 0,
+        Git = 1,
+        Shell = 2,
+        /// 'skep env'.
+        Stored = 3,
+    }
+    impl Source {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::LocalFile => "SOURCE_LOCAL_FILE",
+                Self::Git => "SOURCE_GIT",
+                Self::Shell => "SOURCE_SHELL",
+                Self::Stored => "SOURCE_STORED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SOURCE_LOCAL_FILE" => Some(Self::LocalFile),
+                "SOURCE_GIT" => Some(Self::Git),
+                "SOURCE_SHELL" => Some(Self::Shell),
+                "SOURCE_STORED" => Some(Self::Stored),
+                _ => None,
+            }
         }
     }
 }
@@ -2572,6 +2683,9 @@ pub struct MountedPath {
     /// Data is seeded once. Code follows each release.
     #[prost(bool, tag = "2")]
     pub is_data: bool,
+    /// Whether a file in this data becomes code when Git shows a change of it. Not if the user has declared it as data.
+    #[prost(bool, tag = "3")]
+    pub follows_git: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeFile {
@@ -2601,7 +2715,7 @@ pub struct VolumeFile {
     /// How often the user has asked to write it again.
     #[prost(uint32, tag = "10")]
     pub rewrites: u32,
-    /// The checkout that it came from, or 0 if Git tracks it. Other checkouts may lack it.
+    /// A digest of the origin that has deployed it, or 0 if Git tracks it. Other checkouts may lack it.
     #[prost(fixed64, tag = "11")]
     pub checkout: u64,
 }
@@ -6732,7 +6846,7 @@ pub struct DeploymentRequest {
     /// The files of each volume that has some of the project. MergeFiles must have staged their content.
     #[prost(message, repeated, tag = "12")]
     pub file_changes: ::prost::alloc::vec::Vec<FileChange>,
-    /// The record that the client has compared the project with. Only `variables` and `untracked_files` count.
+    /// The record that the client has compared the project with. Only its `inputs` count.
     #[prost(message, optional, tag = "13")]
     pub seen_project: ::core::option::Option<ProjectRecord>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]

@@ -277,6 +277,9 @@ fn finish(
     outcome: Outcome,
     now: Timestamp,
 ) -> Result<Vec<Write>, Refused> {
+    if outcome.state == DeploymentState::Failed {
+        deployment.warnings.extend(crate::release::kept_after_failure(tables, &deployment));
+    }
     finished(&mut deployment, outcome.state, outcome.error, now);
     deployment.has_copy = true;
     let mut writes = Vec::from_iter(configs::mark(tables, &deployment));

@@ -1,7 +1,7 @@
 //! Stores and removes the record that `skep up` keeps of a project.
 
 use prost::Message as _;
-use skep_proto::skep::ProjectRecord;
+use skep_proto::skep::{ProjectRecord, project_input::Source};
 use skep_resources::projects;
 use skep_store::Tables;
 
@@ -37,9 +37,13 @@ pub(crate) fn write(
     Ok(Some(Write::Resource(skep_resources::repair(tables, &record)?)))
 }
 
-/// Whether the client's check that it takes nothing away has the same result for both records.
+/// Whether the client's check of the values in local files has the same result for both records.
 fn has_same_inputs(one: &ProjectRecord, other: &ProjectRecord) -> bool {
-    one.variables == other.variables && one.untracked_files.keys().eq(other.untracked_files.keys())
+    let values = |record: &ProjectRecord| {
+        let local = record.inputs.iter().filter(|input| input.source() == Source::LocalFile);
+        Vec::from_iter(local.map(|input| (input.owner.clone(), input.name.clone(), input.digest)))
+    };
+    values(one) == values(other)
 }
 
 /// Removes the record with the stack's history, unless the project has left data.

@@ -1,6 +1,10 @@
 //! Resolves the environment of each service, and reads its `env_file` and `label_file`.
 
-use std::{cell::RefCell, collections::HashMap, path::Path};
+use std::{
+    cell::RefCell,
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
 
 use skep_input::{InvalidLine, InvalidValue};
 
@@ -23,6 +27,10 @@ pub struct Resolved {
     pub env: Vec<String>,
     /// The labels from `label_file`.
     pub labels: Values,
+    /// The files under `env_file`, also optional ones that are missing.
+    pub env_files: Vec<PathBuf>,
+    /// For each variable that has its value from one of them, that file.
+    pub files_of_values: HashMap<String, PathBuf>,
 }
 
 /// Resolves all services. The result is keyed by the names in the file.
@@ -33,19 +41,15 @@ pub fn resolve(
 ) -> Result<HashMap<String, Resolved>, Error> {
     let Some(services) = Entry::root(tree).get("services") else { return Ok(HashMap::new()) };
     let resolve = |(name, service): (&str, Entry)| {
-        let env = env(&service, variables, state)?;
-        Ok((name.to_owned(), Resolved { env, labels: labels(&service, variables, state)? }))
+        let resolved = env(&service, variables, state)?;
+        Ok((name.to_owned(), Resolved { labels: labels(&service, variables, state)?, ..resolved }))
     };
     services.entries()?.map(resolve).collect()
 }
 
 /// `environment` overrides `env_file`, and a name without a value takes that of the project's
 /// variable.
-fn env(
-    service: &Entry,
-    variables: &Variables,
-    state: &mut LoadState,
-) -> Result<Vec<String>, Error> {
+fn env(service: &Entry, variables: &Variables, state: &mut LoadState) -> Result<Resolved, Error> {
     let mut own = Values::new();
     let mut unset = Vec::new();
     for (name, value) in service.read_or_default("environment", Entry::pairs)? {
@@ -61,7 +65,8 @@ fn env(
             (None, None) => unset.push(name),
         }
     }
-    let mut all = Values::new();
+
+    let (mut all, mut resolved) = (Values::new(), Resolved::default());
     if let Some(files) = service.get("env_file") {
         let visible = variables.with_defaults(ValueSource::Project, own.clone());
         let files = match files.node.value {
@@ -69,17 +74,24 @@ fn env(
             _ => vec![files],
         };
         for file in files {
+            let before = all.clone();
             read_env_file(&file, &visible, &mut all, state)?;
+
+            let path = PathBuf::from(file.get("path").unwrap_or(file).text()?);
+            let given = all.iter().filter(|(name, value)| before.get(*name) != Some(value));
+            resolved.files_of_values.extend(given.map(|(name, _)| (name.clone(), path.clone())));
+            resolved.env_files.push(path);
         }
     }
+
+    resolved.files_of_values.retain(|name, _| !own.contains_key(name));
     all.extend(own);
     for name in &unset {
         all.remove(name);
     }
-    let mut env: Vec<String> =
-        all.iter().map(|(name, value)| format!("{name}={value}")).chain(unset).collect();
-    env.sort();
-    Ok(env)
+    resolved.env = all.iter().map(|(name, value)| format!("{name}={value}")).chain(unset).collect();
+    resolved.env.sort();
+    Ok(resolved)
 }
 
 /// `docker stack deploy` keeps the quotes in a file with a plain path. The long form, and any file

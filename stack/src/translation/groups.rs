@@ -12,12 +12,13 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::{is_disposable, is_local_data},
-    swarmkit::{Mount, Platform, mount::Type, service_spec::Mode},
+    swarmkit::{Mount, Platform, mount::Type, port_config::PublishMode, service_spec::Mode},
 };
 
 use super::{
     Context,
     draft::Draft,
+    networks::is_on_host,
     report::Report,
     volumes::{FIRST_SLOT, SLOT},
 };
@@ -73,9 +74,18 @@ pub fn assign(drafts: &mut [Draft], report: &mut Report) {
 }
 
 /// During an adoption, starts each service on the machine that has the containers. That has their
-/// host paths and images, and visitors know its address. From the next deployment on, only sticky
-/// services stay there.
+/// host paths and images. From the next deployment on, only sticky services stay there, which
+/// include those that visitors reach at the address of the machine.
 pub fn keep_on_adopted_machine(drafts: &mut [Draft], context: &Context) {
+    for draft in drafts.iter_mut().filter(|draft| !is_spread(draft) && !has_opted_out(draft)) {
+        let mut ports = draft.spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        let has_address =
+            is_on_host(&draft.entry) || ports.any(|port| port.publish_mode() == PublishMode::Host);
+        if has_address && !context.adopted_containers(draft.name()).is_empty() {
+            draft.labels().entry(STICKY.into()).or_insert_with(|| "true".into());
+        }
+    }
+
     let adoption = context.record.adoption.as_ref().filter(|adoption| adoption.is_under_way);
     let Some(folder) = adoption.and_then(|adoption| adoption.folder.as_ref()) else { return };
     if context.ipvs.nodes == 1 {

@@ -5,7 +5,7 @@
 //! then make the final ones, and `starts`, `servers`, `payload_modes`, `updates` and `engines` add
 //! what a swarm needs to behave like Compose. `ipvs` and `traefik` adapt services to the swarm's
 //! kernels and to its proxy.
-//! `record` and `variables` compare the project with its last deployment.
+//! `record` and `inputs` compare the project with its last deployment.
 //! `report` collects what each step has to say, so a user sees all causes at once.
 
 mod aliases;
@@ -18,6 +18,7 @@ mod fields;
 mod groups;
 mod images;
 mod in_place;
+mod inputs;
 mod ipvs;
 mod losses;
 mod networks;
@@ -30,7 +31,6 @@ mod servers;
 mod starts;
 mod traefik;
 mod updates;
-mod variables;
 mod volumes;
 
 use std::{
@@ -94,6 +94,9 @@ pub struct Context {
     pub code: Vec<PathBuf>,
     pub data: Vec<PathBuf>,
     pub checkout: Checkout,
+    /// Whether the caller gets the user's consent for [`Translation::unconfirmed`]. Otherwise such
+    /// changes are refused.
+    pub may_overwrite: bool,
     /// The volumes of the stack that have or had data.
     pub volumes: BTreeSet<String>,
     /// Those that were removed, and whose data a node keeps.
@@ -174,6 +177,10 @@ pub struct Translation {
     pub notes: Vec<Note>,
     /// What needs the user's attention.
     pub warnings: Vec<Note>,
+    /// Says which variables, secrets and mounted files change or go; empty if none do.
+    pub changed_inputs: String,
+    /// The changes of them that need the user's consent.
+    pub unconfirmed: Vec<String>,
     /// The paths whose data under `docker compose` no new volume gets, as `SERVICE:PATH`.
     pub empty_paths: Vec<String>,
     /// For each volume with files of the project.
@@ -258,7 +265,6 @@ impl ComposeProject {
                 self.finish(stack, services, objects, context, &mut report)
             })
         });
-        variables::check(self, context, &mut report);
         report.into_translation(objects)
     }
 
@@ -308,12 +314,12 @@ impl ComposeProject {
         for ((key, entry), service) in services.iter().zip(std::mem::take(&mut objects.services)) {
             drafts.push(Draft::new(key, entry.clone(), service));
         }
+        report.inputs.add_declared_files(self, objects, context);
         let earlier = Earlier::new(self, &drafts, context);
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
             ports::close_those_of_protected_sites(draft, report);
-            variables::check_env_files_of(self, draft, context, report);
             payload_modes::keep(stack, draft, context, report);
             anonymous::name(stack, draft, &earlier, context, report);
             volumes::check_host_paths(self, stack, draft, &earlier, context, report);
@@ -339,6 +345,7 @@ impl ComposeProject {
         }
         let (written, needed) = (self.services()?, &self.project.needed_services);
         restart::mark_one_shots(&written, needed, &mut drafts, context, report);
+        inputs::check(self, &drafts, context, report);
         binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();
         Ok(())

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Display};
 use indexmap::IndexSet;
 use skep_proto::skep::{MountedPath, ProjectRecord};
 
-use super::{Context, FileMerge, Translation};
+use super::{Context, FileMerge, Translation, inputs};
 use crate::{Error, Note, Objects, forms::Entry, grouped};
 
 pub struct Report<'r> {
@@ -19,6 +19,11 @@ pub struct Report<'r> {
     pub missing_paths: BTreeSet<String>,
     /// The paths that become code or data with this deployment.
     pub decided_paths: Vec<MountedPath>,
+    /// The files that the translation has read so far.
+    pub inputs: inputs::Current,
+    pub changed_inputs: String,
+    may_overwrite: bool,
+    unconfirmed: Vec<String>,
     pub merges: Vec<FileMerge>,
     pub record: ProjectRecord,
     pub postponed: BTreeSet<String>,
@@ -35,6 +40,10 @@ impl<'r> Report<'r> {
             empty_paths: Vec::new(),
             missing_paths: BTreeSet::new(),
             decided_paths: Vec::new(),
+            inputs: inputs::Current::default(),
+            changed_inputs: String::new(),
+            may_overwrite: context.may_overwrite,
+            unconfirmed: Vec::new(),
             merges: Vec::new(),
             record: ProjectRecord {
                 salt: context.record.salt.clone(),
@@ -96,6 +105,16 @@ impl<'r> Report<'r> {
         self.fail(entry.refuse(cause));
     }
 
+    /// Records a change of a value or a file that needs the user's consent.
+    pub fn confirm(&mut self, what: String) {
+        if self.may_overwrite {
+            self.unconfirmed.push(what);
+        } else {
+            let advice = "Supply what was deployed, or add --overwrite to deploy what is here";
+            self.fail(Error::in_file("", format!("{what}. {advice}")));
+        }
+    }
+
     pub fn fail(&mut self, error: Error) {
         self.refusals.push(error);
     }
@@ -120,6 +139,8 @@ impl<'r> Report<'r> {
                     notes: grouped(sorted(self.notes)),
                     warnings: grouped(sorted(self.warnings)),
                     empty_paths: self.empty_paths,
+                    changed_inputs: self.changed_inputs,
+                    unconfirmed: self.unconfirmed,
                     merges: self.merges,
                     record: self.record,
                     postponed: self.postponed,

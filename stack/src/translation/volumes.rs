@@ -28,6 +28,8 @@ use crate::{
 /// Engines fill in the number of the replica.
 pub const SLOT: &str = "{{.Task.Slot}}";
 pub const FIRST_SLOT: &str = "1";
+/// Where an engine has its data by default.
+const ENGINE_FOLDER: &str = "/var/lib/docker";
 
 /// Warns of each path that the running service has in another volume.
 pub fn check_replaced(draft: &Draft, context: &Context, report: &mut Report) {
@@ -85,7 +87,11 @@ pub fn check_host_paths(
         // `docker compose config` prints the short syntax with `bind: {}`.
         let is_printed =
             entry.node.get("bind").and_then(Node::as_map).is_some_and(|all| all.is_empty());
-        if entry.node.as_text().is_some() || is_printed && !running.contains(mount) {
+        // With any option, a mount is private, and the engine refuses that for its own folder.
+        let has_engine_folder =
+            source.starts_with(ENGINE_FOLDER) || Path::new(ENGINE_FOLDER).starts_with(&source);
+        let creates = entry.node.as_text().is_some() || is_printed && !running.contains(mount);
+        if creates && (!has_engine_folder || mount.bind_options.is_some()) {
             mount.bind_options.get_or_insert_default().createmountpoint = true;
         }
         let path = &mount.source;

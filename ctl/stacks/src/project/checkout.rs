@@ -1,4 +1,4 @@
-//! Tells one copy of a project from another, and asks Git which files every copy has.
+//! Finds out who deploys, and asks Git which files every copy of a project has.
 
 use std::{
     collections::BTreeSet,
@@ -9,6 +9,7 @@ use std::{
     time::SystemTime,
 };
 
+use skep_ctl_base::{connect::Connection, remote::identity};
 use skep_stack::{Checkout, ComposeProject, cleaned};
 use tokio::process::Command;
 
@@ -16,24 +17,35 @@ const SUBMODULE_MODE: &[u8] = b"160000";
 /// How `git ls-files -t` marks a file that is left out of the working tree.
 const SKIPPED_TAG: &[u8] = b"S ";
 
-/// What stays the same when a folder is renamed; `None` if the file system cannot tell. Without the
-/// time of its creation, a new folder could get the ID of a removed one.
-pub fn folder_id(folder: &Path) -> Option<u64> {
-    let metadata = folder.metadata().ok()?;
-    let age = metadata.created().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
-    Some(age.as_nanos() as u64 ^ metadata.ino().rotate_left(32))
-}
-
-/// Returns the ID of a folder as a project's record has it; empty if there is none.
+/// Returns what stays the same when a folder is renamed; empty if the file system cannot tell.
 pub fn folder_id_text(folder: &Path) -> String {
-    folder_id(folder).map(|id| format!("{id:x}")).unwrap_or_default()
+    let id = || {
+        // Without the time of its creation, a new folder could get the ID of a removed one.
+        let metadata = folder.metadata().ok()?;
+        let age = metadata.created().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+        Some(age.as_nanos() as u64 ^ metadata.ino().rotate_left(32))
+    };
+    id().map(|id| format!("{id:x}")).unwrap_or_default()
 }
 
-/// A folder without an ID counts as another checkout in each run.
+/// Asks Git about the project's folder. The origin is added later.
 pub async fn read(project: &ComposeProject) -> Checkout {
-    let folder = project.folder();
-    let tracked = tracked(folder).await;
-    Checkout { id: folder_id(folder).unwrap_or_else(rand::random), tracked }
+    Checkout { origin: String::new(), tracked: tracked(project.folder()).await }
+}
+
+/// Returns who deploys: a user of the swarm, or else a login and its machine.
+pub async fn origin(connection: &Connection) -> String {
+    // Only a user of the swarm has a credential that expires.
+    if let Some(user) = identity(connection).await.ok().filter(|user| user.expires_at.is_some()) {
+        return user.name;
+    }
+    // Services for CI set this variable, and give each run a machine with a new name.
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    if variable("CI").is_some() {
+        return "a pipeline".into();
+    }
+    let login = variable("SUDO_USER").or_else(|| variable("USER")).unwrap_or("root".into());
+    format!("{login}@{}", hostname::get().unwrap_or_default().display())
 }
 
 async fn tracked(folder: &Path) -> Option<BTreeSet<PathBuf>> {

@@ -39,7 +39,7 @@ pub struct Down {
     /// With --volumes, keep the data of mounted folders and files, as Compose does
     #[arg(long, help_heading = HEADING, requires = "volumes")]
     keep_folders: bool,
-    /// Do not ask: with --volumes, remove the data of mounted folders; with --to-compose, accept differences
+    /// Do not ask: remove the data of mounted folders, or accept the differences of --to-compose
     #[arg(short, long, help_heading = HEADING)]
     yes: bool,
     /// Accepted for scripts of Compose; all services of the stack are removed anyway

@@ -13,7 +13,9 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_services::container::ProjectChoice;
-use skep_proto::skep::{GetProjectResponse, SetVariablesRequest, SetVariablesResponse};
+use skep_proto::skep::{
+    GetProjectResponse, SetVariablesRequest, SetVariablesResponse, project_input::Kind,
+};
 use skep_stack::read_env_file;
 
 use super::{
@@ -236,8 +238,7 @@ fn check_name(name: &str) -> Result<(), Failure> {
 fn check_unused(project: &GetProjectResponse, generated: &[String]) -> Result<(), Failure> {
     let is_stored =
         |name: &String| project.variables.iter().any(|stored| stored.values.contains_key(name));
-    let is_used =
-        |name: &String| project.record.iter().any(|record| record.variables.contains_key(name));
+    let is_used = |name: &String| file_of(project, name).is_some();
     let Some(name) = generated.iter().find(|name| is_used(name) && !is_stored(name)) else {
         return Ok(());
     };
@@ -248,7 +249,15 @@ fn check_unused(project: &GetProjectResponse, generated: &[String]) -> Result<()
 
 /// The file from which the last deployment took a variable.
 fn overriding_file<'p>(project: &'p GetProjectResponse, name: &str) -> Option<&'p str> {
-    Some(project.record.as_ref()?.variables.get(name)?.as_str()).filter(|file| !file.is_empty())
+    file_of(project, name).filter(|file| !file.is_empty())
+}
+
+/// Returns the file of a variable that the last deployment had; empty for any other source.
+fn file_of<'p>(project: &'p GetProjectResponse, name: &str) -> Option<&'p str> {
+    let record = project.record.as_ref()?;
+    let mut variables = record.inputs.iter().filter(|input| input.kind() == Kind::Variable);
+    let file = variables.find(|input| input.name == name).map(|input| &input.file);
+    file.or(record.variables.get(name)).map(String::as_str)
 }
 
 async fn read(connection: &Connection, stack: &str) -> Result<GetProjectResponse, Failure> {

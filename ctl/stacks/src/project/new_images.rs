@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    question,
 };
 use skep_ctl_services::service::registry::{
     Pinned, is_pinned_from, look_up, look_up_details, look_up_own_digest,
@@ -12,16 +13,17 @@ use skep_ctl_services::service::registry::{
 use skep_deployer::content::listed;
 use skep_objects::{
     auto_update::{DataFormat, FormatRisk, other_debian_clause},
-    swarm_images::platform_names,
+    swarm_images::{has_registry, platform_names},
+    volumes::{mounts, spec_name},
 };
 use skep_proto::{
-    local_data::spec_needs_local_data,
+    local_data::{is_local_data, spec_needs_local_data},
     skep::{ListImageUpdatesRequest, image_update::Phase},
     swarmkit::ListNodesRequest,
 };
-use skep_resources::image_updates::digest_in;
+use skep_resources::image_updates::{digest_in, image_of};
 use skep_shapes::image::ImageReference;
-use skep_stack::{Context, Image, Pull};
+use skep_stack::{Context, Image, Objects, Pull};
 use tonic::Code;
 
 use super::{
@@ -176,6 +178,51 @@ pub async fn review(
             images.lookups.insert(name, Ok(old));
         } else {
             eprintln!("{}", one_line(&format!("New image for {all}: {new}")));
+        }
+    }
+    Ok(())
+}
+
+/// Asks before a tag that has changed in the file gives a database's data another major version.
+pub async fn confirm_major_versions(
+    images: &Images,
+    context: &Context,
+    objects: &Objects,
+    rollout: &RolloutOptions,
+) -> Result<(), Failure> {
+    let mut changes = Vec::new();
+    for new in objects.services.iter().map(|service| &service.spec) {
+        let Some(old) = context.running.get(spec_name(new)) else { continue };
+        let [old_image, new_image] = [old, new].map(|spec| image_of(spec.task.as_deref()));
+        let [old_name, new_name] = [old_image, new_image].map(|image| image.split('@').next());
+        let has_same_data = mounts(new.task.as_deref()).iter().any(|mount| {
+            is_local_data(mount)
+                && mounts(old.task.as_deref()).iter().any(|it| it.source == mount.source)
+        });
+        // Only a digest says which image has run, and only a registry has one.
+        let is_known = |image: &str| image.contains('@') && has_registry(image);
+        if old_name != new_name && has_same_data && is_known(old_image) && is_known(new_image) {
+            changes.push((spec_name(new), old_image, new_image));
+        }
+    }
+
+    let names = changes.iter().flat_map(|(_, old, new)| [*old, *new]);
+    let details = look_up_details(names.collect(), &images.requester).await;
+    let format = |image: &str| match details.get(image) {
+        Some(Ok(details)) => DataFormat::of(details.database_version.clone()),
+        _ => DataFormat::Unknown,
+    };
+    for (service, old, new) in changes {
+        let Some(FormatRisk::Changes { old, new }) = format(old).risk_of(format(new)) else {
+            continue;
+        };
+        let debian = other_debian_clause(&old, &new);
+        let text =
+            format!("service {service} has data of {old}{debian}, and would start {new} on it");
+        if rollout.may_ask() {
+            question::confirm_warning(&text)?;
+        } else {
+            warn(&text);
         }
     }
     Ok(())

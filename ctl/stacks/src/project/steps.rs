@@ -6,19 +6,24 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
+    question,
     session::Session,
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
 use skep_objects::{proxy, swarm_images::has_registry};
 use skep_proto::{
-    skep::project_record::{Folder, Options},
+    skep::{
+        project_input::Kind as InputKind,
+        project_record::{Folder, Options},
+    },
     swarmkit::{Network, ServiceSpec},
 };
 use skep_resources::image_updates::image_of;
 use skep_stack::{Checkout, ComposeProject, Context, Note, Translation, fields::is_ignorable};
 
 use super::{
+    checkout,
     handover::{Adoption, Machine, Planned, neighbours},
     host_names,
     images::{Images, PullPolicy},
@@ -46,6 +51,8 @@ pub struct ComposeOptions {
     pub keep: Vec<PathBuf>,
     pub replace: Vec<PathBuf>,
     pub renamed: Vec<PathBuf>,
+    /// Whether the values and files of this checkout replace others without a question.
+    pub overwrites: bool,
     pub pull: Option<PullPolicy>,
     pub stored_project: StoredProject,
     /// The ID of the project's folder, if the project is named after it.
@@ -104,7 +111,11 @@ impl ComposeOptions {
             kept: self.keep.clone(),
             replaced: self.replace.clone(),
             renamed: self.renamed.clone(),
-            checkout: self.checkout.clone().unwrap_or_default(),
+            checkout: Checkout {
+                origin: checkout::origin(connection).await,
+                ..self.checkout.clone().unwrap_or_default()
+            },
+            may_overwrite: self.overwrites || question::can_be_accepted(),
             volumes: volumes.names.into_iter().collect(),
             removed_volumes: volumes.kept_names.into_iter().collect(),
             running,
@@ -234,6 +245,14 @@ impl ComposeOptions {
         let is_first = is_dry_run || context.running.is_empty();
         print_notes(&mut translation, if is_first { &[] } else { &context.record.notes });
         images.warn(&translation.objects);
+        self.confirm_inputs(&translation, is_dry_run)?;
+        new_images::confirm_major_versions(
+            &images,
+            &context,
+            &translation.objects,
+            &sequence.rollout,
+        )
+        .await?;
         translation.record.images = images.record(&translation.objects, &context);
         translation.record.folder_id = self.folder_id.clone().unwrap_or(context.record.folder_id);
         translation.record.options = self.options_to_record(context.record.options);
@@ -250,13 +269,31 @@ impl ComposeOptions {
         Some(options)
     }
 
+    /// Names the values and files that change, and asks about those of other origins.
+    fn confirm_inputs(&self, translation: &Translation, is_dry_run: bool) -> Result<(), Failure> {
+        if !translation.changed_inputs.is_empty() {
+            eprintln!("Note: this deployment {}", one_line(&translation.changed_inputs));
+        }
+        if self.overwrites || translation.unconfirmed.is_empty() {
+            return Ok(());
+        }
+        translation.unconfirmed.iter().for_each(|what| eprintln!("Warning: {}", one_line(what)));
+        if is_dry_run {
+            return Ok(());
+        }
+        question::confirm("Deploy the values and files that are here?", "nothing was changed")
+    }
+
     /// Names the stored variables that a file has hidden.
     fn overridden(&self, translation: &Translation) -> Option<Note> {
-        let files = &translation.record.variables;
-        let mut stored = self.stored_project.variables();
-        stored.retain(|name, _| files.get(name).is_some_and(|file| !file.is_empty()));
-        let (file, names) =
-            (&files[stored.keys().next()?], listed(Vec::from_iter(stored.into_keys()), ", "));
+        let stored = self.stored_project.variables();
+        let mut hidden = translation.record.inputs.iter().filter(|input| {
+            input.kind() == InputKind::Variable
+                && !input.file.is_empty()
+                && stored.contains_key(&input.name)
+        });
+        let names = listed(hidden.clone().map(|input| input.name.clone()).collect(), ", ");
+        let file = &hidden.next()?.file;
         Some(Note::of_project(format!(
             "{file} comes before 'skep env', and has given the values of {names}"
         )))

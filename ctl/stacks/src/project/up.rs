@@ -73,6 +73,9 @@ pub struct Up {
     /// Where this path or variable and the swarm differ, take what the checkout has
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     replace: Vec<PathBuf>,
+    /// Without asking, replace values and files that others have deployed, and empty variables
+    #[arg(long, help_heading = HEADING)]
+    overwrite: bool,
     /// Give this path the data that its service had there under the path's former name
     #[arg(long, help_heading = HEADING, value_name = "PATH")]
     renamed: Vec<PathBuf>,
@@ -116,6 +119,7 @@ impl Up {
             keep,
             replace,
             renamed,
+            overwrites: self.overwrite,
             pull,
             ..ComposeOptions::ignoring(&self.ignore)?
         };

@@ -60,7 +60,7 @@ pub struct RolloutOptions {
     /// Let --dry-run print the values of variables, also those from .env and env_file
     #[arg(long, requires = "dry_run")]
     show_values: bool,
-    /// Do not ask: give a service with data a new or an older image, and accept the differences of an adoption
+    /// Do not ask: give data a new or an older image, and accept the differences of an adoption
     #[arg(short, long)]
     yes: bool,
     /// The services that the user has left out on purpose.

@@ -44,14 +44,14 @@ fn refusal(error: impl std::fmt::Display) -> Refusal {
 }
 
 impl Swarm {
-    /// All that `skep up` does before it submits its request. Returns that, and its notes.
+    /// All that `skep up` does before it submits its request. Returns that request.
     pub async fn prepare(
         &self,
         folder: &Folder,
         checkout: Checkout,
         only: Option<&str>,
         replaced: &[PathBuf],
-    ) -> Result<(DeploymentRequest, String), Refusal> {
+    ) -> Result<DeploymentRequest, Refusal> {
         let context = Context { checkout, replaced: replaced.to_vec(), ..self.context().await? };
         let mut search = Search {
             name: Some(STACK.into()),
@@ -64,7 +64,7 @@ impl Swarm {
             without_dependencies: false,
         };
         let translation = load_selection(&search, &selection).map_err(refusal)?.translate(&context);
-        let Translation { mut objects, merges, record, notes, .. } = translation
+        let Translation { mut objects, merges, record, .. } = translation
             .map_err(|all| Refusal(all.into_iter().map(|error| error.cause + " ").collect()))?;
 
         // The tag is not `latest`, so it is looked up only for a new service.
@@ -93,7 +93,7 @@ impl Swarm {
             let files = seed.source.as_deref().map(project::read).unwrap_or_default();
             self.volumes.seed(&request, 1, machine::archive(&files)).await.map_err(refusal)?;
         }
-        let request = DeploymentRequest {
+        Ok(DeploymentRequest {
             stack: STACK.into(),
             source: Some(Source::File(objects.into())),
             project: Some(record),
@@ -101,8 +101,7 @@ impl Swarm {
             kept_images: context.running.into_keys().collect(),
             file_changes: merges.iter().map(FileMerge::change).collect(),
             ..Default::default()
-        };
-        Ok((request, notes.into_iter().map(|note| note.reason + " ").collect()))
+        })
     }
 
     async fn context(&self) -> Result<Context, Refusal> {

@@ -43,12 +43,7 @@ impl Up {
 
 impl History {
     pub(super) async fn first_deployment(&mut self) -> Result<(), Violation> {
-        let up = Up {
-            folder: Folder::new("server", 1, true),
-            commit: self.commits[0].clone(),
-            only: None,
-        };
-        up.folder.put(LICENCE, Some("licence"));
+        let up = Up { folder: self.main_folder(), commit: self.commits[0].clone(), only: None };
         let request = self.prepare(&up).await?;
         self.submit(&up, request).await
     }
@@ -92,21 +87,17 @@ impl History {
             self.commits.push(commit.clone());
         }
         let folder = match self.rng.random_range(0..3) {
-            0 => Folder::new("server", 1, true),
+            _ if self.has_only_pipeline => self.job(),
+            0 => self.main_folder(),
             1 => {
                 // A colleague has run the project there.
-                let laptop = Folder::new("laptop", 2, true);
+                let laptop = Folder::new("laptop", "colleague", true);
                 laptop.put(".env", self.rng.random_bool(0.5).then_some("DB_PASSWORD=development"));
 
                 laptop.put(&format!("data/{TEST_DATA}"), Some("test"));
                 laptop
             }
-            _ => {
-                let id = self.rng.random_range(1000..1_000_000);
-                let job = Folder::new(&format!("ci-{id}"), id, self.rng.random_bool(0.7));
-                job.put(LICENCE, self.rng.random_bool(0.7).then_some("licence"));
-                job
-            }
+            _ => self.job(),
         };
         Up {
             folder,
@@ -115,7 +106,26 @@ impl History {
         }
     }
 
-    /// `advice`: does what each refusal and note says, until the command has nothing more to say.
+    /// Returns the folder of whoever has the licence, and has made the first deployment.
+    fn main_folder(&mut self) -> Folder {
+        if self.has_only_pipeline {
+            return self.job();
+        }
+        let server = Folder::new("server", "root", true);
+        server.put(LICENCE, Some("licence"));
+        server
+    }
+
+    /// Returns the new folder of a run of the pipeline, which writes the licence.
+    fn job(&mut self) -> Folder {
+        let name = format!("ci-{}", self.rng.random_range(1000..1_000_000));
+        let job = Folder::new(&name, "pipeline", self.rng.random_bool(0.7));
+        job.put(LICENCE, Some("licence"));
+        job
+    }
+
+    /// `advice`: does what each refusal says, until the command has nothing more to say.
+    /// `pipeline`: the only origin is never refused, unless a restore has changed its code.
     async fn prepare(&mut self, up: &Up) -> Result<DeploymentRequest, Violation> {
         let name = up.folder.path.file_name().unwrap_or_default().display();
         timeline::record("user", format_args!("up {:?} in {name}", up.versions()));
@@ -124,23 +134,23 @@ impl History {
         for _ in 0..ATTEMPTS_MAX {
             let checkout = up.folder.check_out(&up.commit, self.has_canary);
             said = match self.swarm.prepare(&up.folder, checkout, up.only, &replaced).await {
-                Ok((_, notes)) if notes.contains("this checkout lacks ./app") => {
-                    "--replace ./app".to_owned()
-                }
-                Ok((request, _)) => return Ok(request),
+                Ok(request) => return Ok(request),
                 Err(Refusal(said)) => said,
             };
             timeline::record("client", &said);
-            if said.contains("Supply them") {
+            if self.has_only_pipeline && !self.model.is_restored {
+                return Err(violation!("pipeline: it is refused: {said}"));
+            }
+            if said.contains(LICENCE) {
                 up.folder.put(LICENCE, Some("licence"));
             }
-            if said.contains("Remove them there") {
+            if said.contains("would override") {
                 up.folder.put(".env", None);
             }
             let words: Vec<_> = said.split_whitespace().collect();
-            let for_code = words
-                .windows(2)
-                .filter(|pair| pair[0] == "--replace" && pair[1].starts_with("./app"));
+            let for_code = words.windows(2).filter(|pair| {
+                ["--replace", "--keep"].contains(&pair[0]) && pair[1].starts_with("./app")
+            });
             replaced.extend(for_code.map(|pair| pair[1].into()));
         }
         Err(violation!("advice: it does not help: {said}"))
@@ -188,6 +198,10 @@ impl History {
             self.model.allowed.insert(key, [*version].into());
             self.model.stopped.remove(key);
         }
+        // A deployment that changes nothing adds no record to the history.
+        let last = self.model.worked.last();
+        self.model.has_undone &=
+            last.is_some_and(|last| versions.iter().all(|(key, it)| last.get(key) == Some(it)));
         self.conclude(versions).await
     }
 
@@ -251,7 +265,7 @@ impl History {
             let mut commit = self.commits[self.commits.len() - 1].clone();
             commit.insert("db", Version { number: self.commits.len() as u32, crashes: false });
             self.commits.push(commit.clone());
-            let up = Up { folder: Folder::new("server", 1, true), commit, only: Some("db") };
+            let up = Up { folder: self.main_folder(), commit, only: Some("db") };
             let request = self.prepare(&up).await?;
             let plan =
                 self.swarm.submit(request).await.map_err(|Refusal(said)| Violation::new(said))?;
@@ -300,6 +314,8 @@ impl History {
             {
                 return Ok(());
             }
+            // Undos have reached the oldest deployment of the history.
+            Err(_) if self.model.has_undone && !self.model.has_last_failed => return Ok(()),
             Err(Refusal(said)) => return Err(violation!("rollback: refused: {said}")),
         };
         let has_downgraded = self
@@ -332,6 +348,7 @@ impl History {
                 self.model.stopped.remove(key);
             }
         }
+        self.model.has_undone |= is_undo;
         self.conclude(&self.commits[0].clone()).await
     }
 

@@ -35,6 +35,8 @@ struct History {
     /// The newest last.
     commits: Vec<Versions>,
     has_canary: bool,
+    /// Whether one pipeline makes all deployments, each from a fresh clone or an export.
+    has_only_pipeline: bool,
     /// The files of `./app` in the last backup.
     backup: Option<Files>,
 }
@@ -51,7 +53,16 @@ impl History {
         let swarm = Swarm::new(clock, &mut rng).await;
         let commits = vec![SERVICES.map(|key| (key, Version::default())).into()];
         let has_canary = rng.random_bool(0.3);
-        History { rng, swarm, model: Model::default(), commits, has_canary, backup: None }
+        let has_only_pipeline = rng.random_bool(0.25);
+        History {
+            rng,
+            swarm,
+            model: Model::default(),
+            commits,
+            has_canary,
+            has_only_pipeline,
+            backup: None,
+        }
     }
 
     async fn run(mut self) -> Result<(), Violation> {

@@ -22,6 +22,8 @@ pub struct Model {
     /// What ran after each deployment that has worked, the newest last.
     pub worked: Vec<Versions>,
     pub has_last_failed: bool,
+    /// Whether an undo has led to the last of those states. The next one goes further back.
+    pub has_undone: bool,
     /// The services whose failed or aborted release no deployment has replaced yet.
     pub unrepaired: BTreeSet<&'static str>,
     /// A service, a release that a failed deployment has brought, and the release before it. The
@@ -42,6 +44,9 @@ impl Model {
         let Some(last) = self.worked.last() else { return Vec::new() };
         if self.has_last_failed {
             return vec![last.clone()];
+        }
+        if self.has_undone {
+            return self.worked.clone();
         }
         let before = self.worked.iter().rfind(|other| *other != last);
         // The last deployment may have differed only by a release that does not run.

@@ -61,14 +61,15 @@ pub fn replicas(service: &str) -> u64 {
 /// One copy of the project.
 pub struct Folder {
     pub path: PathBuf,
-    id: u64,
+    /// Who deploys from it.
+    pub origin: &'static str,
     pub has_git: bool,
 }
 
 impl Folder {
-    pub fn new(name: &str, id: u64, has_git: bool) -> Folder {
+    pub fn new(name: &str, origin: &'static str, has_git: bool) -> Folder {
         let path = std::env::current_dir().expect("the history runs in it").join(name);
-        Folder { path, id, has_git }
+        Folder { path, origin, has_git }
     }
 
     /// Checks a commit out. The files that Git ignores stay.
@@ -105,7 +106,7 @@ volumes: {{tables: {{}}}}
         let _ = fs::remove_dir_all(self.path.join("app"));
         write(&self.path, &files);
         let tracked = self.has_git.then(|| files.keys().map(|name| self.path.join(name)).collect());
-        Checkout { id: self.id, tracked }
+        Checkout { origin: self.origin.to_owned(), tracked }
     }
 
     /// Writes or removes a file that Git ignores.

@@ -176,7 +176,8 @@ impl History<'_> {
         self.step("clone".into());
         let files = self.projects[1].files();
         self.projects[1].folder.set_file_name(format!("clone-{}", self.steps.len()));
-        for (target, content) in files.iter().filter(|(target, _)| !target.starts_with(DATA)) {
+        // A build writes the files that Git does not track.
+        for (target, content) in &files {
             put(&self.projects[1].file(target), Some(content));
         }
     }
@@ -276,10 +277,6 @@ impl History<'_> {
             let replaces = pair[0] == "--keep" && compose == checkout;
             options
                 .extend([if replaces { "--replace" } else { pair[0] }, pair[1]].map(str::to_owned));
-        }
-        // Without Git, a clone cannot show that the user has deleted a file.
-        for option in words.windows(4).filter(|words| words[..3] == ["them", "with", "--replace"]) {
-            options.extend(option[2..].iter().map(|word| (*word).to_owned()));
         }
         options
     }

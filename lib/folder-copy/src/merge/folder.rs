@@ -12,7 +12,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{Change, FILE_BYTES_MAX, Kind, digest};
+use super::{BYTES_MAX, Change, Kind, digest};
 use crate::{
     entry::{kind, mode},
     error::invalid,
@@ -206,11 +206,11 @@ fn read_at(parent: &OwnedFd, name: &str) -> io::Result<Present> {
         FileType::RegularFile => {
             let file = File::from(fs::openat(parent, name, SAFELY, Mode::empty())?);
             let found = file.metadata()?;
-            if !found.is_file() || found.len() > FILE_BYTES_MAX {
+            if !found.is_file() || found.len() > BYTES_MAX {
                 return Ok(Present::Other);
             }
             let mut data = Vec::new();
-            file.take(FILE_BYTES_MAX).read_to_end(&mut data)?;
+            file.take(BYTES_MAX).read_to_end(&mut data)?;
             entry(Kind::File, data)
         }
         _ => Present::Other,

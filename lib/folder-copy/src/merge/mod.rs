@@ -22,10 +22,8 @@ use self::{
 };
 use crate::error::{at, invalid};
 
-/// The largest file that is compared or written.
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The content of all files of one merge, which is held in memory.
-pub const BYTES_MAX: u64 = 64 << 20;
+pub const BYTES_MAX: u64 = 128 << 20;
 /// The mode of an overwritten file that returns, if the earlier state has no file at its path.
 const OVERWRITTEN_MODE: u32 = 0o644;
 

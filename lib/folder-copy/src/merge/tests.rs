@@ -159,10 +159,10 @@ fn a_folder_in_the_place_of_a_new_file_is_a_conflict_and_stops_all_changes() {
 #[test]
 fn not_even_force_replaces_a_file_that_is_too_large_to_bring_back() {
     let volume = Volume::with(&[]);
-    fs::File::create(volume.path("a")).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
+    fs::File::create(volume.path("a")).unwrap().set_len(BYTES_MAX + 1).unwrap();
     let forced = Change { is_forced: true, ..change("a", None, Some("ours")) };
     assert_eq!(volume.merge(&[forced]).conflicts, ["a"]);
-    assert_eq!(volume.path("a").metadata().unwrap().len(), FILE_BYTES_MAX + 1);
+    assert_eq!(volume.path("a").metadata().unwrap().len(), BYTES_MAX + 1);
 }
 
 #[test]

@@ -100,7 +100,7 @@ pub(super) fn fail(
     let why = match action {
         FailureAction::Rollback if service.update_status.is_none() => return Ok(()),
         FailureAction::Rollback
-            if skep_resources::image_updates::may_have_migrated(tx, &service) =>
+            if skep_resources::image_updates::update_may_have_migrated(tx, &service) =>
         {
             format!("{failure}: the new image has run on the data, so it is not rolled back")
         }

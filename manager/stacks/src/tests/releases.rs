@@ -1,11 +1,14 @@
 //! Which release a service has after stops, partial deployments and restarts of its dependencies.
 
-use skep_deployer::{content::name, history::History};
-use skep_objects::{autoscale::replicas, update_phase::UpdatePhase};
+use skep_deployer::{content::name, history::History, references::container};
+use skep_objects::{autoscale::replicas, containers::is_running, update_phase::UpdatePhase};
 use skep_proto::{
     skep::{DependencyCondition, DeploymentRequest, StopServiceRequest},
-    swarmkit::Service,
+    swarmkit::{
+        Mount, ReplicatedService, Service, ServiceSpec, Task, mount::Type, service_spec::Mode,
+    },
 };
+use skep_resources::image_updates::image_of;
 
 use super::world::*;
 
@@ -131,4 +134,56 @@ async fn a_service_is_not_carried_over_with_the_dependencies_of_a_deployment_tha
     let history = History::read(&view, "shop").unwrap();
     let mut releases = history.records[0].content(&view).unwrap().services.iter();
     assert_eq!(releases.find(|release| name(release.spec.as_ref()) == "web").unwrap().after, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollbacks_step_back_through_the_deployments_also_after_a_service_was_scaled() {
+    let world = World::new().await;
+    for image in ["app:1", "app:2", "app:3"] {
+        world.succeed(&shop([service("a", image)])).await;
+    }
+    let scale = |spec: &mut ServiceSpec| {
+        spec.mode = Some(Mode::Replicated(ReplicatedService { replicas: 2 }))
+    };
+    world.change("a", scale).await;
+
+    for image in ["app:2", "app:1"] {
+        world.succeed(&rollback()).await;
+        assert_eq!(world.images(), [image]);
+    }
+    assert!(world.deployer.plan(Default::default(), rollback()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_image_starts_on_data_only_if_the_user_asks_for_it() {
+    for (label, returns) in [(None, false), (Some("true"), true)] {
+        let world = World::new().await;
+        let wiki = |image| {
+            let mount = Mount {
+                r#type: Type::Volume.into(),
+                source: "data".into(),
+                target: "/data".into(),
+                ..Default::default()
+            };
+            let mut wiki =
+                service("a", image).with_task(|task| container(task).unwrap().mounts.push(mount));
+            let annotations = wiki.0.spec.as_mut().unwrap().annotations.as_mut().unwrap();
+            annotations.labels.extend(label.map(|it| ("skep.restore-last-good".into(), it.into())));
+            wiki
+        };
+        let runs_older = || {
+            let view = world.store.view();
+            let mut tasks = view.all::<Task>().filter(|task| is_running(task));
+            tasks.any(|task| image_of(task.spec.as_deref()) == "wiki:1")
+        };
+        world.succeed(&shop([wiki("wiki:1")])).await;
+
+        let failed = world.deploy(&shop([wiki(CRASHES)])).await;
+        pass(300).await;
+        assert_eq!(runs_older(), returns);
+        assert_eq!(failed.warnings.concat().contains("'skep stack rollback shop'"), !returns);
+
+        world.succeed(&rollback()).await;
+        assert!(runs_older());
+    }
 }

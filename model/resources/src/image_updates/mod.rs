@@ -8,6 +8,7 @@ use skep_objects::{
     containers::tasks_of,
     data_names, labels,
     one_off::purpose_of_service,
+    settings::ServiceSettings,
     swarm_images::Name,
     task_end::{run_time, status_time},
 };
@@ -207,9 +208,28 @@ pub fn has_run(tables: &Tables, service: &Service, image: &str) -> bool {
         .any(|task| image_of(task.spec.as_deref()) == image && has_started(task))
 }
 
-/// Whether an update has started the service's image on its data, and has not succeeded. The old
-/// image must then not return by itself. An unreadable update counts for each service with data.
+/// Whether the service's image has run on its data, and another image has worked before. That one
+/// must then not return by itself, whoever has changed the image. The label
+/// `skep.restore-last-good=true` asks for its return, except after an automatic update.
 pub fn may_have_migrated(tables: &Tables, service: &Service) -> bool {
+    let image = image_of(service.task_spec());
+    let has_replaced_other = || {
+        let good =
+            crate::proven_spec::spec(tables, service).or_else(|| service.previous_spec.clone());
+        good.is_some_and(|good| image_of(good.task.as_deref()) != image)
+    };
+    let is_asked_for = ServiceSettings::of_service(service).restore_last_good.get() == Some(true);
+    let is_by_user = service.spec.as_ref().is_some_and(has_data)
+        && !is_asked_for
+        && has_replaced_other()
+        && has_run(tables, service, image);
+    is_by_user || update_may_have_migrated(tables, service)
+}
+
+/// Whether an automatic update has started the service's image on its data, and has not succeeded.
+/// Not even a `failure_action` brings the old image back then. An unreadable update counts for each
+/// service with data.
+pub fn update_may_have_migrated(tables: &Tables, service: &Service) -> bool {
     let image = image_of(service.task_spec());
     let concerns = |update: ImageUpdate| {
         update.image == image

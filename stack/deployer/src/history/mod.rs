@@ -35,6 +35,11 @@ pub fn is_rollback(deployment: &Deployment) -> bool {
     ![FILE_ORIGIN, IMAGE_ORIGIN].contains(&deployment.origin.as_str())
 }
 
+/// Returns the number of the deployment that a rollback has returned to.
+pub fn rollback_target(deployment: &Deployment) -> Option<u64> {
+    deployment.origin.strip_prefix("rollback to ")?.parse().ok()
+}
+
 /// A deployment in the history.
 pub struct Record {
     pub deployment: Deployment,

@@ -17,11 +17,12 @@ use skep_proto::{
 use skep_resources::{
     ReadResult as _,
     image_updates::may_have_migrated,
+    proven_spec,
     volume_files::{self, is_data},
 };
 use skep_store::{By, Tables};
 
-use super::{stop, with_last_good};
+use super::with_last_good;
 use crate::{
     Refused,
     content::name,
@@ -177,7 +178,7 @@ fn runs(tables: &Tables, service: &Service, release: &StackService) -> bool {
         && ServiceSettings::of_service(service).restores_last_good()
         && !may_have_migrated(tables, service);
     if has_gone_back {
-        let good = stop::proven(tables, service);
+        let good = proven_spec::spec(tables, service);
         return good.is_some_and(|good| label(good.task.as_deref()) == label(task(release)));
     }
     label(service.task_spec()) == label(task(release))
@@ -278,7 +279,8 @@ fn with_foreign(
         };
         files.insert(file.path.clone(), file);
     }
-    // The client has not seen the others. Code of another commit is no part of this release.
+    // The client has not seen the others. Code of another commit is no part of this release, but
+    // nobody has agreed to the deletion of untracked files.
     now.retain(|path, file| {
         !removed.contains(path) && (file.checkout != 0 || is_data(kinds, path))
     });

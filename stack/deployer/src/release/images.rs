@@ -11,6 +11,7 @@ use skep_resources::image_updates::{
     has_run, image_of, may_have_migrated, restores, shown, updates,
 };
 use skep_shapes::image::ImageReference;
+use skep_store::Tables;
 
 use super::Releases;
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     history::IMAGE_ORIGIN,
     names::IMAGE_LABEL,
     steps::{self, is_step},
-    swarm::name_of,
+    swarm::{lasting_services, name_of},
 };
 
 fn image(spec: Option<&ServiceSpec>) -> &str {
@@ -38,6 +39,21 @@ pub(super) fn deployed(release: &StackService) -> &str {
         "" => image(release.spec.as_ref()),
         before_updates => before_updates,
     }
+}
+
+/// Says that an undo to the deployment `target` keeps the image of an automatic update, if it does.
+pub(super) fn kept_update(
+    current: &StackService,
+    earlier: &StackService,
+    target: u64,
+) -> Option<String> {
+    let (service, kept) = (name(current.spec.as_ref()), image(current.spec.as_ref()));
+    (kept != image(earlier.spec.as_ref())).then(|| {
+        format!(
+            "service {service} keeps the image {} of an update; --to {target} takes that back too",
+            shown(kept)
+        )
+    })
 }
 
 /// Whether `new` is a digest of the tag that `old` has.
@@ -182,6 +198,29 @@ impl Releases<'_> {
         });
         images.find(|image| [one, other].contains(image)) == Some(one)
     }
+}
+
+/// Returns a warning for each service of a failed deployment that stays on its new image.
+pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<String> {
+    // An automatic update reports that itself, with its backups.
+    if deployment.origin == IMAGE_ORIGIN {
+        return Vec::new();
+    }
+    let mut services = lasting_services(tables, &deployment.stack);
+    services.retain(|service| {
+        UpdatePhase::of(service).has_failed() && may_have_migrated(tables, service)
+    });
+    let warning = |service: &Service| {
+        format!(
+            "service {} keeps the image {}, which has run on its data and may have migrated it; \
+             deploy a fix, or return to the older image with 'skep stack rollback {}'. \
+             'skep backup ls' lists the backups of its data",
+            name_of(service),
+            shown(image(service.spec.as_ref())),
+            deployment.stack
+        )
+    };
+    services.into_iter().map(|service| warning(service)).collect()
 }
 
 /// Says that a service's data gets the image `older` after `current`, which `update` has deployed.

@@ -28,7 +28,7 @@ use skep_proto::{
 use skep_store::Tables;
 
 pub(crate) use self::carry_over::shows_that_it_works;
-pub use self::images::older_image_warning;
+pub use self::images::{kept_after_failure, older_image_warning};
 use crate::{
     Refused, Swarm,
     compare::{keep_what_files_lack, take_credentials, written_spec},

@@ -2,11 +2,13 @@
 
 use skep_proto::skep::{Deployment, StackContent, StackService};
 
-use super::{Releases, are_same, files, images, is_same, shows_that_it_works};
+use super::{Releases, are_same, files, images, is_same, set_replicas, shows_that_it_works};
 use crate::{
     Refused, Swarm,
     content::name,
-    history::{IMAGE_ORIGIN, Record},
+    history::{IMAGE_ORIGIN, Record, rollback_target},
+    plan::queue::FOUND_ORIGIN,
+    steps::is_step,
 };
 
 impl<'h> Releases<'h> {
@@ -17,10 +19,13 @@ impl<'h> Releases<'h> {
             self.history.records.iter().find(|record| record.deployment.origin != IMAGE_ORIGIN);
         // The user's last change has failed or was made by hand, or a failed update has left its
         // image.
-        if last.is_some_and(|last| !last.deployment.has_worked) || !self.are_those_of(last_good) {
+        let content = last_good.content(self.tables);
+        let runs = content.is_some_and(|it| have_same_tasks(&it.services, &self.current()));
+        if last.is_some_and(|last| !last.deployment.has_worked) || !runs {
             return Some(last_good);
         }
-        self.good_before(last_good)
+        // Without an earlier deployment, an undo still takes back a new number of replicas.
+        self.good_before(last_good).or_else(|| (!self.are_those_of(last_good)).then_some(last_good))
     }
 
     /// The deployments that an undo may return to, now or after a failure.
@@ -41,15 +46,33 @@ impl<'h> Releases<'h> {
             .chain(updates.into_iter().filter(move |update| update.deployment.number < oldest))
     }
 
-    /// The first of those whose good releases differ from those of `record`.
+    /// Returns the first of those that has other releases than `record`, and is older than the
+    /// deployment that `record` has returned to. So repeated undos go further back.
     fn good_before(&self, record: &Record) -> Option<&'h Record> {
         let releases = good_releases(record.content(self.tables)?);
+        let (number, is_found) = self.first_with_releases_of(&record.deployment);
+        let differs = |content: &StackContent| {
+            let earlier = good_releases(content);
+            // A record of changes by hand is no release of its own, if only the replicas differ.
+            !(are_same(&earlier, &releases) || is_found && have_same_tasks(&earlier, &releases))
+        };
         self.good().find(|other| {
-            other.deployment.content_digest != record.deployment.content_digest
-                && other
-                    .content(self.tables)
-                    .is_none_or(|content| !are_same(&good_releases(content), &releases))
+            other.deployment.number < number
+                && other.deployment.content_digest != record.deployment.content_digest
+                && other.content(self.tables).is_none_or(differs)
         })
+    }
+
+    /// Follows undos to the deployment that they have returned to. Returns its number, and whether
+    /// it records changes by hand.
+    fn first_with_releases_of(&self, deployment: &Deployment) -> (u64, bool) {
+        let target =
+            rollback_target(deployment).filter(|it| deployment.is_undo && *it < deployment.number);
+        let Some(target) = target else {
+            return (deployment.number, deployment.origin == FOUND_ORIGIN);
+        };
+        let record = self.history.records.iter().find(|record| record.deployment.number == target);
+        record.map_or((target, false), |record| self.first_with_releases_of(&record.deployment))
     }
 
     /// Turns the content of `target` into that of a rollback to it, and adds to `deployment` what
@@ -61,6 +84,7 @@ impl<'h> Releases<'h> {
         deployment: &mut Deployment,
         content: &mut StackContent,
     ) -> Result<Vec<String>, Refused> {
+        let mut warnings = Vec::new();
         for (index, release) in (0..).zip(&mut content.services) {
             let live = swarm.service(name(release.spec.as_ref()));
             let current = live.map(|live| self.of_service(live));
@@ -75,13 +99,15 @@ impl<'h> Releases<'h> {
             {
                 *release = *good;
             }
-            let has_same_image = current
-                .is_some_and(|current| images::deployed(&current) == images::deployed(release));
-            if deployment.is_undo && has_same_image {
+            let same =
+                current.filter(|current| images::deployed(current) == images::deployed(release));
+            if let Some(current) = same.filter(|_| deployment.is_undo) {
                 deployment.kept_images.push(index);
+                warnings.extend(images::kept_update(&current, release, target.number));
             }
         }
-        files::return_to(self.tables, target, deployment, &mut content.services)
+        warnings.extend(files::return_to(self.tables, target, deployment, &mut content.services)?);
+        Ok(warnings)
     }
 
     /// Whether a user has deployed the service of this release after `target`.
@@ -99,4 +125,20 @@ fn good_releases(content: &StackContent) -> Vec<StackService> {
         .iter()
         .map(|release| release.last_good.as_deref().unwrap_or(release).clone())
         .collect()
+}
+
+/// Whether the releases differ at most by what users change in an emergency: the number of
+/// replicas, and labels such as the one that suspends a schedule.
+fn have_same_tasks(releases: &[StackService], others: &[StackService]) -> bool {
+    fn of_tasks(release: &StackService) -> StackService {
+        let mut release = release.clone();
+        if let Some(spec) = release.spec.as_mut().filter(|spec| !is_step(spec)) {
+            set_replicas(spec, 0);
+            spec.annotations.get_or_insert_default().labels.clear();
+        }
+        release.last_good = release.last_good.map(|good| Box::new(of_tasks(&good)));
+        release
+    }
+    let [releases, others] = [releases, others].map(|all| Vec::from_iter(all.iter().map(of_tasks)));
+    are_same(&releases, &others)
 }

@@ -12,7 +12,6 @@ use skep_proto::{
     swarmkit::{Service, ServiceSpec, TaskSpec},
 };
 use skep_resources::{
-    ReadResult as _,
     image_updates::{has_run, image_of},
     proven_spec::{self, containers_digest},
 };
@@ -37,7 +36,7 @@ pub fn last_good_spec(tables: &Tables, service: &Service) -> Option<ServiceSpec>
     {
         return None;
     }
-    let spec = proven(tables, service)?;
+    let spec = proven_spec::spec(tables, service)?;
     let is_good = |task: Option<&TaskSpec>| {
         task.map(containers_digest) == spec.task.as_deref().map(containers_digest)
     };
@@ -56,25 +55,4 @@ pub fn last_good_spec(tables: &Tables, service: &Service) -> Option<ServiceSpec>
         return None;
     }
     Some(current_spec(&Service { spec: Some(spec), ..service.clone() }))
-}
-
-/// The last spec of the service that has proved itself. Its slots return to it after a failed
-/// update.
-pub(super) fn proven(tables: &Tables, service: &Service) -> Option<ServiceSpec> {
-    let proven = proven_spec::get(tables, &service.id).unreadable_as_absent()?;
-    let is_good = |task: Option<&TaskSpec>| {
-        task.is_some_and(|task| containers_digest(task) == proven.containers_digest)
-    };
-    let mut stored = service.spec.iter().chain(&service.previous_spec);
-    if let Some(spec) = stored.find(|spec| is_good(spec.task.as_deref())) {
-        return Some(spec.clone());
-    }
-    // A task has the labels of the spec that it was made from.
-    let task = tasks_of(tables, service).find(|task| is_good(task.spec.as_deref()))?;
-    Some(ServiceSpec {
-        annotations: task.service_annotations.clone(),
-        task: task.spec.clone(),
-        endpoint: task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.clone()),
-        ..service.spec.clone()?
-    })
 }

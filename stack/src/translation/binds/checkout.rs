@@ -1,19 +1,23 @@
-//! One copy of a project. A fresh clone lacks the files that Git does not track, and that must not
-//! look like their deletion.
+//! Who deploys, and which files Git tracks there. A fresh clone lacks the other files, and that
+//! must not look like their deletion.
 
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
 };
 
-/// The origin of a file that Git tracks. Any other origin is the ID of a checkout.
+use skep_folder_copy::merge::{Kind, digest};
+
+/// What a volume's list has as the origin of a file that Git tracks.
 pub const IN_GIT: u64 = 0;
+/// What it has for any other file of a seed. Containers may have written that before it was copied.
+pub const FROM_SEED: u64 = 1;
 
 /// What is known about the folder that is deployed.
 #[derive(Clone, Default)]
 pub struct Checkout {
-    /// It stays the same when the folder is renamed.
-    pub id: u64,
+    /// The user who deploys, or the login and its machine.
+    pub origin: String,
     /// The absolute paths of the files that Git tracks, and of the submodules that are not checked
     /// out. `None` if Git does not answer.
     pub tracked: Option<BTreeSet<PathBuf>>,
@@ -26,25 +30,21 @@ impl Checkout {
         next.is_some_and(|next| next.starts_with(path))
     }
 
-    /// What the swarm records as the origin of a file or a folder.
-    pub(super) fn origin(&self, path: &Path) -> u64 {
-        if self.tracks(path) { IN_GIT } else { self.id }
+    /// Returns what a volume's list has as the origin of the untracked files from here.
+    pub(super) fn origin_digest(&self) -> u64 {
+        let digest = digest(Kind::File, self.origin.as_bytes());
+        digest.first_chunk().copied().map_or(1, u64::from_le_bytes)
     }
 
-    /// Whether a deployed file with this origin is missing here because somebody has deleted it.
-    pub(super) fn absence_is_deletion(&self, path: &Path, origin: u64) -> bool {
-        // This checkout has brought the file, so it has had it.
-        if origin == self.id {
-            return true;
-        }
-        // This checkout may never have had the file of another one.
-        if origin != IN_GIT {
-            return false;
-        }
-        // Without Git, this may be an export that has only some of the tracked files.
-        let Some(tracked) = &self.tracked else { return false };
-        // Each clone has all tracked files, apart from those of a submodule that is not checked
-        // out. Such a submodule is the only folder in `tracked`.
-        !path.ancestors().skip(1).any(|above| tracked.contains(above) && !above.is_file())
+    /// Whether a file that Git has tracked is missing here only if somebody has deleted it.
+    pub(crate) fn shows_deletion(&self, path: &Path) -> bool {
+        self.tracked.is_some() && !self.lacks_submodule_of(path)
+    }
+
+    /// Whether the path is in a submodule that is not checked out.
+    pub(super) fn lacks_submodule_of(&self, path: &Path) -> bool {
+        // Such a submodule is the only folder in `tracked`.
+        let is_listed = |above: &Path| self.tracked.as_ref().is_some_and(|all| all.contains(above));
+        path.ancestors().skip(1).any(|above| is_listed(above) && !above.is_file())
     }
 }

@@ -9,7 +9,7 @@ use super::Source;
 use crate::{
     ComposeProject, Context, Error,
     source::cleaned,
-    translation::{report::Report, variables},
+    translation::{inputs, report::Report},
 };
 
 /// Absolute paths.
@@ -52,7 +52,7 @@ impl Choices {
                     Some(path) => found.push(path),
                     // An anonymous volume.
                     None if !is_seed && path.to_string_lossy().contains(":/") => {}
-                    None if option == "replace" && variables::is_used(project, context, path) => {}
+                    None if option == "replace" && inputs::is_variable(project, context, path) => {}
                     None => {
                         let cause =
                             "no service has a relative bind mount of it; write it as in the file";

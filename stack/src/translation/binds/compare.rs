@@ -1,7 +1,8 @@
 //! Compares the files of a checkout with the list of what their volume has got. Pure.
 //!
-//! Code follows the checkout, and loses a file only if somebody has deleted it. Data stays as it
-//! is. The user's `--keep` and `--replace` come before both rules.
+//! Code gets the files of the checkout, and loses all others that a deployment has brought. Only an
+//! untracked file of another origin needs the user's consent for that. Data stays as it is.
+//! The user's `--keep` and `--replace` come before both rules.
 //!
 //! The result is the next list. A merge then writes the files whose entries have changed, and
 //! deletes those that have left the list. Unless a path is forced, the merge refuses to change a
@@ -31,9 +32,9 @@ pub struct Comparison {
     pub still_declined: Vec<String>,
     /// The files of data that are new or changed in the checkout. The volume does not get them.
     pub withheld: Vec<VolumeFile>,
-    /// The code that a fresh clone would lack too. It stays.
-    pub not_cloned: Vec<String>,
-    /// The code that the checkout lacks or has emptied, for a reason that is not known. The
+    /// The untracked code of other origins that the checkout lacks. It goes if the user agrees.
+    pub of_others: Vec<String>,
+    /// The code of a path or a submodule for which the checkout has no content at all. The
     /// deployment is refused.
     pub missing: Vec<String>,
     /// The databases and large folders among the code that have changed in the checkout. The
@@ -46,8 +47,10 @@ pub struct Request<'r> {
     /// The paths that were scanned.
     pub roots: &'r [&'r str],
     pub has_git: bool,
-    /// Whether the absence of this file in the checkout means that somebody has deleted it.
-    pub absence_is_deletion: &'r dyn Fn(&VolumeFile) -> bool,
+    /// What the list has for the untracked files of whoever deploys.
+    pub origin: u64,
+    /// Whether a path is in a submodule that is not checked out.
+    pub lacks_submodule_of: &'r dyn Fn(&str) -> bool,
     /// The user's choice, and whether it names exactly that path.
     pub choice: &'r dyn Fn(&str) -> (Option<Side>, bool),
 }
@@ -61,8 +64,8 @@ enum Fate {
     Keep,
     /// It stays, and later checkouts may lack it too.
     KeepFromNowOn,
-    /// It stays, and the user gets a note.
-    KeepAndTell,
+    /// Like `Delete`, if the user agrees.
+    DeleteWithConsent,
     /// The deployment is refused until the user chooses.
     Ask,
 }
@@ -161,14 +164,11 @@ impl Comparer<'_> {
     /// Whether `new` is an empty file that only stands in for one that this checkout lacks.
     fn is_placeholder(&self, old: &VolumeFile, new: &VolumeFile) -> bool {
         let is_emptied = new.kind() == Kind::File && !has_content(new) && has_content(old);
-        if !is_emptied {
-            return false;
-        }
-        if is_data(self.current, &old.path) {
-            return true;
-        }
-        // In code, the file was emptied on purpose if its absence would count as a deletion.
-        !(self.request.absence_is_deletion)(old)
+        is_emptied && (is_data(self.current, &old.path) || self.is_of_other_origin(old))
+    }
+
+    fn is_of_other_origin(&self, file: &VolumeFile) -> bool {
+        ![IN_GIT, self.request.origin].contains(&file.checkout)
     }
 
     /// Decides about a path that the checkout has. The first rule that applies wins.
@@ -212,10 +212,9 @@ impl Comparer<'_> {
                 if is_declined && is_file && !is_data {
                     self.result.still_declined.push(path);
                 }
-                // An untracked file still belongs to the checkout that has brought it.
-                let is_untracked = old.checkout != IN_GIT && new.checkout != IN_GIT;
-                let keeps_origin = is_data || is_untracked;
-                let checkout = if keeps_origin { old.checkout } else { new.checkout };
+                // The files of a seed stay nobody's, although a checkout still has them.
+                let is_seeded = !self.current.follows_removals && new.checkout != IN_GIT;
+                let checkout = if is_data || is_seeded { old.checkout } else { new.checkout };
                 self.keep(VolumeFile { checkout, ..old.clone() });
             }
             // Data belongs to the containers. A checkout may only have test data there.
@@ -255,9 +254,9 @@ impl Comparer<'_> {
             }
             Fate::Keep => self.keep(old.clone()),
             Fate::KeepFromNowOn => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
-            Fate::KeepAndTell => {
-                self.result.not_cloned.push(old.path.clone());
-                self.keep(old.clone());
+            Fate::DeleteWithConsent => {
+                self.result.of_others.push(old.path.clone());
+                placeholder.into_iter().for_each(|empty_file| self.keep(empty_file.clone()));
             }
             Fate::Ask => self.result.missing.push(old.path.clone()),
         }
@@ -265,16 +264,14 @@ impl Comparer<'_> {
 
     fn fate(&self, old: &VolumeFile, is_filled: bool) -> Fate {
         let is_data = is_data(self.current, &old.path);
-        let is_in_git = old.checkout == IN_GIT;
         let (side, is_exact) = (self.request.choice)(&old.path);
         if side == Some(Side::Checkout) {
             // `--replace` names this very path.
             if is_exact {
                 return Fate::DeleteByForce;
             }
-            // It names a folder above the path. That deletes no data. Nor does it delete untracked
-            // code if the whole mount is empty, as in a fresh clone.
-            if !is_data && (is_filled || is_in_git) {
+            // It names a folder above the path, which deletes no data.
+            if !is_data {
                 return Fate::DeleteByForce;
             }
         }
@@ -289,20 +286,16 @@ impl Comparer<'_> {
         if side == Some(Side::Swarm) {
             return Fate::KeepFromNowOn;
         }
-        // Somebody has deleted it. A mount without any content is not taken as proof of that.
-        if is_filled && (self.request.absence_is_deletion)(old) {
-            return Fate::Delete;
+
+        // A fresh clone has no content in a folder that a build fills, or in a submodule.
+        let is_absent = !is_filled || (self.request.lacks_submodule_of)(&old.path);
+        match old.kind() {
+            Kind::Folder if is_absent => Fate::Keep,
+            Kind::Folder => Fate::Delete,
+            _ if is_absent => Fate::Ask,
+            _ if self.is_of_other_origin(old) => Fate::DeleteWithConsent,
+            _ => Fate::Delete,
         }
-        // The user is told or asked only about files.
-        if old.kind() == Kind::Folder {
-            return Fate::Keep;
-        }
-        // A fresh clone lacks the files that Git does not track. Without Git, only an empty mount
-        // looks like a fresh clone.
-        if !is_in_git && (self.request.has_git || !is_filled) {
-            return Fate::KeepAndTell;
-        }
-        Fate::Ask
     }
 
     /// Data gets no folder of the checkout either, unless a mount or a new file needs it.

@@ -113,7 +113,7 @@ fn refusal(source: &Source, is_seeded: bool, cause: &Unreadable) -> String {
     }
     let advice = match cause {
         Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
-            "remove or replace that, or mount an absolute host path".to_owned()
+            "use --in-place on a node, mount an absolute host path, or replace that".to_owned()
         }
         Unreadable::Name(_) => "rename it".to_owned(),
         Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -145,6 +145,8 @@ fn by_content(source: &Source, content: Option<Content>, context: &Context) -> D
     let with_files = source.binds.iter().find(|bind| runs_with_files(bind, context));
     let Some(content) = content else {
         return match with_files {
+            // Git removes a folder with its last file.
+            Some(bind) if runs_with_folder(bind, context) => Decision::Files(Content::default()),
             Some(Bind { service_name, .. }) => Decision::Refused(format!(
                 "{shown} is missing, and {service_name} runs with its files: bring it back, or remove the mount"
             )),
@@ -224,11 +226,18 @@ fn runs_with_files(bind: &Bind, context: &Context) -> bool {
         return false;
     };
     let is_here = |target: &str| Path::new(target) == bind.target;
-    mounts(task).iter().any(|mount| mount.r#type() == Type::Tmpfs && mount.readonly && is_here(&mount.target))
+    runs_with_folder(bind, context)
         || container.configs.iter().any(|config| {
             matches!(&config.target, Some(config_reference::Target::File(file)) if is_here(&file.name))
         })
         || container.secrets.iter().any(|secret| {
             matches!(&secret.target, Some(secret_reference::Target::File(file)) if is_here(&file.name))
         })
+}
+
+/// Whether the running service has a folder of configs at the target of this mount.
+fn runs_with_folder(bind: &Bind, context: &Context) -> bool {
+    let task = context.translated(&bind.service_name).and_then(|spec| spec.task.as_deref());
+    let mut in_memory = mounts(task).iter().filter(|mount| mount.r#type() == Type::Tmpfs);
+    in_memory.any(|mount| mount.readonly && Path::new(&mount.target) == bind.target)
 }

@@ -31,15 +31,17 @@ impl Differences<'_, '_> {
         let volume = &self.merge.wanted.volume;
         if let Some([paths, keep, replace]) = self.describe(&comparison.missing) {
             let cause = format!(
-                "this checkout lacks files of the volume {volume}, or has them empty: {paths}. If \
-                 it is a fresh clone, add {keep}; to delete them, add {replace}"
+                "this checkout has no content where the volume {volume} has {paths}. If it is a \
+                 fresh clone, add {keep}; to delete them, add {replace}"
             );
             self.report.refuse(self.entry, cause);
         }
         self.of_data(&comparison.withheld, has_git);
-        if let Some([paths, ..]) = self.describe(&comparison.not_cloned) {
-            let what = format!("this checkout lacks {paths}, which the volume {volume} keeps");
-            self.report.note(self.entry, what, "--replace PATH deletes such a file");
+        if let Some([paths, keep, _]) = self.describe(&comparison.of_others) {
+            self.report.confirm(format!(
+                "this would delete files that Git does not track, and that came from a seed or \
+                 from somebody else: {paths}. {keep} keeps them from now on"
+            ));
         }
         if let Some([paths, _, replace]) = self.describe(&comparison.declined) {
             let what = format!("--keep leaves out your changes in {paths}, also in later runs");

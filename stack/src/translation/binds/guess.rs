@@ -46,12 +46,6 @@ const DATABASE_FILES: [&str; 6] = [
     "appendonly.aof.manifest",
 ];
 const DATABASE_EXTENSIONS: [&str; 7] = ["aof", "db", "ibd", "mdb", "rdb", "sqlite", "sqlite3"];
-/// Binary files that are part of an application or its configuration.
-const ASSET_EXTENSIONS: [&str; 26] = [
-    "avif", "class", "der", "ds_store", "eot", "gif", "gz", "ico", "jar", "jpeg", "jpg", "mmdb",
-    "mo", "otf", "pdf", "png", "pyc", "so", "ttf", "wasm", "webp", "woff", "woff2", "xz", "zip",
-    "zst",
-];
 const CODE_EXTENSIONS: [&str; 9] = ["js", "lua", "php", "pl", "py", "rb", "sh", "sql", "ts"];
 const TEXT_EXTENSIONS: [&str; 19] = [
     "cfg",
@@ -103,19 +97,12 @@ fn is_data(source: &Path, file: &File, is_written: bool) -> bool {
     if is_database(file) {
         return true;
     }
-    // An image or an archive is part of the application, unless it is in a place such as `uploads`.
-    let is_asset = !is_written && ASSET_EXTENSIONS.contains(&extension(&file.name).as_str());
-    is_binary(file) && !is_asset && !is_key(source, file)
+    is_written && is_binary(file) && !is_key(source, file)
 }
 
-/// Whether a file is a database or a part of one, by the start of its content. Programs, images and
-/// keys are binary too.
+/// Whether a file is a database or a part of one, by its name and the start of its content.
 pub fn is_part_of_database(file: &File) -> bool {
-    let is_known = ASSET_EXTENSIONS.contains(&extension(&file.name).as_str())
-        || file.data.starts_with(b"\x7fELF")
-        || is_key(Path::new(""), file);
-    let is_journal = ["-wal", "-shm", "-journal"].iter().any(|end| file.name.ends_with(end));
-    is_database(file) || is_journal || (is_binary(file) && !is_known)
+    is_database(file) || ["-wal", "-shm", "-journal"].iter().any(|end| file.name.ends_with(end))
 }
 
 /// Whether a folder of this machine is a database.
@@ -235,7 +222,8 @@ mod tests {
             ("a", "/a", "secrets.db", "\0", data("secrets.db")),
             ("a", "/a", "a.rdb", "REDIS", data("a.rdb")),
             ("a", "/a", "a.aof", "*2", data("a.aof")),
-            ("a", "/a", "a.bin", "\0", data("a.bin")),
+            ("a", "/a/uploads", "a.bin", "\0", data("a.bin")),
+            ("a", "/a", "intro.mp4", "\0", Purpose::Read),
             ("a", "/a", "zone.db", "$TTL", Purpose::Read),
             ("a", "/a", "a.p12", "\0", Purpose::Read),
             ("a", "/a", "a.log", "a", Purpose::Written),

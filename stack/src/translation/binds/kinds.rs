@@ -28,10 +28,17 @@ pub fn decide(
 ) {
     for (source, place) in members {
         let subpath = place.subpath.display().to_string();
-        let known = merge.wanted.paths.get(&subpath).map(|path| path.is_data);
-        let is_data = known.unwrap_or_else(|| looks_like_data(source, place, merge, scan));
-        merge.wanted.paths.insert(subpath, MountedPath { shown: source.shown(), is_data });
+        let known = merge.wanted.paths.get(&subpath).cloned().unwrap_or_else(|| {
+            let is_data = looks_like_data(source, place, merge, scan);
+            // A seed is older than the data, so Git has no say about it.
+            let is_seeded =
+                matches!(place.start, Start::Existing { .. } | Start::Copy(_, CopyReason::Asked));
+            MountedPath { is_data, follows_git: is_data && !is_seeded, ..Default::default() }
+        });
+        merge.wanted.paths.insert(subpath, MountedPath { shown: source.shown(), ..known });
     }
+    follow_git(merge, scan, choices);
+
     let entry = &members[0].0.binds[0].entry;
     for (absolute, is_data) in choices.kinds() {
         if let Some(path) = merge.path_in_volume(absolute) {
@@ -41,7 +48,7 @@ pub fn decide(
                     format!("this checkout has no {shown}; check that containers use that name");
                 report.warn(entry, what, "");
             }
-            merge.wanted.paths.insert(path, MountedPath { shown, is_data });
+            merge.wanted.paths.insert(path, MountedPath { shown, is_data, follows_git: false });
         }
     }
     for (subpath, path) in &merge.wanted.paths {
@@ -53,6 +60,31 @@ pub fn decide(
             );
         } else {
             report.decided_paths.push(path.clone());
+        }
+    }
+}
+
+/// Makes code of each file within data that Git tracks, and that is new or has changed.
+fn follow_git(merge: &mut FileMerge, scan: &Scan, choices: &Choices) {
+    let Some(list) = merge.base.list() else { return };
+    let is_listed = |file: &VolumeFile| {
+        let found = list.files.binary_search_by(|old| old.path.cmp(&file.path));
+        found.is_ok_and(|at| {
+            [&list.files[at].digest, &list.files[at].declined_digest].contains(&&file.digest)
+        })
+    };
+    let changed =
+        scan.files.values().filter(|file| file.checkout == IN_GIT && file.kind() == Kind::File);
+    let changed = Vec::from_iter(changed.filter(|file| has_content(file) && !is_listed(file)));
+
+    for file in changed {
+        let mut above = Path::new(&file.path).ancestors();
+        let nearest = above.find_map(|above| merge.wanted.paths.get(above.to_str()?));
+        if nearest.is_some_and(|path| path.follows_git)
+            && merge.choice(choices, &file.path).0.is_none()
+        {
+            let code = MountedPath { shown: merge.shown(&file.path), ..Default::default() };
+            merge.wanted.paths.insert(file.path.clone(), code);
         }
     }
 }

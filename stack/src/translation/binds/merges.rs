@@ -14,6 +14,7 @@ use skep_resources::volume_files::is_data;
 
 use super::{
     Source,
+    checkout::{FROM_SEED, IN_GIT},
     choices::{Choices, Side, shell_option},
     compare::{self, Comparison, compare, is_never_merged},
     content::joined,
@@ -151,7 +152,7 @@ impl FileMerge {
     }
 
     /// The user's choice for a path of the volume, and whether an option names exactly that path.
-    fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
+    pub(super) fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
         let Some(absolute) = self.absolute(path) else { return (None, false) };
         let (side, is_exact) = (choices.above(&absolute), choices.at(&absolute).is_some());
         // To replace a folder of code says nothing about the data within it.
@@ -192,7 +193,7 @@ impl FileMerge {
 }
 
 /// The first of these paths, and the number of the others.
-pub(super) fn named(paths: &[String]) -> String {
+pub fn named(paths: &[String]) -> String {
     match paths.split_at_checked(NAMED_MAX) {
         Some((first, rest)) if !rest.is_empty() => {
             format!("{} and {} more", first.join(", "), rest.len())
@@ -314,7 +315,7 @@ fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: 
                 kind: Kind::Folder.into(),
                 digest,
                 mode: 0o755,
-                checkout: context.checkout.id,
+                checkout: context.checkout.origin_digest(),
                 ..Default::default()
             };
             scan.files.insert(path, folder);
@@ -337,9 +338,9 @@ fn update(
     let request = compare::Request {
         roots: &roots,
         has_git: checkout.tracked.is_some(),
-        absence_is_deletion: &|file| {
-            let absolute = merge.absolute(&file.path);
-            absolute.is_some_and(|path| checkout.absence_is_deletion(&path, file.checkout))
+        origin: checkout.origin_digest(),
+        lacks_submodule_of: &|path| {
+            merge.absolute(path).is_some_and(|it| checkout.lacks_submodule_of(&it))
         },
         choice: &|path| merge.choice(choices, path),
     };
@@ -347,6 +348,10 @@ fn update(
         MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
         _ => compare(&merge.wanted, scan, &request),
     };
+    if matches!(members[0].1.start, Start::Copy(_, CopyReason::Asked)) {
+        let untracked = comparison.files.values_mut().filter(|file| file.checkout != IN_GIT);
+        untracked.for_each(|file| file.checkout = FROM_SEED);
+    }
     if merge.base == MergeBase::Unknown {
         // Without a list, nothing shows that a database or a large folder has changed. It is only
         // recorded.

@@ -4,7 +4,7 @@
 //! 2. `content` reads a path, and `decide` says what it is on the cluster.
 //! 3. `files` sends it as configs and secrets, or `volumes` gives it a volume.
 //! 4. `scan` lists the files of each volume's paths, `kinds` says which are code and which are
-//!    data, and `merges` compares them with the last list. `removals` does that for configs.
+//!    data, and `merges` compares them with the last list.
 //!
 //! `kept` stands in for the project's folder in an edit.
 
@@ -20,7 +20,6 @@ mod kept;
 mod kinds;
 mod merges;
 mod messages;
-mod removals;
 mod renamed;
 mod scan;
 mod volumes;
@@ -40,9 +39,13 @@ pub use self::{
     checkout::Checkout,
     choices::{shell_option, shell_word},
     files::{access_in_container, allow_empty_payloads},
-    merges::{FileMerge, MergeBase},
+    merges::{FileMerge, MergeBase, named},
 };
-use self::{choices::Choices, content::joined, decide::Decision};
+use self::{
+    choices::Choices,
+    content::{Content, joined},
+    decide::Decision,
+};
 use super::{
     ComposeProject, Context,
     draft::{Draft, Mounted},
@@ -57,6 +60,9 @@ use crate::{
     objects::Stack,
     source::{cleaned, relative},
 };
+
+/// The first version of Docker Engine that mounts a single file of a volume.
+const SUBPATHS_SINCE: u32 = 26;
 
 /// A path of the project, and its mounts.
 struct Source<'t> {
@@ -128,7 +134,7 @@ pub fn translate(
             let decide =
                 |is_seeded| decide::decide(project, source, is_seeded, &decisions, context);
             let decision = decide(choices.is_seeded(&source.absolute));
-            if context.adopted.is_some() && adoption_copies(source, &decision) {
+            if context.adopted.is_some() && adoption_copies(source, &decision, context) {
                 choices.seed(&source.absolute);
                 decide(true)
             } else {
@@ -141,7 +147,6 @@ pub fn translate(
     let places = volumes::places(stack.name, &sources, &decisions, context);
     let mut payloads = files::Payloads::default();
     let mut paths = PathsOfVolumes::new();
-    let mut read_folders = Vec::new();
     for (source, decision) in sources.values().zip(decisions.values()) {
         let place = places.get(source.absolute.as_path());
         match (place, decision) {
@@ -160,10 +165,7 @@ pub fn translate(
                 report.record.renamed.extend(renamed.map(|place| (key, place)));
             }
             (None, Decision::Files(content)) => {
-                if stack.file_system.edit().is_none() {
-                    removals::check(stack.name, source, content, &choices, context, report);
-                    read_folders.push(source.shown());
-                }
+                note_inputs(source, content, context, report);
                 payloads.mount(stack, source, content, drafts, report);
             }
             (None, _) => {}
@@ -181,9 +183,6 @@ pub fn translate(
         volumes::mount_nested(stack, source, &places, drafts);
     }
     renamed::keep_unmounted(context, report);
-    if project.is_partial() {
-        removals::keep_others(&read_folders, context, report);
-    }
     objects.seeds = volumes::seeds(&sources, &decisions, &places, context);
     if refused.is_empty() {
         report.merges = merges::plan(stack, &sources, &places, &choices, context, report);
@@ -203,12 +202,29 @@ pub fn translate(
     paths
 }
 
+/// Adds the files of a path that is sent as configs to the inputs of the deployment.
+fn note_inputs(source: &Source, content: &Content, context: &Context, report: &mut Report) {
+    let folder = if content.is_file { String::new() } else { source.shown() };
+    if !content.is_file {
+        report.inputs.add_folder(&folder);
+    }
+    for file in content.files.iter().filter(|file| !guess::is_junk(&file.path)) {
+        let name = if content.is_file { source.shown() } else { file.path.display().to_string() };
+        let path = joined(&source.absolute, &file.path);
+        report.inputs.add_file((&folder, name, &path), &file.data, context);
+    }
+}
+
 /// Whether an adoption gives the path a volume, although a new project would not get one. It has
 /// stopped the programs that write there, and they must be able to write again.
-fn adoption_copies(source: &Source, decision: &Decision) -> bool {
+fn adoption_copies(source: &Source, decision: &Decision, context: &Context) -> bool {
     match decision {
         Decision::Refused(_) => source.absolute.exists(),
-        Decision::Files(content) => !content.is_file && !source.is_read_only(),
+        Decision::Files(content) => {
+            let can_mount_files =
+                context.newest_engine.is_none_or(|version| version >= SUBPATHS_SINCE);
+            !source.is_read_only() && (can_mount_files || !content.is_file)
+        }
         _ => false,
     }
 }

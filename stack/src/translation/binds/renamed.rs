@@ -56,11 +56,14 @@ pub fn resolve(
         if follows {
             continue;
         }
-        // `--renamed` takes the data along, and `--replace` deploys without it.
-        if can_follow && choices.is_renamed(&source.absolute) {
+        // `--renamed` takes the data along, and `--replace` deploys without it. Code is replaced
+        // anyway, so its volume follows with what containers have written there.
+        let is_replaced = choices.above(&source.absolute) == Some(Side::Checkout);
+        let is_code = !is_replaced && project.is_folder_of_code(source, bind, old);
+        if can_follow && (is_code || choices.is_renamed(&source.absolute)) {
             let place = Place { volume: old.source.clone(), subpath: old.subpath.clone() };
             kept.push((source.absolute.clone(), place));
-        } else if choices.above(&source.absolute) != Some(Side::Checkout) {
+        } else if !is_replaced {
             report.refuse(&bind.entry, refusal(source, old, can_follow));
             refused.insert(source.absolute.clone());
         }
@@ -175,6 +178,17 @@ impl<'p> Project<'p, '_> {
         // A service that only reads may have written before, or read what another has written.
         let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
         list.is_some_and(|list| !list.is_unwritten)
+    }
+
+    /// Whether a folder takes the place of one that had only code, in the same service.
+    fn is_folder_of_code(&self, source: &Source, bind: &Bind, old: &EarlierMount) -> bool {
+        let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
+        let has_only_code = list.is_some_and(|it| {
+            it.paths.contains_key("") && it.paths.values().all(|path| !path.is_data)
+        });
+        let is_same_mount =
+            old.service == bind.service_name && bind.target == Path::new(&old.target);
+        has_only_code && is_same_mount && old.subpath.is_empty() && source.absolute.is_dir()
     }
 
     /// Whether another path now has the target of this mount, and is asked about it.

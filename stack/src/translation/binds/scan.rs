@@ -10,11 +10,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_folder_copy::merge::{self, BYTES_MAX, FILE_BYTES_MAX, digest};
+use skep_folder_copy::merge::{self, BYTES_MAX, digest};
 use skep_proto::skep::{VolumeFile, volume_file::Kind};
 
 use super::{
     Checkout,
+    checkout::IN_GIT,
     content::{DEPTH_MAX, File, SKIPPED},
     guess,
 };
@@ -72,6 +73,7 @@ impl Scan {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             found => found.and_then(|found| self.visit(absolute, path, found, 0, request)),
         };
+        let origin = request.checkout.origin_digest();
         for found in self.or_unknown(path, found) {
             let digest = match found.kind {
                 Kind::Database
@@ -91,7 +93,7 @@ impl Scan {
                 mode: found.metadata.mode() & 0o777,
                 uid: found.metadata.uid(),
                 gid: found.metadata.gid(),
-                checkout: request.checkout.origin(&found.absolute),
+                checkout: if request.checkout.tracks(&found.absolute) { IN_GIT } else { origin },
                 ..VolumeFile::default()
             };
             self.files.insert(found.path, file);
@@ -132,12 +134,8 @@ impl Scan {
         } else {
             Kind::Folder
         };
-        if kind == Kind::Database {
-            return Ok(vec![own(kind)]);
-        }
-        // A path that was a database or too large stays one entry of that kind.
         if kind != Kind::Folder {
-            return Ok(vec![own(before.unwrap_or(kind))]);
+            return Ok(vec![own(kind)]);
         }
         let names = match names(absolute, request)? {
             Some(names) if depth < DEPTH_MAX => names,
@@ -232,7 +230,7 @@ fn kind_of_file(path: &Path, metadata: &Metadata) -> io::Result<Kind> {
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     Ok(if guess::is_part_of_database(&File { name, data: start.into(), ..File::default() }) {
         Kind::Database
-    } else if metadata.len() > FILE_BYTES_MAX {
+    } else if metadata.len() > BYTES_MAX {
         Kind::Large
     } else {
         Kind::File
@@ -257,7 +255,7 @@ pub fn content(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
         return Ok(fs::read_link(path)?.as_os_str().as_bytes().to_vec());
     }
     let mut data = Vec::new();
-    fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut data)?;
+    fs::File::open(path)?.take(BYTES_MAX).read_to_end(&mut data)?;
     Ok(data)
 }
 
@@ -277,9 +275,7 @@ fn digest_of_tree(
             data.extend(entry.file_name().as_bytes());
             data.extend(digest_of_tree(&entry.path(), &entry.metadata()?, depth + 1, budget)?);
         }
-    } else if metadata.is_symlink()
-        || metadata.is_file() && metadata.len() <= FILE_BYTES_MAX.min(*budget)
-    {
+    } else if metadata.is_symlink() || metadata.is_file() && metadata.len() <= *budget {
         *budget = budget.saturating_sub(metadata.len());
         data = content(path, metadata)?;
     } else if metadata.is_file() {

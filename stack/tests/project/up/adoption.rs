@@ -181,6 +181,12 @@ fn only_the_adoption_itself_ties_a_service_to_its_machine() {
 }
 
 #[test]
+fn an_adopted_server_on_the_hosts_network_keeps_its_address() {
+    let up = service("network_mode: host").up_with(&adopted(false));
+    assert_eq!(up.label("web", skep_objects::labels::STICKY), Some("true"));
+}
+
+#[test]
 fn an_adopted_service_keeps_the_name_of_its_container() {
     let up = service(DATA).up_with(&adopted(false));
     assert_eq!(up.spec("web").task.as_ref().unwrap().networks[0].aliases, ["web", "shop-web-1"]);

@@ -87,6 +87,7 @@ fn a_missing_key_does_not_become_an_empty_volume() {
 #[test]
 fn deployed_files_do_not_become_a_volume_when_they_are_emptied() {
     let before = project("./c:/c", &[("c/a", "a")]).up().deployed();
+    let before = Context { may_overwrite: true, ..before };
     for file in ["c/a", "c/.keep"] {
         assert_eq!(
             project("./c:/c", &[(file, "")]).up_with(&before).mounts("web")[0],

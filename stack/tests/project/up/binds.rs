@@ -140,7 +140,7 @@ fn a_missing_path_is_a_volume_unless_the_service_runs_with_its_files() {
 
     let before = project("./a:/a:ro, ./b:/b:ro", &[("a", "a"), ("b/c", "c")]).up();
     let refusals = project("./a:/a:ro, ./b:/b:ro", &[]).refusals(&before.deployed());
-    assert_lines(&refusals, &["./a is missing, and shop_web runs", "./b is missing"]);
+    assert_lines(&refusals, &["./b is missing", "./a is missing, and shop_web runs"]);
 }
 
 #[test]

@@ -1,12 +1,7 @@
 //! Seeded histories against models of Compose and of a swarm. The translation and the merges of
 //! files are the real ones. `SKEP_HISTORIES=N` runs N of them.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use skep_folder_copy::merge::{Merge, Outcome};
 use skep_objects::volumes::spec_name;
@@ -134,9 +129,8 @@ impl Tool for Swarm {
         };
         let files = project.files().into_keys().filter(|target| !target.starts_with("/data"));
         let tracked = self.has_git.then(|| files.map(|target| project.file(&target)).collect());
-        let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&project.folder);
         let context = Context {
-            checkout: Checkout { id, tracked },
+            checkout: Checkout { origin: "a pipeline".into(), tracked },
             code: paths("--code"),
             kept: paths("--keep"),
             replaced: paths("--replace"),

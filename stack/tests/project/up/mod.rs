@@ -7,16 +7,15 @@ mod data;
 mod edits;
 mod fields;
 mod histories;
+mod inputs;
 mod ipvs;
 mod kinds;
 mod merges;
 mod payload_modes;
-mod removals;
 mod restrictions;
 mod search;
 mod starts;
 mod traefik;
-mod variables;
 
 use skep_objects::{labels, volumes::spec_name};
 use skep_proto::{
@@ -48,6 +47,7 @@ impl Files {
                 empty_paths,
                 record,
                 merges,
+                changed_inputs,
                 ..
             }) => Ok(Up {
                 objects,
@@ -56,6 +56,7 @@ impl Files {
                 record,
                 warnings: shown(&warnings),
                 empty_paths,
+                changed_inputs,
                 lists: merges.into_iter().map(|merge| merge.wanted).collect(),
             }),
             Err(errors) => Err(errors.iter().map(|error| self.short(&error.to_string())).collect()),
@@ -70,10 +71,11 @@ impl Files {
         self.up_with(&Context::default())
     }
 
-    /// A checkout of these files in which Git tracks some, or does not answer.
+    /// A checkout of these files in which Git tracks some, or does not answer. Each `id` is
+    /// another user.
     fn checkout(&self, id: u64, tracked: Option<&[&str]>) -> Checkout {
         Checkout {
-            id,
+            origin: format!("user {id}"),
             tracked: tracked.map(|names| names.iter().map(|name| self.path(name)).collect()),
         }
     }
@@ -90,6 +92,7 @@ struct Up {
     warnings: Vec<String>,
     record: ProjectRecord,
     empty_paths: Vec<String>,
+    changed_inputs: String,
     lists: Vec<VolumeFiles>,
 }
 

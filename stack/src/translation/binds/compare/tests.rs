@@ -1,15 +1,13 @@
 //! What becomes of a file that the volume has got, when the checkout differs.
 
-use std::path::PathBuf;
-
 use skep_proto::skep::MountedPath;
 
 use super::*;
-use crate::{Checkout, translation::binds::scan::Unknown};
+use crate::translation::binds::scan::Unknown;
 
 const PATH: &str = "app/part/file";
 
-/// The file has come from `git`, from this checkout (`own`), or from an `other` one. Its path is
+/// The file has come from `git`, from this origin (`own`), or from an `other` one. Its path is
 /// `code` or `data`. The checkout lacks it, uses Git and has further files, unless the case says
 /// otherwise.
 fn outcome(case: &str) -> &'static str {
@@ -19,9 +17,6 @@ fn outcome(case: &str) -> &'static str {
         digest: digest(merge::Kind::File, content.as_bytes()).into(),
         ..Default::default()
     };
-    let submodule = has("no-submodule").then(|| PathBuf::from("app/part"));
-    let checkout =
-        Checkout { id: 1, tracked: (!has("no-git")).then(|| submodule.into_iter().collect()) };
     let mut old = VolumeFile {
         checkout: ["git", "own", "other"].into_iter().position(has).unwrap() as u64,
         kind: if has("database") { Kind::Database } else { Kind::File }.into(),
@@ -62,17 +57,16 @@ fn outcome(case: &str) -> &'static str {
     };
     let request = Request {
         roots: &[if has("unmounted") { "app/further" } else { "app" }],
-        has_git: checkout.tracked.is_some(),
-        absence_is_deletion: &|file| {
-            checkout.absence_is_deletion(file.path.as_ref(), file.checkout)
-        },
+        has_git: !has("no-git"),
+        origin: 1,
+        lacks_submodule_of: &|_| has("no-submodule"),
         choice: &|_| choice,
     };
     let result = compare(&current, &scan, &request);
-    let is_told =
-        result.not_cloned == [PATH] || result.withheld.iter().any(|file| file.path == PATH);
+    let is_told = result.withheld.iter().any(|file| file.path == PATH);
     match result.files.get(PATH) {
         _ if result.missing == [PATH] => "ask",
+        _ if result.of_others == [PATH] => "needs consent",
         None => "delete",
         Some(new) if new.digest != old.digest || result.forced.contains(&new.path) => "overwrite",
         Some(_) if is_told => "keep and tell",
@@ -86,13 +80,12 @@ fn code_loses_a_file_only_if_somebody_has_meant_that() {
         ("git code", "delete"),
         ("own code", "delete"),
         ("own code no-git", "delete"),
+        ("git code no-git", "delete"),
         // A fresh clone lacks the files that Git ignores.
-        ("other code", "keep and tell"),
-        ("other code emptied", "keep and tell"),
-        ("other code no-content no-git", "keep and tell"),
-        ("other code no-git", "ask"),
-        ("git code no-git", "ask"),
-        ("git code no-git directory", "keep"),
+        ("other code", "needs consent"),
+        ("other code emptied", "needs consent"),
+        ("own code no-content", "ask"),
+        ("git code no-content directory", "keep"),
         ("git code no-git never-sent", "delete"),
         ("git code no-submodule", "ask"),
         ("git code no-content", "ask"),
@@ -103,7 +96,6 @@ fn code_loses_a_file_only_if_somebody_has_meant_that() {
         ("git code database", "keep"),
         ("git code --keep", "keep"),
         ("git code no-content --replace folder", "delete"),
-        ("other code no-content --replace folder", "keep and tell"),
         ("other code no-content --replace file", "delete"),
     ] {
         assert_eq!(outcome(case), expected, "{case}");

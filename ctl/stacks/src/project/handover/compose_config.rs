@@ -110,6 +110,15 @@ impl Config {
         }
     }
 
+    /// Returns the names that the containers of a service would get.
+    pub fn container_names(&self, key: &str) -> Vec<String> {
+        let numbered = |number| format!("{}-{key}-{number}", text(&self.0["name"]));
+        match text(&self.0["services"][key]["container_name"]) {
+            "" => (1..=self.setup(key).replicas.unwrap_or(1)).map(numbered).collect(),
+            name => vec![name.to_owned()],
+        }
+    }
+
     /// Returns the names of the external networks, volumes, configs or secrets.
     pub fn external(&self, section: &str) -> impl Iterator<Item = &str> {
         let all = entries(&self.0[section]).filter(|(_, object)| object["external"] == true);
@@ -129,10 +138,10 @@ impl Config {
         // The engine opens no port on the host's network, or on internal ones.
         let mode = text(&service["network_mode"]);
         let has_ports = mode == "bridge" || networks.iter().any(|it| it["internal"] != true);
-        let ports = items(&service["ports"]).iter().filter(|_| has_ports).map(|port| {
+        let ports = items(&service["ports"]).iter().filter(|_| has_ports).flat_map(|port| {
             let target = port["target"].as_u64().and_then(|it| it.try_into().ok()).unwrap_or(0);
             let protocol = port["protocol"].as_str().unwrap_or("tcp");
-            Port::new(text(&port["host_ip"]), text(&port["published"]), target, protocol)
+            Port::range(text(&port["host_ip"]), text(&port["published"]), target, protocol)
         });
 
         Setup {

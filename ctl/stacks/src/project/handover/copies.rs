@@ -46,6 +46,8 @@ pub struct Copies {
     folder: PathBuf,
     /// The files that Compose needs to start the project, and those of Git.
     spared: Vec<PathBuf>,
+    /// Ends the names of the folders that get the earlier files.
+    old_ending: String,
 }
 
 /// A volume, or a part of one, and the path that gets it.
@@ -75,7 +77,16 @@ impl Copies {
         };
         let spared = spared.iter().filter(|path| path.exists());
         let spared = spared.flat_map(|path| unresolved(path).into_iter().chain([real_path(path)]));
-        Ok(Copies { record, names, folder: real_path(&folder), spared: spared.collect() })
+        Ok(Copies {
+            record,
+            names,
+            folder: real_path(&folder),
+            spared: spared.collect(),
+            old_ending: format!(
+                "before-skep-{}",
+                jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S%.3f")
+            ),
+        })
     }
 
     /// Returns the paths of the project that have volumes, each before those within it.
@@ -219,24 +230,30 @@ impl Copies {
         fs::create_dir(&new)?;
         download(connection, &part.volume, &new).await?;
 
-        // The earlier files must outlast a failure too, so their folder is no temporary one.
-        let prefix = self.beside(&part.path, "before-skep-");
-        let (folder, prefix) =
-            (prefix.parent().unwrap_or(parent), prefix.file_name().unwrap_or_default());
-        let old = tempfile::Builder::new().prefix(prefix).tempdir_in(folder)?.keep();
+        let old_folder = self.beside(&part.path, &self.old_ending);
+        let inside = part.path.strip_prefix(&self.folder).ok().filter(|it| *it != Path::new(""));
+        let mut old =
+            old_folder.join(inside.unwrap_or(Path::new(part.path.file_name().unwrap_or_default())));
+        // A folder above this path has left its own files there.
+        if old.symlink_metadata().is_ok() {
+            old = old_folder.join(&part.volume);
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(&old_folder)?;
+
         let new = PathBuf::from_iter(new.join(&part.subpath).components());
         let fixed = Fixed { spared: self.spared.clone(), mount_points: mount_points(&part.path) };
-        let name = part.path.file_name().unwrap_or_default();
-        let replaced = fixed.replace(&new, &part.path, &old.join(name));
-        let has_old = fs::remove_dir(&old).is_err();
-        replaced?;
+        fixed.replace(&new, &part.path, &old)?;
 
         // The volume is removed next, so the new files must survive a power cut.
         rustix::fs::sync();
-        if has_old && !keeps_old {
-            fs::remove_dir_all(&old)?;
+        let has_old = old.symlink_metadata().is_ok();
+        if !keeps_old {
+            fs::remove_dir_all(&old_folder)?;
+        } else if !has_old {
+            // It stays if it has the files of other paths.
+            let _ = fs::remove_dir(&old_folder);
         }
-        Ok(Some(old).filter(|_| has_old && keeps_old))
+        Ok((has_old && keeps_old).then_some(old))
     }
 
     /// Returns a new name beside the project, or beside a path that is on another disk or outside.

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     fmt::{self, Display},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use skep_ctl_base::{
@@ -90,10 +90,14 @@ impl Comparison<'_> {
 
     fn mounts(&self) -> Vec<String> {
         let targets = BTreeSet::from_iter(self.now.mounts.keys().chain(self.next.mounts.keys()));
-        let compared = targets.into_iter().filter(|target| {
-            !is_made_of_payloads(self.now, target) && !is_made_of_payloads(self.next, target)
-        });
-        compared.filter_map(|target| self.mount(target)).collect()
+        let of_target = |target: &PathBuf| {
+            if is_made_of_payloads(self.next, target) {
+                let is_written = self.now.mounts.get(target).is_some_and(|it| !it.is_read_only);
+                return is_written.then(|| format!("{} would become read-only", target.display()));
+            }
+            if is_made_of_payloads(self.now, target) { None } else { self.mount(target) }
+        };
+        targets.into_iter().filter_map(of_target).collect()
     }
 
     fn mount(&self, target: &Path) -> Option<String> {
@@ -235,7 +239,10 @@ mod tests {
     }
 
     fn port(address: &str) -> Setup {
-        Setup { ports: [Port::new(address, "8080", 80, "tcp")].into(), ..Setup::default() }
+        Setup {
+            ports: BTreeSet::from_iter(Port::range(address, "8080", 80, "tcp")),
+            ..Setup::default()
+        }
     }
 
     fn names(all: &[&str]) -> Setup {
@@ -279,13 +286,16 @@ mod tests {
     fn a_config_must_have_the_content_of_the_file_that_it_replaces() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("site.conf"), "live").unwrap();
-        let now = mounts(&[("/conf", Source::Path(folder.path().into()))]);
+        let written = mounts(&[("/conf", Source::Path(folder.path().into()))]);
+        let mut now = written.clone();
+        now.mounts.values_mut().for_each(|mount| mount.is_read_only = true);
         let with = |data: &'static str| Setup {
             payloads: [("/conf/site.conf".into(), Some(data.into()))].into(),
             ..Setup::default()
         };
 
         assert_eq!(consequences(&now, &with("live")), "");
+        assert_eq!(consequences(&written, &with("live")), "/conf would become read-only");
         assert!(consequences(&now, &with("test")).ends_with("other content: /conf/site.conf"));
     }
 }

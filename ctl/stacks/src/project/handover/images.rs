@@ -1,7 +1,7 @@
 //! Keeps the image of each service through a move. A tag is no proof of an image: any project on
 //! the machine can pull a newer one under the same name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_ctl_base::errors::{Failure, one_line};
@@ -17,6 +17,9 @@ use super::{
 };
 use crate::project::images::Images;
 
+/// The repository for images that Compose runs although their tags mean other ones.
+const SUBSTITUTE_REPOSITORY: &str = "skep-kept";
+
 /// Returns the digests that a registry may have for an image.
 fn digests(image: &Value) -> Vec<&str> {
     let names = items(&image["RepoDigests"]).iter().map(text);
@@ -27,10 +30,10 @@ fn digests(image: &Value) -> Vec<&str> {
     all
 }
 
-/// Whether a container was created from an image of this name, or from an ID.
+/// Whether a container was created from an image of this name, or of a substitute for it.
 fn is_created_from(container: &Container, name: &str) -> bool {
     let own = container.image_name();
-    own == container.image_id() || with_tag(own).is_ok_and(|own| own == name)
+    own.starts_with(SUBSTITUTE_REPOSITORY) || with_tag(own).is_ok_and(|tagged| tagged == name)
 }
 
 /// Lets an image's name mean the image of this container, as far as a digest can say that.
@@ -102,9 +105,12 @@ pub async fn difference(
 /// How Compose gets the images that the services run.
 #[derive(Default)]
 pub struct Handover {
+    /// The IDs of all images.
+    ids: BTreeSet<String>,
     /// The IDs of the images that get a name, by that name.
     tags: BTreeMap<String, String>,
-    /// The IDs of the images whose names keep meaning others, by the key of the service.
+    /// The substitute names of the images whose own names keep meaning others, by the key of the
+    /// service.
     pub untagged: BTreeMap<String, String>,
     /// The keys of the services whose built images are not on this machine.
     pub to_build: Vec<String>,
@@ -137,6 +143,7 @@ impl Handover {
         };
 
         let id = text(&own["Id"]).to_owned();
+        self.ids.insert(id.clone());
         let tagged = machine.image(name).await?.filter(|tagged| tagged["Id"] != own["Id"]);
         let is_newer =
             tagged.as_ref().is_none_or(|it| time(&own["Created"]) > time(&it["Created"]));
@@ -152,7 +159,7 @@ impl Handover {
             self.tags.insert(name.to_owned(), id);
             return Ok(own);
         }
-        self.untagged.insert(key.to_owned(), id);
+        self.untagged.insert(key.to_owned(), substitute(&id));
         match other.filter(|_| is_newer) {
             Some(other) => {
                 let what = format!(
@@ -169,15 +176,44 @@ impl Handover {
         Ok(own)
     }
 
-    /// Gives the images their names.
+    /// Gives each image its substitute name. On a full disk, Skep would otherwise remove it as soon
+    /// as its tasks are gone.
+    pub async fn hold(&self, machine: &Machine) -> Result<(), Failure> {
+        for id in &self.ids {
+            tag(machine, id, &substitute(id)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the images the names by which Compose looks for them.
     pub async fn apply(&self, machine: &Machine) -> Result<(), Failure> {
         for (name, id) in &self.tags {
-            let Some(name) = ImageReference::parse(name) else { continue };
-            if let (Some(tag), None) = (name.tag, name.digest) {
-                machine.engine.tag(id, &name.repository(), tag).await?;
-            }
+            tag(machine, id, name).await?;
         }
         self.notes.iter().for_each(|note| eprintln!("Note: {}", one_line(note)));
         Ok(())
     }
+
+    /// Takes the substitute names that no container needs off the images.
+    pub async fn release(&self, machine: &Machine) {
+        let is_needed = |name: &String| {
+            self.untagged.values().any(|used| used == name)
+                || machine.containers.iter().any(|container| container.image_name() == name)
+        };
+        for name in self.ids.iter().map(|id| substitute(id)).filter(|name| !is_needed(name)) {
+            machine.engine.untag(&name).await;
+        }
+    }
+}
+
+fn substitute(id: &str) -> String {
+    format!("{SUBSTITUTE_REPOSITORY}:{:.12}", id.trim_start_matches("sha256:"))
+}
+
+/// Gives an image a name, unless that name has a digest and so cannot mean another image.
+async fn tag(machine: &Machine, id: &str, name: &str) -> Result<(), Failure> {
+    let Some(name) = ImageReference::parse(name).filter(|name| name.digest.is_none()) else {
+        return Ok(());
+    };
+    machine.engine.tag(id, &name.repository(), name.tag.unwrap_or("latest")).await
 }

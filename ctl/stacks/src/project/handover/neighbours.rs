@@ -46,7 +46,7 @@ fn others<'m>(machine: &'m Machine, stack: &'m str) -> impl Iterator<Item = &'m 
     })
 }
 
-/// Returns the paths of this machine that a container has mounted, and whether it can write to each.
+/// Returns the paths that a container has mounted, and whether it can write to each.
 pub(super) fn paths_of(container: &Container) -> impl Iterator<Item = (PathBuf, bool)> {
     let mounts = container.mounts().iter().filter(|mount| !text(&mount["Source"]).is_empty());
     mounts.map(|mount| (real_path(Path::new(text(&mount["Source"]))), mount["RW"] == true))
@@ -112,7 +112,8 @@ pub(super) fn users_of<'a>(
     })
 }
 
-fn overlap(first: &Path, second: &Path) -> bool {
+/// Whether one path is the other, or is within it.
+pub(super) fn overlap(first: &Path, second: &Path) -> bool {
     first.starts_with(second) || second.starts_with(first)
 }
 
@@ -131,7 +132,7 @@ pub(super) async fn check_networks(
         }
         let members = machine.containers.iter().filter(|it| it.aliases_on(name).is_some());
         let members = Vec::from_iter(members);
-        let is_own = own.iter().any(|own| own["Id"] == network["Id"]);
+        let is_own = own.iter().any(|made| made["Id"] == network["Id"]);
         let stranger = members.iter().find(|member| {
             // A container of `docker compose run` that has ended needs no network any more.
             member.label(COMPOSE_PROJECT) != stack
@@ -154,12 +155,9 @@ pub(super) async fn check_networks(
         for command in replacement(name, network["Internal"] == true, &members) {
             eprintln!("  {}", one_line(&command));
         }
-        let declare = if is_own {
-            format!(", declare the network with 'name: {name}' and 'external: true'")
-        } else {
-            String::new()
-        };
-        return Err(refusal(format!("{cause}; run the commands above{declare}, and try again")));
+        return Err(refusal(format!(
+            "{cause}; run the commands above, give the network 'name: {name}' and 'external: true' in each project, and try again"
+        )));
     }
     Ok(())
 }

@@ -118,7 +118,7 @@ pub fn activate_profiles(search: &mut Search, services: &BTreeSet<String>) {
     let profiles = all.profiles();
     let is_wanted = |key: &str| services.contains(&all.service_name(key));
     let unwanted_in = |profile: &&String| {
-        profiles.iter().filter(|(key, own)| own.contains(profile) && !is_wanted(key)).count()
+        profiles.iter().filter(|(key, listed)| listed.contains(profile) && !is_wanted(key)).count()
     };
 
     let missing = active.inactive_services();
@@ -126,7 +126,7 @@ pub fn activate_profiles(search: &mut Search, services: &BTreeSet<String>) {
         return;
     }
     // The new profiles replace those of `COMPOSE_PROFILES`, so all services need one.
-    for own in profiles.iter().filter(|(key, _)| is_wanted(key)).map(|(_, own)| own) {
+    for own in profiles.iter().filter(|(key, _)| is_wanted(key)).map(|(_, listed)| listed) {
         if !own.iter().any(|profile| search.source.profiles.contains(profile)) {
             search.source.profiles.extend(own.iter().min_by_key(unwanted_in).cloned());
         }

@@ -248,15 +248,18 @@ impl fmt::Display for Source {
 }
 
 impl Port {
-    /// Reads the address and the number as Docker writes them. Both may be empty.
-    pub fn new(address: &str, published: &str, target: u32, protocol: &str) -> Port {
+    /// Reads the address, and the number or the range, as Docker writes them. Both may be empty.
+    pub fn range(address: &str, published: &str, target: u32, protocol: &str) -> Vec<Port> {
         let address = address.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-        Port {
+        let (first, last) = published.split_once('-').unwrap_or((published, published));
+        let [first, last] = [first, last].map(|number| number.parse::<u16>().unwrap_or(0));
+        let port = |number: u16| Port {
             address,
-            published: published.parse().unwrap_or(0),
+            published: number.into(),
             target,
             protocol: protocol.into(),
-        }
+        };
+        (first..=last).map(port).collect()
     }
 
     pub fn is_on_loopback(&self) -> bool {
@@ -275,7 +278,8 @@ impl fmt::Display for Port {
     }
 }
 
-fn ports_of(container: &Container) -> BTreeSet<Port> {
+/// Returns the ports that a container publishes. A range counts as all its ports.
+pub fn ports_of(container: &Container) -> BTreeSet<Port> {
     let mut ports = BTreeSet::new();
     for (name, bindings) in entries(&container.0["HostConfig"]["PortBindings"]) {
         // The engine opens no port on the host's network, or on internal ones.
@@ -284,10 +288,10 @@ fn ports_of(container: &Container) -> BTreeSet<Port> {
             continue;
         }
         let (target, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
-        ports.extend(items(bindings).iter().map(|binding| {
+        for binding in items(bindings) {
             let (address, published) = (text(&binding["HostIp"]), text(&binding["HostPort"]));
-            Port::new(address, published, target.parse().unwrap_or(0), protocol)
-        }));
+            ports.extend(Port::range(address, published, target.parse().unwrap_or(0), protocol));
+        }
     }
     ports
 }

@@ -93,7 +93,7 @@ impl Adoption {
         let networks = machine.networks(stack).await?;
         let recorded = stored_project.record().and_then(|record| record.adoption.as_ref());
         let submitted =
-            recorded.filter(|it| interrupted.as_ref().is_some_and(|own| own.id == it.id));
+            recorded.filter(|it| interrupted.as_ref().is_some_and(|journal| journal.id == it.id));
         let is_untouched = networks.is_empty() && !containers.iter().any(Container::is_running);
         let is_resumed = is_untouched && submitted.is_some_and(|adoption| adoption.is_under_way);
         if !is_resumed && !services(connection, stack).await?.is_empty() {
@@ -141,9 +141,10 @@ impl Adoption {
 
         if let Some(other) = self.containers.iter().find(|it| !project.has_service(it.key())) {
             return Err(refusal(format!(
-                "container {0} would not be replaced, because the files have no active service {1}; name its file or its profile, or first run 'docker stop {0}'",
+                "container {0} would not be replaced, because the files have no active service {1}; name its file or its profile, run the command in {2}, where Compose has started it, or first run 'docker stop {0}'",
                 other.name(),
-                other.key()
+                other.key(),
+                other.project_folder().display()
             )));
         }
         if consent == Consent::Given {
@@ -275,7 +276,7 @@ impl Adoption {
         })
     }
 
-    /// Removes the containers. Their anonymous volumes stay, with the data from before the adoption.
+    /// Removes the containers. Their anonymous volumes stay, with the earlier data.
     async fn remove_containers(&self) -> Result<(), Failure> {
         for container in &self.containers {
             let payloads = self.payloads.get().and_then(|all| all.get(container.key()));
@@ -289,12 +290,12 @@ impl Adoption {
             self.names()
         );
         let stack = one_line(&self.stack);
-        let mut option = String::new();
         if self.search.name.is_some() {
-            option = format!(" -p {stack}");
-            eprintln!("Note: as under Compose, each command for this project needs{option}");
+            eprintln!("Note: as under Compose, each command for this project needs -p {stack}");
+            eprintln!("Adopted {stack}; 'skep down --to-compose -p {stack}' gives it back");
+        } else {
+            eprintln!("Adopted {stack}; 'skep down --to-compose' gives it back");
         }
-        eprintln!("Adopted {stack}; 'skep down --to-compose{option}' gives it back");
         Ok(())
     }
 
@@ -338,7 +339,7 @@ async fn refuse_second_version(
         return Ok(());
     }
     Err(refusal(format!(
-        "the swarm has data of {stack} from an earlier deployment, and so has Compose. To go on with that of the swarm, run 'docker compose stop' and 'skep down --to-compose', which keeps the other beside it. To go on with that of Compose, run 'skep volume unpin VOLUME' and 'skep volume rm --node {} VOLUME' for {}. Then adopt the project",
+        "the swarm has data of {stack} from an earlier deployment, and so has Compose. To use the swarm's data, run 'docker compose stop' and 'skep down --to-compose', which moves Compose's files to a new folder. To use Compose's data, run 'skep volume unpin VOLUME' and 'skep volume rm --node {} VOLUME' for {}. Then adopt the project",
         machine.hostname(),
         copies.join(", ")
     )))

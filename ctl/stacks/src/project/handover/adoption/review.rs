@@ -1,24 +1,36 @@
 //! Compares the containers of Compose with the services that would replace them.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
-use skep_ctl_base::errors::Failure;
+use skep_ctl_base::errors::{Failure, one_line};
 use skep_folder_copy::measure;
-use skep_objects::{constraint::Constraints, swarm_images::has_registry, volumes::spec_name};
-use skep_proto::swarmkit::{ServiceSpec, node_spec::Availability};
+use skep_objects::{
+    autoscale::replicas,
+    constraint::Constraints,
+    swarm_images::has_registry,
+    volumes::{mounts, spec_name},
+};
+use skep_proto::swarmkit::{
+    Mount, ServiceSpec, mount::bind_options::Propagation, node_spec::Availability,
+    port_config::PublishMode,
+};
 use skep_resources::image_updates::image_of;
 use skep_stack::{ComposeProject, Context, Translation, shell_word};
 
 use super::Adoption;
 use crate::{
     project::handover::{
+        compose_config::ComposeCommand,
         container::{Container, text},
         copies::{Needs, check_root},
         differences::{Answer, Comparison, Difference, confirm},
         images, neighbours,
         own_files::OwnFiles,
         refusal,
-        setup::{Setup, real_path},
+        setup::{Setup, Source, ports_of, real_path},
     },
     stack::RolloutOptions,
 };
@@ -63,6 +75,7 @@ impl Adoption {
             differences.extend(self.of_service(planned, key, payloads).await?);
         }
         differences.extend(self.of_copied_paths(planned));
+        differences.extend(self.of_inactive_services(planned).await);
         if !self.was_running() {
             differences.extend(neighbours::writers(&self.machine, planned.project, objects));
         }
@@ -72,6 +85,12 @@ impl Adoption {
             &self.containers,
         ));
 
+        if planned.context.ipvs.nodes > 1 {
+            let host = one_line(self.machine.hostname());
+            eprintln!(
+                "Note: the services are constrained to {host} until the next 'skep up'; run that before you move them"
+            );
+        }
         if rollout.is_dry_run() {
             eprintln!(
                 "Note: with --adopt, this replaces the containers {} of Compose",
@@ -103,6 +122,39 @@ impl Adoption {
         neighbours::users_of(&self.machine, &self.stack, &paths).map(difference).collect()
     }
 
+    /// Lists the services of other profiles that write to a path which would be copied. The user
+    /// runs such a service now and then, as certbot for a renewal.
+    async fn of_inactive_services(&self, planned: &Planned<'_>) -> Vec<Difference> {
+        let project = planned.project;
+        if planned.context.in_place.is_some() || project.inactive_services().is_empty() {
+            return Vec::new();
+        }
+        let mut everything = self.search.clone();
+        everything.source.profiles = vec!["*".into()];
+        // Services that Compose cannot read have not run either.
+        let Ok(compose) = ComposeCommand::new(&everything, &self.stack) else { return Vec::new() };
+        let Ok(config) = compose.config().await else { return Vec::new() };
+
+        let mounted = Vec::from_iter(self.containers.iter().flat_map(neighbours::paths_of));
+        let is_copied = |path: &PathBuf| {
+            project.own_paths().any(|other| real_path(other) == *path)
+                && mounted.iter().any(|(source, _)| neighbours::overlap(source, path))
+        };
+        let difference = |key: &String| {
+            let mut written = config.setup(key).mounts.into_values().filter(|it| !it.is_read_only);
+            let path = written.find_map(|mount| match mount.source {
+                Source::Path(path) if is_copied(&path) => Some(path),
+                _ => None,
+            })?;
+            let what = format!(
+                "it writes to {}, but the other services would get a copy of that",
+                path.display()
+            );
+            Some(Difference::new(key, what, "add --in-place"))
+        };
+        config.keys().filter(|key| !project.has_service(key)).filter_map(difference).collect()
+    }
+
     fn was_running(&self) -> bool {
         self.containers.iter().any(|container| self.journal.was_running(container))
     }
@@ -128,18 +180,48 @@ impl Adoption {
             )));
         }
 
-        for service in &planned.translation.objects.services {
-            let constraints = service.spec.task.as_deref().map(Constraints::of).unwrap_or_default();
-            // Only the leader can tell the role of a machine from that of its engine.
-            if let Some(unmet) = constraints.iter().find(|it| !it.is_role() && !it.matches(node)) {
-                return Err(refusal(format!(
-                    "the constraint of {} on {} excludes {host}, which has the project; remove it until the project is adopted",
-                    spec_name(&service.spec),
-                    unmet.key()
-                )));
+        let mut services = planned.translation.objects.services.iter();
+        match services
+            .find_map(|service| Some((spec_name(&service.spec), self.obstacle(&service.spec)?)))
+        {
+            Some((name, why)) => {
+                Err(refusal(format!("{name} cannot start on {host}, which has the project: {why}")))
             }
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Says why the tasks of a service could not start on this machine, and what to do.
+    fn obstacle(&self, spec: &ServiceSpec) -> Option<String> {
+        let constraints = spec.task.as_deref().map(Constraints::of).unwrap_or_default();
+        // Only the leader can tell the role of a machine from that of its engine.
+        if let Some(unmet) =
+            constraints.iter().find(|it| !it.is_role() && !it.matches(&self.machine.node))
+        {
+            return Some(format!(
+                "remove its constraint on {} until the project is adopted",
+                unmet.key()
+            ));
+        }
+
+        let mut ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        let port =
+            ports.find(|port| port.publish_mode() == PublishMode::Host && port.published_port != 0);
+        if let Some(port) = port.filter(|_| replicas(spec) > Some(1)) {
+            let port = port.published_port;
+            return Some(format!(
+                "each of its replicas would need port {port}; run one replica, or put a proxy before them"
+            ));
+        }
+
+        let engine_folder = self.machine.volume_folder.parent()?;
+        let is_private = |mount: &&Mount| {
+            mount.bind_options.is_some_and(|it| it.propagation() == Propagation::Rprivate)
+        };
+        let mut private = mounts(spec.task.as_deref()).iter().filter(is_private);
+        let mount =
+            private.find(|mount| neighbours::overlap(Path::new(&mount.source), engine_folder))?;
+        Some(format!("the engine mounts {} only with the option rslave; add that", mount.source))
     }
 
     /// Refuses if the engine's disk cannot take copies of these paths.
@@ -182,13 +264,17 @@ impl Adoption {
         }
 
         let running = containers.iter().filter(|it| self.journal.was_running(it)).count();
-        let replicas = if running > 0 { running } else { containers.len() };
+        let count = if running > 0 { running } else { containers.len() };
+        // The replicas share a range of ports.
+        let ports =
+            BTreeSet::from_iter(containers.iter().flat_map(|container| ports_of(container)));
         for container in containers {
             // The containerd image store can delete an image that a container still runs.
             let image = self.machine.image(container.image_id()).await?;
             let is_gone = image.is_none();
             let image = image.unwrap_or_else(|| container.0.clone());
-            let now = Setup::of_container(&self.machine, container, replicas as u64).await?;
+            let now = Setup::of_container(&self.machine, container, count as u64).await?;
+            let now = Setup { ports: ports.clone(), ..now };
             let (next, remedy) = (next.clone().with_image(&image), self.remedy(planned, container));
             let service = spec_name(spec);
             found.extend(
@@ -240,6 +326,6 @@ impl Adoption {
                 "Compose has started it from another folder, so first run 'cd {folder}'"
             );
         }
-        "give the files and .env what Compose was started with, or first apply them with 'docker compose up -d'".into()
+        "the files or variables differ from those that Compose used; correct them, or first apply them with 'docker compose up -d'".into()
     }
 }

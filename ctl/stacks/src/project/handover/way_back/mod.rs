@@ -37,7 +37,7 @@ use super::{
     compose_config::ComposeCommand,
     container::{self, Container},
     copies::Copies,
-    journal::{self, ReturnJournal},
+    journal::{self, Journal, ReturnJournal},
     machine::Machine,
     options, own_files, refusal,
 };
@@ -157,11 +157,13 @@ impl WayBack {
         is_yes: bool,
     ) -> Result<(), Failure> {
         let stack = self.project.name();
+        if self.services.is_empty()
+            && !self.old_containers.is_empty()
+            && self.end_early(session, removal.is_dry_run).await?
+        {
+            return Ok(());
+        }
         if let Some(running) = self.old_containers.iter().find(|container| container.is_running()) {
-            // An earlier command was interrupted while it started the containers.
-            if self.services.is_empty() && self.copies.names.is_empty() && !removal.is_dry_run {
-                return self.start(session, &[]).await;
-            }
             return Err(refusal(format!(
                 "container {} of Compose runs already; to replace its data with that of the swarm, first run 'docker compose stop'",
                 running.name()
@@ -197,9 +199,44 @@ impl WayBack {
         self.start(session, &left).await
     }
 
+    /// Handles the cases in which Compose's containers have the current data already. Returns
+    /// whether this is one.
+    async fn end_early(&self, session: &mut Session, is_dry_run: bool) -> Result<bool, Failure> {
+        let (stack, machine) = (self.project.name(), &self.machine);
+        let mut adopted = self.old_containers.clone();
+        adopted.retain(|it| it.is_running() || self.project.has_service(it.key()));
+        let adoption = Journal::read(machine, stack, &adopted).await?;
+        let submitted = self.record.adoption.as_ref().map(|adoption| adoption.id);
+        let has_copies = !self.copies.names.is_empty();
+
+        match adoption {
+            // No task has run since the adoption has stopped the containers.
+            Some(journal) if submitted != Some(journal.id) && !is_dry_run => {
+                volumes::remove_copies(session, stack, &[]).await?;
+                journal.start(machine, stack, &adopted).await?;
+                session.output.line("The containers of Compose run again, on their own data")?;
+            }
+            // An earlier command was interrupted when it had copied all data.
+            None if self.is_resumed
+                && !has_copies
+                && !is_dry_run
+                && adopted.iter().any(Container::is_running) =>
+            {
+                self.start(session, &[]).await?;
+            }
+            None if !self.is_resumed && !has_copies => {
+                let line =
+                    format!("Docker Compose has the project {stack} already, so nothing changes");
+                session.output.line(one_line(&line))?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
     /// Does what takes time or can fail, while the services still run.
     async fn prepare(&self, reviewed: &Reviewed) -> Result<(), Failure> {
-        reviewed.images.apply(&self.machine).await?;
+        reviewed.images.hold(&self.machine).await?;
         if !reviewed.images.to_build.is_empty() {
             let keys = reviewed.images.to_build.iter().map(String::as_str);
             self.compose.run(&Vec::from_iter(["build", "--"].into_iter().chain(keys))).await?;
@@ -223,8 +260,10 @@ impl WayBack {
         }
 
         self.machine.wait_for_free_names(self.project.name()).await;
+        reviewed.images.apply(&self.machine).await?;
         // Containers from an interrupted adoption refer to networks that are gone.
         self.compose.create(&reviewed.images.untagged).await?;
+        reviewed.images.release(&self.machine).await;
         let created = self.containers().await?;
         for container in &created {
             self.keep_host_name(container, &created).await?;
@@ -270,7 +309,7 @@ impl WayBack {
                 .line("Docker Compose has started the project, on its current data");
         }
         eprintln!(
-            "Warning: Compose has not got the data of these volumes, which stay in the swarm: {}; 'skep volume export' writes one to a file",
+            "Warning: no container of Compose mounts these volumes, so they stay in the swarm: {}; 'skep volume export' writes one to a file",
             one_line(&left.join(", "))
         );
         session.output.line("Docker Compose has started the project")

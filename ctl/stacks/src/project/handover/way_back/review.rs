@@ -58,6 +58,7 @@ impl WayBack {
         let networks = networks.map_err(Failure::call("list networks"))?;
         self.check_external(&config, &networks).await?;
         self.check_own_networks(connection, &networks).await?;
+        self.check_names(&config)?;
         self.check_named_volumes(connection).await?;
         self.copies.check(connection, &self.machine).await?;
 
@@ -128,6 +129,20 @@ impl WayBack {
             }
         }
         Ok(())
+    }
+
+    /// Refuses if another container has a name that one of the project needs.
+    fn check_names(&self, config: &Config) -> Result<(), Failure> {
+        let stack = self.project.name();
+        let names = Vec::from_iter(config.keys().flat_map(|key| config.container_names(key)));
+        let mut others = self.machine.containers.iter().filter(|it| it.project() != Some(stack));
+        let Some(other) = others.find(|other| names.iter().any(|name| name == other.name())) else {
+            return Ok(());
+        };
+        Err(refusal(format!(
+            "Compose needs the name {0}, which another container has; first run 'docker rename {0} {0}-old'",
+            other.name()
+        )))
     }
 
     /// Refuses if a named volume has its data on another node. Compose would start it empty.

@@ -243,3 +243,38 @@ async fn what_compose_has_left_behind_is_no_obstacle() {
     let only_network = Project::start(machine, "network", "", "");
     only_network.sh(&format!("docker compose rm --stop --force; {ADOPT}"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_files_stay_writable_and_monitoring_services_keep_their_mounts() {
+    let Some(machine) = &machine().await else { return };
+    machine.sh("mkdir shop; echo old > shop/db.json; mount --make-rshared /var/lib");
+    let mounts = "volumes: [./db.json:/app/db.json, '/var/lib/docker/containers:/logs:ro']";
+    let shop = Project::start(machine, "shop", mounts, "");
+
+    shop.sh(&format!(
+        "{ADOPT} --wait 1m; skep exec web sh -c 'ls /logs/* && echo new > /app/db.json'"
+    ));
+    shop.sh("skep down --to-compose");
+
+    assert_eq!(shop.sh("cat db.json"), "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_would_fail_or_go_stale_later_is_refused_first() {
+    let Some(machine) = &machine().await else { return };
+    let certbot = "  certbot: {<<: *all, profiles: [tools], volumes: [./certs:/certs]}";
+    let shop = Project::start(machine, "shop", "volumes: ['./certs:/certs:ro']", certbot);
+    let back = "skep down --to-compose";
+
+    shop.sh("docker compose up -d --scale web=2");
+    assert!(shop.sh(back).contains("nothing changes"));
+    assert_eq!(shop.sh("docker ps --quiet | wc -l; docker compose up -d"), "2");
+
+    shop.refuses(
+        ADOPT,
+        "certbot: it writes to /var/lib/shop/certs, but the other services would get a copy",
+    );
+    shop.sh(&format!("{ADOPT} --in-place; docker create --name shop-web-1 {IMAGE} true"));
+    let advice = shop.refuses(back, "Compose needs the name shop-web-1");
+    shop.sh(&format!("{}; {back}", advice[0]));
+}

@@ -102,7 +102,7 @@ async fn a_project_keeps_its_data_on_each_way_between_compose_and_skep() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
+async fn a_killed_adoption_can_be_undone_and_its_advice_works() {
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
     let skep = |words: &str| machine.sh(&format!("{SKEP} {words}"));
@@ -122,6 +122,7 @@ async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
          grep -m 1 'Created volume' ../said; kill -9 $!; true; }",
     );
     machine.refuses(&format!("{SKEP} up"), 1, "Docker Compose has containers of shop");
+    assert!(skep("down --to-compose").contains("run again, on their own data"));
     skep("up --adopt --quiet");
     assert_eq!(skep(&format!("exec db sh -c '{STATE}'")), first);
 
@@ -141,7 +142,7 @@ async fn a_killed_adoption_can_be_repeated_and_its_advice_works() {
     fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
     machine.refuses(&format!("{SKEP} down --to-compose"), 1, "/cache would lose the data");
     let said = skep("down --to-compose --yes");
-    assert!(said.contains("Compose has not got the data of these volumes"));
+    assert!(said.contains("no container of Compose mounts these volumes"));
     assert!(machine.sh("skep volume ls").contains("shop_db-cache-"));
 }
 

@@ -130,7 +130,7 @@ fn stored_variables_replace_the_env_file_and_a_clone_without_either_is_refused()
     assert!(!succeeds(&daemon, "skep env ls").contains("k-123"));
 
     succeeds(&daemon, "echo 'a $b' | skep env set KEY && skep env rm PASSWORD");
-    assert!(succeeds(&daemon, "skep up -q").contains("now have none: PASSWORD"));
+    assert!(succeeds(&daemon, "skep up -q").contains("changes KEY, and removes PASSWORD"));
     assert_eq!(succeeds(&daemon, env), "KEY=a $b,PASSWORD,\n");
     assert!(fails(&daemon, "skep env rm PASSWORD").contains("no stored variable"));
     succeeds(&daemon, "skep env set -p blog KEY=b && skep stack deploy -q -c compose.yaml blog");

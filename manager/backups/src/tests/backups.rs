@@ -35,7 +35,7 @@ async fn the_state_is_saved_at_once_when_a_credential_is_revoked() {
 
     let mut backups = BTreeSet::new();
     for user in [&user, &revoked, &revoked] {
-        let saved = swarm.volumes.store.batch([user], |tx, user| skep_resources::save(tx, user));
+        let saved = swarm.volumes.store.batch([user], skep_resources::save);
         assert!(saved.await.iter().all(|result| result.is_ok()));
         pass(30).await;
         backups.insert(swarm.status(Kind::Swarm).succeeded_at);

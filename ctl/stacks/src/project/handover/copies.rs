@@ -261,7 +261,9 @@ impl Copies {
         let is_on_same_disk = self.folder.parent().map(device) == path.parent().map(device);
         let neighbour =
             if path.starts_with(&self.folder) && is_on_same_disk { &self.folder } else { path };
-        neighbour.with_added_extension(ending)
+        let mut name = neighbour.as_os_str().to_owned();
+        name.push(format!(".{ending}"));
+        name.into()
     }
 }
 

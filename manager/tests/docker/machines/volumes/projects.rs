@@ -40,7 +40,7 @@ async fn a_project_gets_its_host_paths_and_its_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_clone_deploys_its_changes_and_removes_nothing_that_git_ignores() {
+async fn a_colleagues_clone_deploys_its_changes_and_removes_nothing_that_git_ignores() {
     if skipped(missing_programs("the test of a clone", &["git"])) {
         return;
     }
@@ -57,10 +57,11 @@ async fn a_fresh_clone_deploys_its_changes_and_removes_nothing_that_git_ignores(
     machine.sh("cd shop && git init -q && git add compose.yaml app/new app/old conf/a && git -c user.name=a -c user.email=a@example.org commit -qm first");
     machine.sh("cd shop && skep up --quiet --pull never && git clone -q . ../clone");
 
-    let up = "cd clone && skep up --quiet --pull never";
+    let up = "cd clone && CI= SUDO_USER=bob skep up --quiet --pull never";
     machine.sh("cd clone && echo 2 > app/new && git rm -q app/old");
-    machine.refuses(up, 1, "Git does not show their deletion: ./conf/local");
-    machine.sh(&format!("cp shop/conf/local clone/conf && {up}"));
+    machine.refuses(up, 1, "has deployed: ./conf/local");
+    machine.refuses(up, 1, "--keep ./app/uploads/a keeps them");
+    machine.sh(&format!("cp shop/conf/local clone/conf && {up} --keep ./app/uploads/a"));
     assert_eq!(
         machine.sh("skep exec shop_app grep -r . /app | sort"),
         "/app/new:2\n/app/uploads/a:1"

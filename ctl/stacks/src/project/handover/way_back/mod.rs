@@ -157,10 +157,7 @@ impl WayBack {
         is_yes: bool,
     ) -> Result<(), Failure> {
         let stack = self.project.name();
-        if self.services.is_empty()
-            && !self.old_containers.is_empty()
-            && self.end_early(session, removal.is_dry_run).await?
-        {
+        if self.services.is_empty() && self.end_early(session, removal.is_dry_run).await? {
             return Ok(());
         }
         if let Some(running) = self.old_containers.iter().find(|container| container.is_running()) {
@@ -205,6 +202,10 @@ impl WayBack {
         let (stack, machine) = (self.project.name(), &self.machine);
         let mut adopted = self.old_containers.clone();
         adopted.retain(|it| it.is_running() || self.project.has_service(it.key()));
+        if adopted.is_empty() {
+            return Ok(false);
+        }
+
         let adoption = Journal::read(machine, stack, &adopted).await?;
         let submitted = self.record.adoption.as_ref().map(|adoption| adoption.id);
         let has_copies = !self.copies.names.is_empty();

@@ -5,7 +5,7 @@ pub fn escaped(text: &str) -> String {
     text.replace("{{", r#"{{"{{"}}"#)
 }
 
-/// Returns the text that [`escaped`] has made a template of.
+/// Returns the text of a variable, from the template that a task gets for it.
 pub fn unescaped(template: &str) -> String {
     template.replace(r#"{{"{{"}}"#, "{{")
 }

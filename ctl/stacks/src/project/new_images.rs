@@ -39,6 +39,7 @@ pub async fn adopt(
     connection: &Connection,
     stack: &str,
     has_run: bool,
+    rollout: &RolloutOptions,
 ) -> Result<(), Failure> {
     let is_pulled = |name: &str| {
         let mut users = images.of_services.iter().filter(|image| image.name == name);
@@ -67,9 +68,13 @@ pub async fn adopt(
         // Other nodes could not pull it.
         if found.as_ref().is_none_or(|found| found.as_ref().is_err_and(|it| it.is_not_found())) {
             let text = format!(
-                "{name} comes from its registry, and Compose ran an image that was made on the node, or that the registry has deleted; to keep that one, use 'pull_policy: never'"
+                "image {name} would come from its registry, but Compose ran one that was made on the node, or that the registry has deleted; to keep that one, give it another name with 'docker tag', and write that name into the file"
             );
-            eprintln!("Warning: {}", one_line(&text));
+            if rollout.may_ask() {
+                question::confirm_warning(&text)?;
+            } else {
+                warn(&text);
+            }
             continue;
         }
         let text = format!("{name} stays the image that Compose ran; the registry has a newer one");

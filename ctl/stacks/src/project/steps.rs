@@ -217,7 +217,14 @@ impl ComposeOptions {
             Some(adoption) if !updates_images => adoption.pin_images(&mut images).await?,
             None if is_from_folder && is_new => {
                 let has_run = !self.seed.is_empty();
-                new_images::adopt(&mut images, connection, project.name(), has_run).await?;
+                new_images::adopt(
+                    &mut images,
+                    connection,
+                    project.name(),
+                    has_run,
+                    &sequence.rollout,
+                )
+                .await?;
             }
             _ => {}
         }

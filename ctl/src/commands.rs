@@ -159,7 +159,7 @@ enum Command {
     Logout(remote::commands::Logout),
     Whoami(remote::commands::Whoami),
     Exec(container::Exec),
-    Run(container::Run),
+    Run(project::Run),
     Cp(container::Copy),
     PortForward(container::PortForward),
     Stats(stats::Stats),

@@ -7,7 +7,7 @@ use crate::{
     kept::{Layout, Trace},
     objects,
     source::{FileSystem, Resolved, Variables},
-    tree::{Node, to_yaml},
+    tree::{Map, Node, to_yaml},
 };
 
 /// Merged and checked files.
@@ -25,6 +25,8 @@ pub struct Project {
     pub(crate) unused_profiles: Vec<String>,
     /// The keys of the services whose profiles are not active.
     pub(crate) inactive_services: Vec<String>,
+    /// The definitions of those whose profiles are active, and that only a selection has left out.
+    pub(crate) unselected_services: Map,
     /// The keys of the services that others need, whether or not those are active.
     pub(crate) needed_services: std::collections::BTreeSet<String>,
     pub(crate) file_system: FileSystem,

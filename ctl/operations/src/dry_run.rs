@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The option of commands that can say what they would do.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct DryRun {
     /// Show the changes without applying them
     #[arg(long)]

@@ -13,6 +13,7 @@ extern crate skep_ctl_base;
 pub mod backup;
 pub mod change;
 pub mod cluster;
+pub mod deployment;
 pub mod diff;
 pub mod directory;
 pub mod dry_run;

@@ -5,8 +5,8 @@
 //! 3. Make the objects. The translation of a Compose project also pins its images. An adoption
 //!    compares them with the containers of Compose, and then stops those.
 //! 4. Add the logins of registries. A stack file's images are pinned now, with these logins.
-//! 5. For a Compose project, refuse what would lose data. Then fill the new volumes, and send the
-//!    files that have changed to the nodes of the others.
+//! 5. For a Compose project, refuse what would lose data. Before new images, back the stack up.
+//!    Then fill the new volumes, and send the files that have changed to the nodes of the others.
 //! 6. Submit the request and follow the rollout, or show the plan of a dry run.
 
 use std::collections::BTreeMap;
@@ -28,8 +28,8 @@ use skep_resources::image_updates::image_of;
 use skep_stack::{ComposeProject, FileMerge, Objects, Project, Translation};
 
 use crate::{
-    project::{ComposeOptions, anonymous, merges::Merges, seed::seed, volumes},
-    stack::{RolloutOptions, StackOptions, deployments, files::kept_files, images, ports},
+    project::{ComposeOptions, anonymous, merges::Merges, partial::Partial, seed::seed, volumes},
+    stack::{RolloutOptions, StackOptions, backups, deployments, files::kept_files, images, ports},
 };
 
 /// Loaded files, with the options for their meaning.
@@ -101,8 +101,15 @@ impl Sequence {
         };
         let seeds = std::mem::take(&mut objects.seeds);
         let lists = merges.iter().map(|merge| merge.wanted.clone()).collect();
+        let mut kept = kept_files(files, ignored, lists);
+        if let (Input::Compose(project, options), Some(record)) = (&input, &record) {
+            let partial = Partial { project, objects: &objects, record, running: &running };
+            partial
+                .release_unchanged(&session.connection, &options.stored_project, &mut kept)
+                .await?;
+        }
         let request = DeploymentRequest {
-            files: Some(kept_files(files, ignored, lists)),
+            files: Some(kept),
             project: record,
             seen_project,
             kept_images: with_same_image(&objects, &running),
@@ -143,6 +150,7 @@ impl Sequence {
                 // A project that is refused must leave its volumes as they are.
                 deployments::plan(&session.connection, &request).await?;
                 let deployed = async {
+                    backups::save_before_new_images(session, &request, &self.rollout).await?;
                     merges.send(session, options.stored_project.leader_changes_files()).await?;
                     seed(session, &stack, &seeds, file).await?;
                     self.rollout.run(session, request.clone()).await
@@ -158,11 +166,15 @@ impl Sequence {
         }
         match planned {
             Some(plan) => self.rollout.show_details(session, &request, plan?).await,
-            None => self.rollout.run(session, request).await,
+            None => {
+                backups::save_before_new_images(session, &request, &self.rollout).await?;
+                self.rollout.run(session, request).await
+            }
         }
     }
 
-    async fn add_logins(
+    /// Adds the logins of the registries whose images need one.
+    pub async fn add_logins(
         &self,
         connection: &Connection,
         objects: &mut Objects,

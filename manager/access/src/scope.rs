@@ -46,11 +46,7 @@ impl<'s> Scope<'s> {
     }
 
     /// Requires the permission in a stack that the caller has named, or without one in all stacks.
-    pub(crate) fn require(
-        &self,
-        permission: Permission,
-        stack: Option<&str>,
-    ) -> Result<(), Refusal> {
+    pub fn require(&self, permission: Permission, stack: Option<&str>) -> Result<(), Refusal> {
         match stack {
             _ if self.may(permission, stack) => Ok(()),
             Some(stack) => Err(self.principal.lacks_in(

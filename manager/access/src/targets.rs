@@ -126,7 +126,7 @@ targets! {
     skep::RestoreRevisionRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(&format!("revision {}", request.number));
     skep::StartRunRequest: |request, tables| stored::<Service>(tables, &request.service_id);
     skep::ListRunsRequest: |request, tables| stored::<Service>(tables, &request.service_id);
-    skep::DeploymentRequest: |request, _| stack(&request.stack).with(if matches!(request.source, Some(Source::RollbackTo(_))) { "rollback" } else { "" });
+    skep::DeploymentRequest: |request, _| deployment(request);
     skep::WaitDeploymentRequest: |request, _| stack(&request.stack);
     skep::CancelDeploymentsRequest: |request, _| stack(&request.stack);
     skep::ListStackVolumesRequest: |request, _| stack(&request.stack);
@@ -257,13 +257,23 @@ fn merged_files(request: &skep::MergeFilesRequest) -> Target {
     stack(&wanted.stack).with(&wanted.volume).flag(request.dry_run, "dry run")
 }
 
-/// As for an exec, only the program.
+fn deployment(request: &skep::DeploymentRequest) -> Target {
+    let is_rollback = matches!(request.source, Some(Source::RollbackTo(_)));
+    let program = request.one_off.as_ref().map(program).unwrap_or_default();
+    stack(&request.stack).flag(is_rollback, "rollback").with(&program)
+}
+
 fn one_off(tables: &Tables, request: &skep::CreateOneOffRequest) -> Target {
+    stored::<Service>(tables, &request.service_id).with(&program(request))
+}
+
+/// Returns the program that a one-off job runs. Its arguments may be secret, as those of an exec.
+fn program(request: &skep::CreateOneOffRequest) -> String {
     let options = request.options.clone().unwrap_or_default();
     let entrypoint = options.entrypoint.iter().flat_map(|entrypoint| &entrypoint.words);
     let program =
         entrypoint.chain(&options.command).flat_map(|word| word.split_whitespace()).next();
-    stored::<Service>(tables, &request.service_id).with(program.unwrap_or_default())
+    program.unwrap_or_default().to_owned()
 }
 
 fn nodes(tables: &Tables, ids: &[String]) -> Target {

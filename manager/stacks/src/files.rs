@@ -6,25 +6,31 @@
 //! 2. Store which services see a change, so that the next leader restarts them too.
 //! 3. Change the files, and store that this is done.
 //!
-//! At other times, volumes follow the releases that their services have returned to.
+//! At other times, volumes follow the releases that their services have returned to. Services that
+//! share such a volume go back with it.
 
 use std::time::Duration;
 
-use skep_control::control::errors::ControlError;
+use skep_control::control::{errors::ControlError, service};
 use skep_deployer::{
     Refused,
     content::listed,
     history::{History, is_rollback, is_unfinished},
-    release::files::{self, Running, Step},
+    release::{
+        files::{self, Running, Step},
+        shared_code::{self, Reversal},
+    },
 };
+use skep_objects::names;
+use skep_orchestrator::revisions::with_author;
 use skep_proto::skep::{Deployment, MergedFiles, StackService, VolumeFiles};
 use skep_resources::{deployment::key, volume_files::shown, volumes::active_operation};
-use skep_store::Tx;
+use skep_store::{Tables, Tx};
 use skep_volumes::{MergeOptions, VolumeError, Volumes};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use crate::Deployer;
+use crate::{Deployer, stop::may_run};
 
 /// A node that hangs holds the lock of the stack for this long.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -166,7 +172,30 @@ impl Deployer {
                 }
             }
         }
-        must_retry
+        must_retry || !self.revert_sharing_services(stack, running).await
+    }
+
+    /// Takes back the services that have started with files which their volume has lost again.
+    /// Returns whether that is done.
+    async fn revert_sharing_services(&self, stack: &str, running: Running) -> bool {
+        let find =
+            |tables: &Tables| shared_code::reversals(tables, stack, running).unwrap_or_default();
+        if find(&self.store.view()).is_empty() {
+            return true;
+        }
+
+        let revert = |tx: &mut Tx| -> Result<(), ControlError> {
+            for Reversal { service, spec, is_restricted } in find(tx) {
+                let (id, name) = (service.id.clone(), names::service(&service).to_owned());
+                if !may_run(tx, &service, &spec, is_restricted) {
+                    warn!(stack, service = name, "a service cannot go back with its files");
+                    continue;
+                }
+                with_author(tx, &id, "", |tx| service::revert(tx, service, &spec))?;
+            }
+            Ok(())
+        };
+        self.store.update(revert).await.is_ok()
     }
 }
 

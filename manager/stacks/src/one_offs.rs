@@ -9,11 +9,12 @@
 use std::{collections::HashMap, time::Duration};
 
 use parking_lot::Mutex;
-use skep_access::withdrawal::withdrawn_from;
+use skep_access::{spec::Checker, withdrawal::withdrawn_from};
 use skep_control::{
     control::{errors::ControlError, service, validate, wanted},
     origin::Author,
 };
+use skep_deployer::{Refused, Write, references::by_id};
 use skep_objects::{
     containers::tasks_of,
     names,
@@ -25,11 +26,16 @@ use skep_orchestrator::revisions::with_author;
 use skep_proto::{
     ids::Id,
     role_constraint::as_written,
-    skep::{CreateOneOffRequest, StartOneOffRequest, WaitOneOffRequest},
-    swarmkit::{Service, Task, TaskState},
+    roles::Permission,
+    skep::{
+        CreateOneOffRequest, DeploymentRequest, StartOneOffRequest, WaitOneOffRequest,
+        deployment_request::Source,
+    },
+    swarmkit::{Service, ServiceSpec, Task, TaskState, container_spec::PullOptions},
 };
 use skep_store::{By, Tables, Tx};
 use tokio::time::{Instant, sleep};
+use tonic::Status;
 use tracing::{debug, info};
 
 use crate::Deployer;
@@ -53,6 +59,71 @@ impl Deployer {
         author: &Author,
         request: &CreateOneOffRequest,
     ) -> Result<String, ControlError> {
+        let source = |tx: &Tx| {
+            author.check(tx, request)?;
+            let source = as_written(Service::clone(wanted(tx, &request.service_id)?));
+            check_source(tx, &source)?;
+            Ok(source.spec.unwrap_or_default())
+        };
+        self.create_job(author, request, source).await
+    }
+
+    /// Creates the job for the release that a file has for its only service, after the networks,
+    /// secrets and configs that it needs. The next deployment of that release finds them.
+    pub async fn create_one_off_of_release(
+        &self,
+        author: &Author,
+        mut request: DeploymentRequest,
+    ) -> Result<String, Status> {
+        let (stack, one_off) = (request.stack.clone(), request.one_off.take().unwrap_or_default());
+        let name = only_service(&request)?;
+
+        let _lock = self.stacks.lock(&stack).await;
+        let plan = self.plan_in_turn(author, request).await?;
+        let (index, change) = (0..)
+            .zip(&plan.changes.services)
+            .find(|(_, change)| change.name == name)
+            .ok_or_else(|| Status::internal("the plan lacks the service"))?;
+        let login = plan.credentials.iter().find(|login| login.services.contains(&index));
+        let mut writes = plan.writes.clone();
+        writes.retain(|write| matches!(write, Write::CreateNetwork(_) | Write::CreatePayload(_)));
+        self.write_for(author, &plan, &writes).await?;
+
+        let source = |tx: &Tx| {
+            let live = tx.find_one::<Service>(By::Name(name.clone()));
+            let live = live.map(|live| as_written(Service::clone(live)));
+            live.iter().try_for_each(|live| check_source(tx, live))?;
+            let current = live.and_then(|live| live.spec);
+            let mut spec = match &change.new {
+                Some(new) => {
+                    by_id(new, &**tx).map_err(|Refused(why)| ControlError::argument(why))?
+                }
+                None => current.clone().unwrap_or_default(),
+            };
+            if let Some((login, container)) = login.zip(spec.container_mut()) {
+                container.pull_options =
+                    Some(PullOptions { registry_auth: login.registry_auth.clone() });
+            }
+
+            // The options of the job may ask for more than the release, such as another user.
+            let job =
+                one_off::run(&spec, &one_off.key, &one_off.options.clone().unwrap_or_default());
+            author.if_restricted(tx, tx.now(), |scope| {
+                scope.require(Permission::Deploy, Some(&stack))?;
+                Checker::new(tx, &stack).service(current.as_ref(), &job)
+            })?;
+            Ok(spec)
+        };
+        Ok(self.create_job(author, &one_off, source).await?)
+    }
+
+    /// Creates the job for the spec that `source` returns, unless an earlier attempt has.
+    async fn create_job(
+        &self,
+        author: &Author,
+        request: &CreateOneOffRequest,
+        source: impl FnOnce(&Tx) -> Result<ServiceSpec, ControlError>,
+    ) -> Result<String, ControlError> {
         let key = &request.key;
         if key.is_empty()
             || key.len() > KEY_LENGTH_MAX
@@ -61,13 +132,11 @@ impl Deployer {
             let why = format!("the key must have 1 to {KEY_LENGTH_MAX} letters and digits");
             return Err(ControlError::argument(why));
         }
+
         let id = Id::random(&mut self.fork_rng()).to_string();
         let create = |tx: &mut Tx| {
-            author.check(tx, request)?;
-            let source = as_written(Service::clone(wanted(tx, &request.service_id)?));
-            check_source(tx, &source)?;
-            let options = request.options.clone().unwrap_or_default();
-            let spec = one_off::run(&source.spec.unwrap_or_default(), key, &options);
+            let spec =
+                one_off::run(&source(tx)?, key, &request.options.clone().unwrap_or_default());
             let earlier = tx.find_one::<Service>(By::Name(spec_name(&spec).to_owned()));
             if let Some(job) = earlier.filter(|job| is_run(job)) {
                 return Ok::<_, ControlError>(job.id.clone());
@@ -141,6 +210,18 @@ impl Deployer {
         let next = |id: &&String| ((*id).clone(), leases.get(*id).map_or(1, |missed| missed + 1));
         *leases = ids.iter().map(next).collect();
         ids.into_iter().filter(|id| leases[*id] >= MISSED_CHECKS_MAX).cloned().collect()
+    }
+}
+
+/// Returns the name of the service in a request's file. Its steps do not count.
+fn only_service(request: &DeploymentRequest) -> Result<String, ControlError> {
+    let Some(Source::File(file)) = &request.source else {
+        return Err(ControlError::argument("the request has no file"));
+    };
+    let specs = file.services.iter().flat_map(|service| &service.spec);
+    match Vec::from_iter(specs.filter(|spec| one_off::purpose(spec).is_none()))[..] {
+        [only] => Ok(spec_name(only).to_owned()),
+        _ => Err(ControlError::argument("the file must have exactly one service")),
     }
 }
 

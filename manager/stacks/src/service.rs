@@ -105,13 +105,32 @@ impl Deployer {
         request: DeploymentRequest,
     ) -> Result<DeploymentPlan, Status> {
         let _lock = self.stacks.lock(&request.stack).await;
+        let plan = self.plan_in_turn(&author, request).await?;
+        self.write_for(&author, &plan, &plan.writes).await?;
+        Ok(plan.changes)
+    }
+
+    /// Makes a plan whose writes can follow. The caller must hold the lock of the stack.
+    pub(crate) async fn plan_in_turn(
+        &self,
+        author: &Author,
+        request: DeploymentRequest,
+    ) -> Result<Plan, Status> {
         let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
         self.write(&stale.map_err(refused)?).await?;
-        let Plan { changes, writes, .. } = self.plan(author.clone(), request).await?;
-        let planned = changes.deployment.clone().unwrap_or_default();
-        let check = |tx: &Tx| revocation::check_author(tx, &author, &planned);
-        self.write_as(&writes, &Writer { precondition: Some(&check), ..Writer::default() }).await?;
-        Ok(changes)
+        self.plan(author.clone(), request).await
+    }
+
+    /// Makes writes of a plan, as long as its author has the right to them.
+    pub(crate) async fn write_for(
+        &self,
+        author: &Author,
+        plan: &Plan,
+        writes: &[Write],
+    ) -> Result<(), Status> {
+        let planned = plan.changes.deployment.clone().unwrap_or_default();
+        let check = |tx: &Tx| revocation::check_author(tx, author, &planned);
+        self.write_as(writes, &Writer { precondition: Some(&check), ..Writer::default() }).await
     }
 
     /// Queues the deployment of an image update, and returns its number. `ABORTED` means that the
@@ -265,6 +284,18 @@ impl Deployments for DeploymentsService {
     ) -> Result<Response<CreateOneOffResponse>, Status> {
         self.check_leader(&request)?;
         let job_id = self.deployer.create_one_off(&Author::of(&request), request.get_ref()).await?;
+        Ok(Response::new(CreateOneOffResponse { job_id }))
+    }
+
+    async fn create_one_off_of_release(
+        &self,
+        request: Request<Streaming<DeploymentRequestPart>>,
+    ) -> Result<Response<CreateOneOffResponse>, Status> {
+        self.check_leader(&request)?;
+        let author = Author::of(&request);
+        let request = receive(request.into_inner()).await?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        let job_id = self.deployer.create_one_off_of_release(&author, request).await?;
         Ok(Response::new(CreateOneOffResponse { job_id }))
     }
 

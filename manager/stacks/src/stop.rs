@@ -49,7 +49,8 @@ impl Deployer {
     }
 }
 
-fn may_run(tx: &Tx, old: &Service, spec: &ServiceSpec, is_restricted: bool) -> bool {
+/// Whether a service may return to an earlier spec.
+pub(crate) fn may_run(tx: &Tx, old: &Service, spec: &ServiceSpec, is_restricted: bool) -> bool {
     let is_allowed = |stack| Checker::new(tx, stack).service(old.spec.as_ref(), spec).is_ok();
     (!is_restricted || stack_of(old).is_some_and(is_allowed))
         && service::has_what_it_needs(tx, spec).is_ok()

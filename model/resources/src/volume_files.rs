@@ -2,14 +2,27 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io::Read as _,
     path::Path,
 };
 
+use flate2::{
+    Compression,
+    bufread::{DeflateDecoder, DeflateEncoder},
+};
+use prost::Message as _;
 use skep_folder_copy::merge::{self, Change};
 use skep_proto::skep::{MountedPath, VolumeFile, VolumeFiles, volume_file::Kind};
 use skep_store::Tables;
 
 use crate::{ReadError, Typed};
+
+/// The most files and folders that a mounted folder of code may have.
+pub const FILES_MAX: usize = 30_000;
+/// A longer list is stored compressed.
+const PLAIN_BYTES_MAX: usize = 768 << 10;
+/// A stored list must fit into one entry of the log.
+const STORED_BYTES_MAX: usize = 1400 << 10;
 
 impl Typed for VolumeFiles {
     const KIND: &'static str = "skep.volume-files";
@@ -24,7 +37,36 @@ impl Typed for VolumeFiles {
 /// The lists of a stack's volumes. A damaged one is left out: without a list, no file is replaced.
 pub fn of_stack(tables: &Tables, stack: &str) -> Result<Vec<VolumeFiles>, ReadError> {
     let all = crate::list(tables, &[stack]);
-    all.filter(|found| !matches!(found, Err(ReadError::Damaged(_)))).collect()
+    let readable = all.filter(|found| !matches!(found, Err(ReadError::Damaged(_))));
+    readable.filter_map(|found| found.map(unpacked).transpose()).collect()
+}
+
+/// Reads the list of one volume.
+pub fn get(tables: &Tables, stack: &str, volume: &str) -> Result<Option<VolumeFiles>, ReadError> {
+    Ok(crate::get(tables, &[stack, volume])?.and_then(unpacked))
+}
+
+/// Returns a list in the form in which it is stored; `None` if it is too long for that.
+pub fn packed(list: &VolumeFiles) -> Option<VolumeFiles> {
+    let mut stored = VolumeFiles { packed_files: Default::default(), ..list.clone() };
+    if stored.encoded_len() > PLAIN_BYTES_MAX {
+        let files = VolumeFiles { files: std::mem::take(&mut stored.files), ..Default::default() };
+        let mut packed = Vec::new();
+        let plain = files.encode_to_vec();
+        DeflateEncoder::new(&plain[..], Compression::new(3)).read_to_end(&mut packed).ok()?;
+        stored.packed_files = packed.into();
+    }
+    (stored.encoded_len() <= STORED_BYTES_MAX).then_some(stored)
+}
+
+/// Undoes [`packed`]. Returns `None` if the list is damaged.
+fn unpacked(mut list: VolumeFiles) -> Option<VolumeFiles> {
+    if !list.packed_files.is_empty() {
+        let (packed, mut plain) = (std::mem::take(&mut list.packed_files), Vec::new());
+        DeflateDecoder::new(&packed[..]).read_to_end(&mut plain).ok()?;
+        list.files = VolumeFiles::decode(&plain[..]).ok()?.files;
+    }
+    Some(list)
 }
 
 /// Whether a path of the volume is data: the nearest mounted path at or above it is.
@@ -104,7 +146,8 @@ pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String])
         if is_same && !is_forced {
             continue;
         }
-        // Nothing in a database or a large folder changes, not even by force.
+        // Lists from before 0.8 do not say what is in a database or a large folder, so a return to
+        // such a list changes nothing there.
         let was_never_merged = matches!(old.kind(), Kind::Database | Kind::Large);
         let becomes_file = new.kind() == Kind::File && !new.digest.is_empty();
         if was_never_merged && !becomes_file || is_within_never_merged(&wanted, path) {
@@ -187,6 +230,21 @@ mod tests {
         let [a, b] = &changes(&interrupted, &old, &[])[..] else { panic!() };
         assert_eq!((&a.digest[..], a.expected.concat()), (&b"1"[..], b"21".to_vec()));
         assert_eq!((b.kind(), b.expected.concat()), (merge::Kind::Nothing, b"2".to_vec()));
+    }
+
+    #[test]
+    fn a_list_with_the_most_files_fits_into_a_record() {
+        let entry = |number: usize| {
+            let digest = merge::digest(merge::Kind::File, &number.to_le_bytes());
+            let hash = u32::from_le_bytes([digest[3], digest[5], digest[7], digest[9]]);
+            let path = format!("node_modules/package-{}/dist/chunk-{hash:x}.min.js", number / 20);
+            VolumeFile { path, digest: digest.into(), checkout: u64::MAX, ..Default::default() }
+        };
+        let list = VolumeFiles { files: (0..FILES_MAX).map(entry).collect(), ..Default::default() };
+
+        let stored = packed(&list).unwrap();
+
+        assert!(stored.files.is_empty() && unpacked(stored) == Some(list));
     }
 
     #[test]

@@ -100,6 +100,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Deployments/CancelDeployments", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/ClearDeployments", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/CreateOneOff", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Deployments/CreateOneOffOfRelease", client_streaming: true, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/GetDeploymentFiles", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/GetProject", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Deployments/PlanDeployment", client_streaming: true, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

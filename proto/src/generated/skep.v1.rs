@@ -2352,7 +2352,7 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         project_record::Place,
     >,
-    /// Written before 0.8, in place of `inputs`: the variables that had a value, each with the file that gave it.
+    /// The variables that had a value, each with the file that gave it. Programs of 0.7 keep this field, but drop `inputs`.
     #[prost(btree_map = "string, string", tag = "5")]
     pub variables: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -2382,7 +2382,7 @@ pub struct ProjectRecord {
     /// The variables that came from the stored ones.
     #[prost(string, repeated, tag = "12")]
     pub stored_variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Written before 0.8: a salted digest of the value of each of `variables`.
+    /// A salted digest of the value of each of `variables`.
     #[prost(btree_map = "string, fixed64", tag = "13")]
     pub variable_digests: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -2674,6 +2674,9 @@ pub struct VolumeFiles {
     /// Whether its data was replaced since then. Only GetProject sets it.
     #[prost(bool, tag = "11")]
     pub is_replaced: bool,
+    /// Only in a stored list that is too long for one record: a VolumeFiles with nothing but `files`, compressed with DEFLATE.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub packed_files: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MountedPath {
@@ -2718,6 +2721,9 @@ pub struct VolumeFile {
     /// A digest of the origin that has deployed it, or 0 if Git tracks it. Other checkouts may lack it.
     #[prost(fixed64, tag = "11")]
     pub checkout: u64,
+    /// Whether the volume had this content before its list did. It is left out of the label that restarts services.
+    #[prost(bool, tag = "12")]
+    pub is_unlabelled: bool,
 }
 /// Nested message and enum types in `VolumeFile`.
 pub mod volume_file {
@@ -2737,7 +2743,7 @@ pub mod volume_file {
         File = 0,
         Link = 1,
         Folder = 2,
-        /// These two stand for a file or a whole folder that is copied once, and never changed.
+        /// Written before 0.8: these two stand for a file or a whole folder that was copied once, and whose content is not listed.
         Database = 3,
         Large = 4,
     }
@@ -6849,6 +6855,9 @@ pub struct DeploymentRequest {
     /// The record that the client has compared the project with. Only its `inputs` count.
     #[prost(message, optional, tag = "13")]
     pub seen_project: ::core::option::Option<ProjectRecord>,
+    /// Only for CreateOneOffOfRelease. Its `service_id` is empty.
+    #[prost(message, optional, tag = "14")]
+    pub one_off: ::core::option::Option<CreateOneOffRequest>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -6950,6 +6959,9 @@ pub struct ProjectFiles {
     /// What the volumes had of the project's files, for a rollback. Empty if that is too large.
     #[prost(message, repeated, tag = "17")]
     pub volume_files: ::prost::alloc::vec::Vec<VolumeFiles>,
+    /// The keys of the services that do not have the release of these files, because 'skep up SERVICE' has left them out.
+    #[prost(string, repeated, tag = "18")]
+    pub held_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Where the data of a declared secret or config came from: a file, a variable, or else the Compose file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7718,6 +7730,23 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/CreateOneOff", request.into_request())
                 .await
         }
+        /// Like CreateOneOff, for the release that a file has for its only service. It creates the networks, secrets and configs of that
+        /// release, and changes no service.
+        pub async fn create_one_off_of_release(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::DeploymentRequestPart,
+            >,
+        ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.Deployments/CreateOneOffOfRelease",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
+                .await
+        }
         /// Starts the prepared task.
         pub async fn start_one_off(
             &mut self,
@@ -7796,6 +7825,12 @@ pub mod deployments_server {
         async fn create_one_off(
             &self,
             request: tonic::Request<super::CreateOneOffRequest>,
+        ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status>;
+        /// Like CreateOneOff, for the release that a file has for its only service. It creates the networks, secrets and configs of that
+        /// release, and changes no service.
+        async fn create_one_off_of_release(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
         ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status>;
         /// Starts the prepared task.
         async fn start_one_off(
@@ -7881,6 +7916,13 @@ pub mod deployments_server {
                 "/skep.v1.Deployments/CreateOneOff" => {
                     self.0
                         .unary(request, |service, call| T::create_one_off(service, call))
+                }
+                "/skep.v1.Deployments/CreateOneOffOfRelease" => {
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::create_one_off_of_release(service, call),
+                        )
                 }
                 "/skep.v1.Deployments/StartOneOff" => {
                     self.0

@@ -19,6 +19,7 @@ use crate::{
         History, IMAGE_ORIGIN, Packed, Record, configs, deployments, is_removed, is_unfinished,
     },
     release::Releases,
+    release::{files, kept_after_failure, shared_code},
     remove_stale,
     rollout::{Outcome, Rollout, finished},
     swarm::{lasting_services, name_of},
@@ -278,7 +279,14 @@ fn finish(
     now: Timestamp,
 ) -> Result<Vec<Write>, Refused> {
     if outcome.state == DeploymentState::Failed {
-        deployment.warnings.extend(crate::release::kept_after_failure(tables, &deployment));
+        deployment.warnings.extend(kept_after_failure(tables, &deployment));
+        for reversal in
+            shared_code::reversals(tables, &deployment.stack, files::Running::HasFailed)?
+        {
+            let service = crate::swarm::name_of(&reversal.service);
+            let warning = format!("service {service} goes back with the files that it shares");
+            deployment.warnings.push(warning);
+        }
     }
     finished(&mut deployment, outcome.state, outcome.error, now);
     deployment.has_copy = true;

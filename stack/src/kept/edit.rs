@@ -47,12 +47,30 @@ pub enum Edited {
 impl Edit {
     /// Reads the files for the stack of this name.
     pub fn load(self, stack: &str) -> Result<Edited, Error> {
+        let (held, unedited) = (self.kept.held_services.clone(), self.unedited());
+        let loaded = self.load_without(stack, held.clone())?;
+        if let Edited::Compose(edited) = &loaded
+            && !held.is_empty()
+            && let Ok(Edited::Compose(unedited)) = unedited.load_without(stack, held)
+        {
+            super::held::check_unchanged(edited.files(), unedited.files())?;
+        }
+        Ok(loaded)
+    }
+
+    /// Returns the same edit without the user's changes.
+    fn unedited(&self) -> Edit {
+        Edit { files: BTreeMap::new(), variables: None, ..self.clone() }
+    }
+
+    /// Reads the files, and leaves out the services with these keys.
+    pub(super) fn load_without(self, stack: &str, held: Vec<String>) -> Result<Edited, Error> {
         let (edit, trace) = (Arc::new(self), Trace::default());
         let (source, file_system) =
             (edit.source(), FileSystem::Edited(edit.clone(), trace.clone()));
         let loaded = if edit.kept.is_compose {
             let search = Search { source, name: Some(stack.to_owned()), ..Search::default() };
-            load_project_from(&search, &Selection::default(), file_system)
+            load_project_from(&search, &Selection { held, ..Selection::default() }, file_system)
                 .map(|it| Edited::Compose(Box::new(it)))
         } else {
             load_from(&source, file_system).map(|it| Edited::Stack(Box::new(it)))

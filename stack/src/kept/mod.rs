@@ -2,9 +2,12 @@
 //! the project's folder.
 //!
 //! `trace` notes what a project reads, `values` collects what it has used, and `edit` loads the
-//! kept files. A Compose file cannot hold the content of a secret, so its text is kept whole.
+//! kept files. `held` keeps the releases of services that a deployment has left out.
+//!
+//! A Compose file cannot hold the content of a secret, so its text is kept whole.
 
 mod edit;
+mod held;
 mod trace;
 mod values;
 
@@ -78,6 +81,7 @@ impl Project {
             hidden: Some(hidden),
             stored_variables: noted.stored_variables(),
             own_paths: noted.own_paths.iter().map(|path| layout.kept_path(path)).collect(),
+            held_services: self.unselected_services.keys().cloned().collect(),
             ..ProjectFiles::default()
         }
     }

@@ -155,6 +155,7 @@ fn project(
         resolved,
         unused_profiles: applied.unused,
         inactive_services: applied.inactive,
+        unselected_services: applied.unselected,
         needed_services: applied.needed,
         file_system: state.file_system,
         layout,

@@ -6,7 +6,7 @@ use super::Selection;
 use crate::{
     Error,
     forms::Entry,
-    tree::{Node, Value},
+    tree::{Map, Node, Value},
 };
 
 /// Activates all profiles.
@@ -18,6 +18,8 @@ pub struct Applied {
     pub unused: Vec<String>,
     /// The services that were removed.
     pub inactive: Vec<String>,
+    /// The definitions of those that only the selection has removed.
+    pub unselected: Map,
     /// The services that others need, also those others that were removed.
     pub needed: BTreeSet<String>,
 }
@@ -29,7 +31,7 @@ pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Resul
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
     let mut inactive = HashSet::new();
-    let mut needed = BTreeSet::new();
+    let (mut needed, mut unselected) = (BTreeSet::new(), Map::new());
     let root = Entry::root(tree);
     if let Some(services) = root.get("services") {
         needed = super::selection::needed_by_any(&services)?;
@@ -37,17 +39,20 @@ pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Resul
             let profiles = service.read_or_default("profiles", Entry::texts)?;
             unused.retain(|name| !profiles.contains(name));
             let is_active = |profile: &String| active.iter().any(|a| a == ALL || a == profile);
-            let is_included = match &selected {
-                Some(keys) => keys.contains(name),
-                None => profiles.is_empty() || profiles.iter().any(is_active),
-            };
-            if !is_included {
+            let has_profile = profiles.is_empty() || profiles.iter().any(is_active);
+            let is_included = selected.as_ref().map_or(has_profile, |keys| keys.contains(name));
+            if !is_included || selection.held.iter().any(|held| held == name) {
                 inactive.insert(name.to_owned());
+                unselected.extend(has_profile.then(|| (name.to_owned(), service.node.clone())));
             }
         }
+
+        // Services may depend on those that the selection leaves out.
+        let mut without_profile = inactive.clone();
+        without_profile.retain(|name| selected.is_none() && !unselected.contains_key(name));
         for (name, service) in services.entries()? {
             if !inactive.contains(name) {
-                check_dependencies(&service, &services, selected.is_none().then_some(&inactive))?;
+                check_dependencies(&service, &services, &without_profile)?;
             }
         }
     }
@@ -56,13 +61,13 @@ pub fn apply(tree: &mut Node, active: &[String], selection: &Selection) -> Resul
     {
         services.retain(|name, _| !inactive.contains(name));
     }
-    Ok(Applied { unused, inactive: Vec::from_iter(inactive), needed })
+    Ok(Applied { unused, inactive: Vec::from_iter(inactive), unselected, needed })
 }
 
 fn check_dependencies(
     service: &Entry,
     services: &Entry,
-    inactive: Option<&HashSet<String>>,
+    inactive: &HashSet<String>,
 ) -> Result<(), Error> {
     let Some(dependencies) = service.get("depends_on") else { return Ok(()) };
     let names: Vec<(String, Entry)> = match dependencies.node.value {
@@ -81,7 +86,7 @@ fn check_dependencies(
         if services.node.get(&name).is_none() {
             return Err(entry.refuse(format_args!("there is no service '{name}'")));
         }
-        if inactive.is_some_and(|inactive| inactive.contains(&name)) {
+        if inactive.contains(&name) {
             let cause = format!(
                 "the profile of '{name}' is not active: activate it, or write 'required: false'"
             );

@@ -18,6 +18,8 @@ pub struct Selection {
     pub services: Vec<String>,
     /// Whether the services that they need are left out too.
     pub without_dependencies: bool,
+    /// The keys of services that are left out in any case.
+    pub held: Vec<String>,
 }
 
 impl Selection {

@@ -161,6 +161,11 @@ impl Context {
         found.map_or(&[], |containers| &containers.names)
     }
 
+    /// Returns the list of what a volume has got from the project.
+    fn files_of(&self, volume: &str) -> Option<&VolumeFiles> {
+        self.volume_files.as_ref()?.get(volume)
+    }
+
     /// The container of that spec.
     fn container(&self, service: &str) -> Option<&ContainerSpec> {
         self.translated(service)?.container()
@@ -314,7 +319,7 @@ impl ComposeProject {
         for ((key, entry), service) in services.iter().zip(std::mem::take(&mut objects.services)) {
             drafts.push(Draft::new(key, entry.clone(), service));
         }
-        report.inputs.add_declared_files(self, objects, context);
+        report.inputs.add_declared_files(self, objects);
         let earlier = Earlier::new(self, &drafts, context);
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
@@ -326,9 +331,9 @@ impl ComposeProject {
         }
         volumes::inherit(&mut drafts, report)?;
         in_place::mount(self, &mut drafts, &earlier, context, report);
-        let paths = binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
+        binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
         objects.seeds.extend(anonymous::adopted_seeds(stack.name, &drafts, context));
-        report.record.mounts = earlier.next_mounts(&drafts, &paths);
+        report.record.mounts = earlier.next_mounts(&drafts, &report.paths_of_volumes);
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
         aliases::add(&mut drafts, &objects.external_networks, context, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);

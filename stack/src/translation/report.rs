@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, fmt::Display};
 
 use indexmap::IndexSet;
-use skep_proto::skep::{MountedPath, ProjectRecord};
+use skep_proto::skep::ProjectRecord;
 
-use super::{Context, FileMerge, Translation, inputs};
+use super::{Context, FileMerge, Translation, inputs, record::PathsOfVolumes};
 use crate::{Error, Note, Objects, forms::Entry, grouped};
 
 pub struct Report<'r> {
@@ -17,13 +17,12 @@ pub struct Report<'r> {
     empty_paths: Vec<String>,
     /// The paths of the project that do not exist, and become new volumes.
     pub missing_paths: BTreeSet<String>,
-    /// The paths that become code or data with this deployment.
-    pub decided_paths: Vec<MountedPath>,
     /// The files that the translation has read so far.
     pub inputs: inputs::Current,
     pub changed_inputs: String,
     may_overwrite: bool,
     unconfirmed: Vec<String>,
+    pub paths_of_volumes: PathsOfVolumes,
     pub merges: Vec<FileMerge>,
     pub record: ProjectRecord,
     pub postponed: BTreeSet<String>,
@@ -39,11 +38,11 @@ impl<'r> Report<'r> {
             refusals: Vec::new(),
             empty_paths: Vec::new(),
             missing_paths: BTreeSet::new(),
-            decided_paths: Vec::new(),
-            inputs: inputs::Current::default(),
+            inputs: inputs::Current::new(&context.record.salt),
             changed_inputs: String::new(),
             may_overwrite: context.may_overwrite,
             unconfirmed: Vec::new(),
+            paths_of_volumes: PathsOfVolumes::new(),
             merges: Vec::new(),
             record: ProjectRecord {
                 salt: context.record.salt.clone(),
@@ -111,8 +110,13 @@ impl<'r> Report<'r> {
             self.unconfirmed.push(what);
         } else {
             let advice = "Supply what was deployed, or add --overwrite to deploy what is here";
-            self.fail(Error::in_file("", format!("{what}. {advice}")));
+            self.fail_project(format!("{what}. {advice}"));
         }
+    }
+
+    /// Refuses for a cause that has no place in the files.
+    pub fn fail_project(&mut self, cause: String) {
+        self.fail(Error::in_file("", cause));
     }
 
     pub fn fail(&mut self, error: Error) {

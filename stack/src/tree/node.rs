@@ -93,6 +93,15 @@ impl Node {
         self.as_map()?.get(key)
     }
 
+    /// Whether any text in the node or below it contains this one.
+    pub fn has_text(&self, text: &str) -> bool {
+        match &self.value {
+            Value::List(items) => items.iter().any(|item| item.has_text(text)),
+            Value::Map(map) => map.values().any(|item| item.has_text(text)),
+            _ => self.as_text().is_some_and(|whole| whole.contains(text)),
+        }
+    }
+
     pub fn is_null(&self) -> bool {
         matches!(self.value, Value::Null)
     }

@@ -25,7 +25,7 @@ pub use self::{
     exec::Exec,
     forward::PortForward,
     project::ProjectChoice,
-    run::Run,
+    run::{Origin, Run},
     state::{health_check_failure, listeners},
 };
 use skep_ctl_base::{

@@ -11,7 +11,7 @@ use skep_ctl_base::{
 };
 use skep_objects::labels;
 use skep_proto::swarmkit::Service;
-use skep_stack::{Search, Source, load_project, project_name, service_name};
+use skep_stack::{Search, Source, project_name, service_name};
 
 const HEADING: &str = "Project";
 
@@ -47,20 +47,24 @@ impl ProjectChoice {
         match &self.project_name {
             Some(name) => Ok(name.clone()),
             None if is_captured() => Err(Failure::Usage("name the project with -p".into())),
-            None => {
-                let source = Source {
-                    files: self.files.clone(),
-                    folder: self.project_directory.clone(),
-                    env_files: self.env_file.clone(),
-                    ..search().source
-                };
-                project_name(&Search { source, ..Search::default() }).map_err(|error| {
-                    Failure::Invalid(one_line(&format!(
-                        "{error}. Without a file, name the project with -p; see 'skep stack ls'"
-                    )))
-                })
-            }
+            None => project_name(&self.search()).map_err(|error| {
+                Failure::Invalid(one_line(&format!(
+                    "{error}. Without a file, name the project with -p; see 'skep stack ls'"
+                )))
+            }),
         }
+    }
+
+    /// Returns the search for the project's files.
+    pub fn search(&self) -> Search {
+        let source = Source {
+            files: self.files.clone(),
+            folder: self.project_directory.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            ..search().source
+        };
+        Search { source, name: self.project_name.clone(), ..Search::default() }
     }
 
     /// Whether the user has given any of the options.
@@ -103,13 +107,6 @@ async fn of_stack(
 ) -> Result<Option<Service>, Failure> {
     let service = named::<Service>(connection, &service_name(stack, key)).await?;
     Ok(service.filter(|service| labels::stack(service) == Some(stack)))
-}
-
-/// Whether the file has the service under a profile that is not active.
-pub fn is_inactive(key: &str) -> bool {
-    load_project(&search()).is_ok_and(|project| {
-        project.inactive_services().contains(&format!("{}_{key}", project.name()))
-    })
 }
 
 fn search() -> Search {

@@ -139,7 +139,8 @@ pub async fn of_older_image(
     let update = updates.iter().rfind(|update| {
         update.services.iter().any(|updated| updated.id == service.id && updated.old_image == older)
     });
-    Some(older_image_warning(service.name(), older, current, update))
+    let backups = update.map_or(&[][..], |update| &update.backups);
+    Some(older_image_warning(service.name(), older, current, backups))
 }
 
 /// Warns of the host names and volumes that a rollback to `target` takes away.

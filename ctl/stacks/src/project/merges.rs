@@ -6,7 +6,7 @@
 //! Stock managers cannot do that. Their volumes get the files at once, and lose them
 //! again if the deployment fails before it has changed their services.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, iter::Peekable};
 
 use bytes::Bytes;
 use futures::stream;
@@ -36,6 +36,8 @@ use super::{
 use crate::stack::{deployments, list::services};
 
 const PART_BYTES: usize = 256 << 10;
+/// The leader and the node hold a batch in memory. A larger file is a batch of its own.
+const BATCH_BYTES: usize = 32 << 20;
 
 /// The merges that may change something, each with what its dry run has found.
 pub struct Merges {
@@ -102,22 +104,31 @@ impl Merges {
     /// its first one. An interrupted merge is completed by the next one.
     pub async fn send(&mut self, session: &mut Session, may_stage: bool) -> Result<(), Failure> {
         for (merge, found) in &self.checked {
-            let contents = contents(merge, found)?;
-            let with_contents = |first| [vec![first], contents.clone()].concat();
             let has_list = merge.base.list().is_some();
+            let paths = BTreeSet::from_iter(found.written.iter().chain(&merge.forced));
+            let mut paths = paths.into_iter().filter(|path| merge.has_content_of(path)).peekable();
+            let staging =
+                MergeFilesRequest { dry_run: true, is_staged: true, ..first_message(merge) };
+
+            // The nodes keep all content but the last batch, whoever changes the files then.
+            let mut batch = next_batch(merge, &mut paths)?;
+            while paths.peek().is_some() {
+                send(&session.connection, [vec![staging.clone()], batch].concat()).await?;
+                batch = next_batch(merge, &mut paths)?;
+            }
+            let with_batch = |first| [vec![first], batch.clone()].concat();
             if may_stage && has_list {
-                let first =
-                    MergeFilesRequest { dry_run: true, is_staged: true, ..first_message(merge) };
-                let staged = send(&session.connection, with_contents(first)).await?;
+                let staged = send(&session.connection, with_batch(staging)).await?;
                 if staged.is_staged {
                     check_complete(merge, staged)?;
                     continue;
                 }
             }
+
             self.changed_directly.insert(merge.wanted.volume.clone());
             let first = MergeFilesRequest { is_present: !has_list, ..first_message(merge) };
             let merged =
-                check_complete(merge, send(&session.connection, with_contents(first)).await?)?;
+                check_complete(merge, send(&session.connection, with_batch(first)).await?)?;
             print(session, &merged, false, |path| merge.shown(path))?;
         }
         Ok(())
@@ -192,6 +203,12 @@ fn without_conflict(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles
     }
     let [(paths, keep), (_, replace)] =
         ["keep", "replace"].map(|option| merge.describe(&found.conflicts, option));
+    if found.conflicts.iter().all(|path| merge.forced.contains(path)) {
+        return Err(Failure::Invalid(one_line(&format!(
+            "{paths} cannot be replaced in the volume {}, which has a database in use or no ordinary file there: stop its service with 'skep stop', or remove that with 'skep exec'",
+            found.volume
+        ))));
+    }
     Err(Failure::Invalid(one_line(&format!(
         "both this checkout and the volume {} have changes in {paths}: to deploy the checkout's, add {replace}; to keep the volume's, add {keep}",
         found.volume
@@ -236,13 +253,21 @@ fn first_message(merge: &FileMerge) -> MergeFilesRequest {
     }
 }
 
-/// The messages with the content of the changed files.
-fn contents(merge: &FileMerge, found: &MergedFiles) -> Result<Vec<MergeFilesRequest>, Failure> {
-    let paths: BTreeSet<&String> = found.written.iter().chain(&merge.forced).collect();
-    let mut messages = Vec::new();
-    for path in paths.into_iter().filter(|path| merge.has_content_of(path)) {
+/// Returns the messages with the content of the next paths, as many as one request may have.
+fn next_batch<'p>(
+    merge: &FileMerge,
+    paths: &mut Peekable<impl Iterator<Item = &'p String>>,
+) -> Result<Vec<MergeFilesRequest>, Failure> {
+    let (mut messages, mut bytes) = (Vec::new(), 0);
+    while let Some(&path) = paths.peek() {
         let unreadable = |source| Failure::Input { what: merge.shown(path), source };
         let mut rest = Bytes::from(merge.read(path).map_err(unreadable)?);
+        bytes += rest.len();
+        if bytes > BATCH_BYTES && !messages.is_empty() {
+            break;
+        }
+
+        paths.next();
         // An empty file needs a message too.
         for _ in 0..rest.len().div_ceil(PART_BYTES).max(1) {
             let data = rest.split_to(rest.len().min(PART_BYTES));

@@ -123,7 +123,11 @@ impl Up {
             pull,
             ..ComposeOptions::ignoring(&self.ignore)?
         };
-        let selection = Selection { services: self.services, without_dependencies: self.no_deps };
+        let selection = Selection {
+            services: self.services,
+            without_dependencies: self.no_deps,
+            held: Vec::new(),
+        };
         let consent = consent(self.adopt, &selection, &rollout)?;
         let mut search = self.project.search();
         let project = match uploads() {
@@ -265,7 +269,7 @@ impl Choice {
 }
 
 /// Reads the project of this machine, and what the swarm has of it.
-async fn load_folder(
+pub(super) async fn load_folder(
     session: &Session,
     search: &mut Search,
     selection: &Selection,

@@ -1,25 +1,20 @@
 //! The calls of `skep.v1.Deployments`. Writes are repeated through a change of leader. All go to
 //! `fallback` while the leader does not know them.
 
-use bytes::Bytes;
-use prost::Message as _;
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     wait::Wait,
 };
-use skep_ctl_operations::cluster::cluster;
+use skep_ctl_operations::{cluster::cluster, deployment::request_parts};
 use skep_deployer::history::{History, Record};
 use skep_proto::skep::{
     CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
-    DeploymentRequest, DeploymentRequestPart, WaitDeploymentRequest,
+    DeploymentRequest, WaitDeploymentRequest,
 };
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::fallback::{self, Fallback};
-
-/// The size of the parts of a request.
-const PART_BYTES: usize = 1 << 20;
 
 /// Validates a request, and says what it would change.
 pub async fn plan(
@@ -28,7 +23,7 @@ pub async fn plan(
 ) -> Result<DeploymentPlan, Failure> {
     match answer(
         "plan the deployment",
-        connection.deployments().plan_deployment(parts(connection, request)).await,
+        connection.deployments().plan_deployment(request_parts(connection, request)).await,
     )? {
         Some(plan) => Ok(plan),
         None => fallback::plan(connection, request).await,
@@ -43,7 +38,8 @@ pub async fn submit(
 ) -> Result<DeploymentPlan, Failure> {
     check_reachable(connection).await?;
     wait.retry(async || {
-        let reply = connection.deployments().submit_deployment(parts(connection, request)).await;
+        let reply =
+            connection.deployments().submit_deployment(request_parts(connection, request)).await;
         if let Some(plan) = answer("submit the deployment", reply)? {
             return Ok(plan);
         }
@@ -145,19 +141,6 @@ impl Follower {
 /// A daemon that is locked or has no quorum is reported at once. Only what fails later is repeated.
 pub async fn check_reachable(connection: &Connection) -> Result<(), Failure> {
     cluster(connection).await.map(drop)
-}
-
-fn parts(
-    connection: &Connection,
-    request: &DeploymentRequest,
-) -> Request<impl futures::Stream<Item = DeploymentRequestPart> + use<>> {
-    let encoded = Bytes::from(request.encode_to_vec());
-    let mut parts: Vec<Bytes> =
-        encoded.chunks(PART_BYTES).map(|part| encoded.slice_ref(part)).collect();
-    parts.push(Bytes::new());
-    connection.request(futures::stream::iter(
-        parts.into_iter().map(|data| DeploymentRequestPart { data }),
-    ))
 }
 
 /// `None` if the method is not known there.

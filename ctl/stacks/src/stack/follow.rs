@@ -69,6 +69,18 @@ pub struct RolloutOptions {
 }
 
 impl RolloutOptions {
+    /// Returns the options of a command that translates a project without deploying it.
+    pub(crate) fn without_deployment(yes: bool) -> RolloutOptions {
+        RolloutOptions {
+            wait: WaitOptions::attached(None, true),
+            progress_deadline: None,
+            dry_run: DryRun::default(),
+            show_values: false,
+            yes,
+            left_out: BTreeSet::new(),
+        }
+    }
+
     /// Shows what a request would change, or submits it and waits.
     pub(crate) async fn run(
         &self,

@@ -11,7 +11,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_proto::skep::{GetDeploymentFilesRequest, GetDeploymentFilesResponse, ProjectFiles};
-use tonic::Code;
+use tonic::{Code, Status};
 
 /// Print the Compose files of a deployment, as they were written
 ///
@@ -42,6 +42,25 @@ pub struct Kept {
     has_changed_since: bool,
 }
 
+/// Reads the files of a deployment, or of the newest one for the number 0.
+async fn read(
+    connection: &Connection,
+    stack: &str,
+    number: u64,
+) -> Result<GetDeploymentFilesResponse, Status> {
+    let request = connection.request(GetDeploymentFilesRequest { stack: stack.to_owned(), number });
+    Ok(connection.deployments().get_deployment_files(request).await?.into_inner())
+}
+
+/// Returns the files of a stack's newest deployment, if the swarm has kept them.
+pub async fn newest(connection: &Connection, stack: &str) -> Result<Option<ProjectFiles>, Failure> {
+    match read(connection, stack, 0).await {
+        Ok(reply) => Ok(reply.files),
+        Err(status) if matches!(status.code(), Code::NotFound | Code::Unimplemented) => Ok(None),
+        Err(status) => Err(Failure::call("read the files of the last deployment")(status)),
+    }
+}
+
 impl Kept {
     /// Gets the files, or says why there are none. Warns if they no longer describe the stack.
     pub async fn get(
@@ -49,18 +68,16 @@ impl Kept {
         stack: &str,
         number: Option<u64>,
     ) -> Result<Kept, Failure> {
-        let request =
-            GetDeploymentFilesRequest { stack: stack.to_owned(), number: number.unwrap_or(0) };
-        let reply =
-            connection.deployments().get_deployment_files(connection.request(request)).await;
-        let reply = reply.map_err(|status| match status.code() {
-            Code::NotFound => Failure::Invalid(one_line(status.message())),
-            Code::Unimplemented => {
-                Failure::Invalid("a stock leader keeps no files; finish the takeover".into())
+        let reply = read(connection, stack, number.unwrap_or(0)).await.map_err(|status| {
+            match status.code() {
+                Code::NotFound => Failure::Invalid(one_line(status.message())),
+                Code::Unimplemented => {
+                    Failure::Invalid("a stock leader keeps no files; finish the takeover".into())
+                }
+                _ => Failure::call("read the files")(status),
             }
-            _ => Failure::call("read the files")(status),
         })?;
-        let GetDeploymentFilesResponse { number, files, has_changed_since } = reply.into_inner();
+        let GetDeploymentFilesResponse { number, files, has_changed_since } = reply;
         if has_changed_since {
             eprintln!(
                 "Warning: the services of {} have changed since deployment {number}, and its files do not have these changes",

@@ -5,6 +5,7 @@
 //! `fallback` runs them in this process. A stack is known by a label of its objects, which Docker's
 //! clients use too.
 
+pub(crate) mod backups;
 pub(crate) mod builds;
 mod canary;
 mod causes;
@@ -17,7 +18,7 @@ pub(crate) mod files;
 mod follow;
 mod history;
 pub(crate) mod images;
-mod kept;
+pub(crate) mod kept;
 mod left_data;
 pub(crate) mod list;
 mod policy;

@@ -1,8 +1,14 @@
 //! `skep stack redeploy`: deploys the kept files of a stack again, after an edit.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use skep_ctl_base::{
-    console::uploads, errors::Failure, input, name_arg::NameArg, session::Session,
+    console::uploads,
+    errors::{Failure, one_line},
+    input,
+    name_arg::NameArg,
+    session::Session,
 };
 use skep_stack::{Edit, Edited};
 
@@ -61,10 +67,12 @@ impl Redeploy {
         let sends_login = with_registry_auth && uploads().is_none_or(|all| !all.is_empty());
         let kept = Kept::get(&session.connection, &stack, deployment).await?;
         let images = kept.files.built_images.clone();
+        let held = kept.files.held_services.join(", ");
         let ignored = kept.files.ignored_fields.clone();
         let stored_project = StoredProject::read(&session.connection, &stack, "").await?;
         let stored = stored_project.variables();
         let edit = Edit { deployment: kept.number, kept: kept.files, files, variables, stored };
+        let mut left_out = BTreeSet::new();
         let input = match edit.load(&stack).map_err(invalid)? {
             Edited::Stack(mut project) => {
                 ProjectBuilds::of(&project, &stack)?.use_images(&mut project, images);
@@ -72,6 +80,17 @@ impl Redeploy {
             }
             Edited::Compose(mut project) => {
                 ProjectBuilds::of(project.files(), &stack)?.use_images(project.files_mut(), images);
+                left_out = project.inactive_services();
+                if !held.is_empty() {
+                    let text = format!(
+                        "'skep up' has left out {held}, whose release may differ from these files"
+                    );
+                    if prune {
+                        let advice = "run 'skep up --remove-orphans' in the project's folder";
+                        return Err(Failure::Invalid(one_line(&format!("{text}; {advice}"))));
+                    }
+                    eprintln!("Note: {}; it stays as it is", one_line(&text));
+                }
                 if prune {
                     orphans::check(&session.connection, &project, "--prune").await?;
                 }
@@ -86,6 +105,8 @@ impl Redeploy {
             }
         };
         let login = if sends_login { Login::Required } else { Login::None };
-        Sequence { prune, login, ..Sequence::new(rollout) }.run(&mut session, input).await
+        Sequence { prune, login, ..Sequence::new(rollout.leaving(left_out)) }
+            .run(&mut session, input)
+            .await
     }
 }

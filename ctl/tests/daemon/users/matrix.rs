@@ -53,7 +53,7 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Deployer,
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
-        CreateOneOff StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
+        CreateOneOff CreateOneOffOfRelease StartOneOff WaitOneOff RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots \
         ListStackVolumes ListStackObstacles SeedVolume RemoveStackVolumes ListMissingBlobs UploadBlob \
         GetProject SetVariables MergeFiles \
         PutSwarmImage GetDeploymentFiles ListBackups StartBackupRuns RestoreBackups \
@@ -216,7 +216,7 @@ pub(super) async fn messages(
     caller: &Caller,
 ) -> (Vec<Vec<u8>>, bool) {
     match method.name() {
-        "PlanDeployment" | "SubmitDeployment" => {
+        "PlanDeployment" | "SubmitDeployment" | "CreateOneOffOfRelease" => {
             // It is allowed, and invalid, so that nothing is deployed.
             let service = skep::StackService {
                 spec: Some(plain_service(objects.stack, &format!("{}_in valid", objects.stack))),

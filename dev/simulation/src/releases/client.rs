@@ -61,7 +61,7 @@ impl Swarm {
         search.source.stored = [("DB_PASSWORD".to_owned(), PASSWORD.to_owned())].into();
         let selection = Selection {
             services: only.into_iter().map(str::to_owned).collect(),
-            without_dependencies: false,
+            ..Selection::default()
         };
         let translation = load_selection(&search, &selection).map_err(refusal)?.translate(&context);
         let Translation { mut objects, merges, record, .. } = translation

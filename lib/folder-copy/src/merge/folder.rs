@@ -35,7 +35,7 @@ pub enum Present {
         data: Vec<u8>,
         access: Option<Access>,
     },
-    /// A special or very large file, or a path below something that is no folder.
+    /// A special or very large file, a database with writes in its log, or a path below something that is no folder.
     Other,
 }
 
@@ -207,6 +207,11 @@ fn read_at(parent: &OwnedFd, name: &str) -> io::Result<Present> {
             let file = File::from(fs::openat(parent, name, SAFELY, Mode::empty())?);
             let found = file.metadata()?;
             if !found.is_file() || found.len() > BYTES_MAX {
+                return Ok(Present::Other);
+            }
+            // SQLite would apply the writes in this log to whatever replaces the database.
+            let log = fs::statat(parent, format!("{name}-wal"), AtFlags::SYMLINK_NOFOLLOW);
+            if log.is_ok_and(|log| log.st_size > 0) {
                 return Ok(Present::Other);
             }
             let mut data = Vec::new();

@@ -22,8 +22,10 @@ use self::{
 };
 use crate::error::{at, invalid};
 
-/// The content of all files of one merge, which is held in memory.
+/// The most content that one merge may bring with it, and so the largest file. It is held in memory.
 pub const BYTES_MAX: u64 = 128 << 20;
+/// The most content that one merge may write, if earlier ones have staged it.
+pub const STAGED_BYTES_MAX: u64 = 1 << 30;
 /// The mode of an overwritten file that returns, if the earlier state has no file at its path.
 const OVERWRITTEN_MODE: u32 = 0o644;
 
@@ -148,9 +150,9 @@ impl Merge {
         }
         // A folder comes before its content, so the reverse order empties it before its removal.
         let (removals, writes): (Vec<_>, Vec<_>) =
-            steps.iter().partition(|change| change.kind() == Kind::Nothing);
-        for change in removals.into_iter().rev().chain(writes) {
-            make(change, &folder, &store).map_err(at(change.path.as_bytes()))?;
+            steps.into_iter().partition(|change| change.kind() == Kind::Nothing);
+        for mut change in removals.into_iter().rev().chain(writes) {
+            make(&mut change, &folder, &store).map_err(at(change.path.as_bytes()))?;
         }
         store.trim()?;
         folder.sync().map(|()| outcome)
@@ -169,7 +171,8 @@ impl Merge {
         store.trim()
     }
 
-    /// Takes out the changes that are necessary and possible, each with its content.
+    /// Takes out the changes that are necessary and possible. Content that the store has stays
+    /// there until it is written.
     fn compare(&mut self, folder: &Folder, store: &Store) -> io::Result<(Vec<Change>, Outcome)> {
         let mut steps = Vec::new();
         let mut outcome = Outcome::default();
@@ -200,11 +203,10 @@ impl Merge {
                 kind => {
                     let is_right = |data: &Vec<u8>| digest(kind, data) == change.digest;
                     let sent = change.data.take().filter(is_right);
-                    let kept = || store.get(&change.digest).filter(is_right);
-                    change.data = sent.or(present.into_data().filter(is_right)).or_else(kept);
+                    change.data = sent.or(present.into_data().filter(is_right));
                     // A dry run needs no content, unless it is one of a return to an earlier state.
                     let needs_content = self.is_partial || !self.dry_run;
-                    if change.data.is_none() && needs_content {
+                    if change.data.is_none() && needs_content && stored(&change, store).is_none() {
                         outcome.unavailable.push(path);
                         continue;
                     }
@@ -217,8 +219,17 @@ impl Merge {
     }
 }
 
+/// Returns the content of a change if the store has it undamaged.
+fn stored(change: &Change, store: &Store) -> Option<Vec<u8>> {
+    store.get(&change.digest).filter(|data| digest(change.kind(), data) == change.digest)
+}
+
 /// Makes one change, after it has put what the path has into the store.
-fn make(change: &Change, folder: &Folder, store: &Store) -> io::Result<()> {
+fn make(change: &mut Change, folder: &Folder, store: &Store) -> io::Result<()> {
+    if change.data.is_none() && matches!(change.kind(), Kind::File | Kind::Link) {
+        change.data = Some(stored(change, store).ok_or_else(|| invalid("its content is gone"))?);
+    }
+
     // The other program keeps running, and may have written since the comparison.
     let present = folder.read(&change.path)?;
     if !present.may_get(change) {

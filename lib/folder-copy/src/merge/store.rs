@@ -6,12 +6,16 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use tempfile::NamedTempFile;
 
-/// Enough to undo two merges of the largest size.
+/// The store keeps this much for rollbacks, however old it is.
 const BYTES_MAX: u64 = 2 * super::BYTES_MAX;
+/// Of recent content it keeps enough to stage the largest merge, and to undo it.
+const RECENT_BYTES_MAX: u64 = 2 * super::STAGED_BYTES_MAX;
+const RECENT: Duration = Duration::from_secs(6 * 3600);
 /// The least space that a file takes.
 const PAGE_BYTES: u64 = 4096;
 
@@ -56,9 +60,10 @@ impl<'p> Store<'p> {
         }
         files.sort();
         let mut total = 0;
-        for (_, bytes, path) in files {
+        for (Reverse(modified), bytes, path) in files {
             total += bytes;
-            if total > BYTES_MAX {
+            let is_recent = modified.elapsed().is_ok_and(|age| age < RECENT);
+            if total > if is_recent { RECENT_BYTES_MAX } else { BYTES_MAX } {
                 fs::remove_file(path)?;
             }
         }

@@ -140,6 +140,7 @@ rules! {
         SetVariables => needs(Deploy).checks::<skep::SetVariablesRequest>();
         StopService => needs(Operate).checks::<skep::StopServiceRequest>();
         CreateOneOff => needs(Deploy).checks::<skep::CreateOneOffRequest>();
+        CreateOneOffOfRelease => needs(Deploy).checks_parts();
         StartOneOff => needs(Deploy).checks::<skep::StartOneOffRequest>();
         WaitOneOff => needs(Operate).checks::<skep::WaitOneOffRequest>().filters::<skep::WaitOneOffResponse>();
     }

@@ -97,7 +97,8 @@ async fn contents(
             return Ok(contents);
         }
         bytes += (ENTRY_BYTES + part.path.len() + part.data.len()) as u64;
-        if bytes > MERGE_BYTES_MAX {
+        // A file of the largest size must fit with its entries.
+        if bytes > MERGE_BYTES_MAX + MERGE_BYTES_MAX / 64 {
             return Err(Status::invalid_argument("the changed files are too large"));
         }
         contents.entry(part.path).or_default().extend_from_slice(&part.data);

@@ -23,7 +23,7 @@ use skep_proto::{
     },
     swarmkit::Node,
 };
-use skep_resources::{RecordError, deployment, volume_files};
+use skep_resources::{ReadResult as _, RecordError, deployment, volume_files};
 use skep_store::{Tables, Tx};
 
 use crate::{
@@ -32,8 +32,6 @@ use crate::{
     pins::check_idle,
 };
 
-/// A list must fit into one entry of the log.
-const LIST_BYTES_MAX: usize = 768 << 10;
 /// Bounds the records that a user can create without any volume.
 const LISTS_MAX: usize = 1_000;
 const TOO_MANY: &str = "the project has too many files in volumes; put some into images";
@@ -70,6 +68,7 @@ impl Volumes {
     ) -> Result<MergedFiles> {
         let mut wanted = request.wanted.clone().unwrap_or_default();
         wanted.release.clear();
+        wanted.packed_files.clear();
         let view = self.store.view();
         let stored = volume_files::of_stack(&view, &wanted.stack)?;
         if !is_valid_name(&wanted.volume) {
@@ -109,7 +108,7 @@ impl Volumes {
         forced: &[String],
         options: MergeOptions,
     ) -> Result<MergedFiles> {
-        let current = skep_resources::get(&self.store.view(), &[&wanted.stack, &wanted.volume])?;
+        let current = volume_files::get(&self.store.view(), &wanted.stack, &wanted.volume)?;
         let current = current.ok_or_else(|| VolumeError::NotFound(wanted.volume.clone()))?;
         self.merge(Lists { current, wanted, forced }, BTreeMap::new(), options).await
     }
@@ -168,13 +167,11 @@ impl Volumes {
             change.data = contents.remove(&change.path);
         }
         wanted.has_changed = current.has_changed || !known_paths.is_empty();
-        if wanted.encoded_len() > LIST_BYTES_MAX {
-            return refuse(TOO_MANY);
-        }
+        packed(&wanted)?;
         if changes.is_empty() {
-            let stored = skep_resources::get_readable(&self.store.view(), &[&wanted.stack, &name]);
-            if !options.dry_run && stored.as_ref() != Some(&wanted) {
-                self.store.update(|tx| save(tx, &wanted)).await?;
+            let stored = volume_files::get(&self.store.view(), &wanted.stack, &name);
+            if !options.dry_run && stored.unreadable_as_absent().as_ref() != Some(&wanted) {
+                self.store_list(&wanted, |_| Ok(())).await?;
             }
             return Ok(MergedFiles { volume: name, is_staged: true, ..MergedFiles::default() });
         }
@@ -185,9 +182,9 @@ impl Volumes {
         let mut found = self.on_all_nodes(&name, &merge).await?;
 
         // After a restore, a task may have put a file of its own where an old release had one.
-        let is_wanted = |path: &String| wanted.files.iter().any(|file| file.path == *path);
+        let wanted_paths = BTreeSet::from_iter(wanted.files.iter().map(|file| &file.path));
         let mut spared: BTreeSet<String> = (found.conflicts)
-            .extract_if(.., |path| !known_paths.contains(path) && !is_wanted(path))
+            .extract_if(.., |path| !known_paths.contains(path) && !wanted_paths.contains(path))
             .collect();
         // A file that the restore has changed may be in no checkout but the one that it came from.
         // The volume then counts as replaced until that one is deployed.
@@ -220,7 +217,7 @@ impl Volumes {
             replaced_at: current.replaced_at,
             ..wanted.clone()
         };
-        self.store.update(|tx| check_idle(tx, &name).and_then(|()| save(tx, &pending))).await?;
+        self.store_list(&pending, |tx| check_idle(tx, &name)).await?;
 
         let mut merged = self.on_all_nodes(&name, &merge).await?;
         let left = [&merged.conflicts[..], &merged.unavailable].concat();
@@ -229,9 +226,23 @@ impl Volumes {
         }
         wanted.files = volume_files::after(&current.files, &wanted.files, &left);
         // A move that has begun meanwhile may have copied the old files.
-        self.store.update(|tx| check_idle(tx, &name).and_then(|()| save(tx, &wanted))).await?;
+        self.store_list(&wanted, |tx| check_idle(tx, &name)).await?;
         merged.unavailable.extend(lacking);
         Ok(merged)
+    }
+
+    /// Stores a list if the `check` passes in the same transaction.
+    async fn store_list(
+        &self,
+        list: &VolumeFiles,
+        check: impl FnOnce(&Tables) -> Result<()>,
+    ) -> Result<()> {
+        let stored = packed(list)?;
+        let save = |tx: &mut Tx| -> Result<()> {
+            check(tx)?;
+            Ok(skep_resources::repair(tx, &stored)?.apply(tx).map_err(RecordError::from)?)
+        };
+        Ok(self.store.update(save).await?)
     }
 
     /// The changes for a volume whose data was replaced since its files were compared; `None` for
@@ -319,8 +330,8 @@ fn simulated(changes: &[Change]) -> Outcome {
     Outcome { written, is_staged: true, ..Outcome::default() }
 }
 
-fn save(tx: &mut Tx, list: &VolumeFiles) -> Result<()> {
-    Ok(skep_resources::repair(tx, list)?.apply(tx).map_err(RecordError::from)?)
+fn packed(list: &VolumeFiles) -> Result<VolumeFiles> {
+    volume_files::packed(list).map_or_else(|| refuse(TOO_MANY), Ok)
 }
 
 /// Removes the lists of a stack's volumes that no node has, and with the last volume the record of

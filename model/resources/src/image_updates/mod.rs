@@ -3,17 +3,23 @@
 mod holds;
 mod status;
 
+use std::cmp::Reverse;
+
 use skep_objects::{
     auto_update::{WRITTEN_IMAGE_LABEL, has_data},
     containers::tasks_of,
-    data_names, labels,
+    data_names, labels, names,
     one_off::purpose_of_service,
     settings::ServiceSettings,
     swarm_images::Name,
     task_end::{run_time, status_time},
+    volumes::mounts,
 };
 use skep_proto::{
-    skep::{BackupRepository, ImageUpdate, NewImage, SavedVolume, image_update::Phase},
+    skep::{
+        Backup, BackupRepository, ImageUpdate, NewImage, SavedVolume, backup::Kind as BackupKind,
+        backup_run::Kind as RunKind, image_update::Phase,
+    },
     swarmkit::{Service, Task, TaskSpec, TaskState},
 };
 use skep_shapes::image::ImageReference;
@@ -23,7 +29,7 @@ pub use self::{
     holds::{Applications, Cause, Hold, has_window},
     status::UpdateStatus,
 };
-use crate::{ReadError, Typed};
+use crate::{ReadError, Typed, backups};
 
 impl Typed for NewImage {
     const KIND: &'static str = "skep.new-image";
@@ -102,18 +108,18 @@ pub fn way_back(update: &ImageUpdate) -> Vec<Vec<&str>> {
             commands.push(vec!["service", "update", "--detach", "--image", image, name]);
         }
     }
-    commands.extend(restores(update));
+    commands.extend(restores(&update.backups));
     commands
 }
 
-/// The arguments of the `skep` commands that bring back the data from before an update. Volumes
-/// that were saved at one moment are restored together.
-pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
+/// The arguments of the `skep` commands that bring back these backups. Volumes that were saved at
+/// one moment are restored together.
+pub fn restores(backups: &[SavedVolume]) -> Vec<Vec<&str>> {
     let are_together = |first: &SavedVolume, second: &SavedVolume| {
         first.run != 0 && first.run == second.run && !first.is_dump && !second.is_dump
     };
     let mut commands = Vec::new();
-    for volumes in update.backups.chunk_by(are_together) {
+    for volumes in backups.chunk_by(are_together) {
         let first = &volumes[0];
         let mut words = vec!["volume", "restore", "--id", &first.backup_id];
         if is_loaded_by_hand(first) {
@@ -125,6 +131,28 @@ pub fn restores(update: &ImageUpdate) -> Vec<Vec<&str>> {
         commands.push(words);
     }
     commands
+}
+
+/// Returns the last known backup of each volume of a service that had begun by this time.
+pub fn backups_before(tables: &Tables, service: &Service, time: i64) -> Vec<SavedVolume> {
+    let of_runs = backups::runs(tables).into_iter().filter(|run| run.kind() == RunKind::Volumes);
+    let of_runs = of_runs.flat_map(|run| run.volumes).filter_map(|volume| volume.backup);
+    let last_ones = backups::statuses(tables).into_iter().filter_map(|status| status.last);
+    let mut all = Vec::from_iter(of_runs.chain(last_ones).filter(|backup| {
+        let is_mounted = mounts(service.task_spec()).iter().any(|it| it.source == backup.volume);
+        backup.created_at <= time && (is_mounted || backup.service_name == names::service(service))
+    }));
+
+    all.sort_by_key(|backup| (backup.volume.clone(), Reverse(backup.created_at)));
+    all.dedup_by(|older, newer| older.volume == newer.volume);
+    all.sort_by_key(|backup| backup.number);
+    let saved = |backup: Backup| SavedVolume {
+        is_dump: backup.kind() == BackupKind::Dump,
+        name: backup.volume,
+        backup_id: backup.id,
+        run: backup.number,
+    };
+    all.into_iter().map(saved).collect()
 }
 
 /// A restore loads a dump only into a volume.
@@ -192,7 +220,7 @@ pub fn previous_digest(service: &Service) -> &str {
 
 /// Whether an update can back the service up first.
 pub fn has_backups(tables: &Tables, service: &Service) -> bool {
-    crate::backups::policy(tables, service).is_some()
+    backups::policy(tables, service).is_some()
         && crate::keys::<BackupRepository>(tables, &[]).count() > 0
 }
 

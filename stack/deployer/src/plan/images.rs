@@ -65,7 +65,8 @@ pub fn plan_images(
         plan_services(swarm, steps, &mut content.services, &mut DeploymentPlan::default());
     releases.carry_over(swarm, &mut deployment, &mut content);
 
-    let options = queue::Options { cancels: false, changes_services: true };
+    let options =
+        queue::Options { cancels: false, changes_services: true, has_replaced_volume: false };
     let new = Record::new(deployment, content);
     let mut writes = queue::queue(swarm, &mut history, new, options, now)?;
     let queued = &history.records[0].deployment;

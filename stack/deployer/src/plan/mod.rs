@@ -176,6 +176,7 @@ fn plan_as(
         kept_images,
         file_changes,
         seen_project,
+        one_off: _,
     } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -289,6 +290,7 @@ fn plan_as(
             .services
             .iter()
             .any(|change| change.action() != ChangeAction::Keep),
+        has_replaced_volume: release::files::has_replaced_volume(tables, &deployment)?,
     };
 
     if let Some(record) = project.filter(|_| changes.rollback_to == 0) {

@@ -28,6 +28,8 @@ pub struct Options {
     pub cancels: bool,
     /// Whether it changes any service.
     pub changes_services: bool,
+    /// Whether it has files for a volume whose data was replaced since they were last compared.
+    pub has_replaced_volume: bool,
 }
 
 /// Makes `new` the first record of the history, and returns the writes that store the history so.
@@ -74,7 +76,13 @@ pub fn queue(
         last.state() == DeploymentState::Started
             && !new.deployment.credentials.iter().all(|credential| has(&credential.registry_auth))
     };
-    match same.filter(|last| !lacks_login(&last.deployment)) {
+    // Nor does it compare the files of its volumes twice.
+    let lacks_files = |last: &Deployment| {
+        last.state() == DeploymentState::Started
+            && last.file_changes.is_empty()
+            && options.has_replaced_volume
+    };
+    match same.filter(|last| !lacks_login(&last.deployment) && !lacks_files(&last.deployment)) {
         Some(last) if last.is_active() && may_join(&last.deployment) => {
             let last = &mut history.records[0].deployment;
             if !new.deployment.credentials.is_empty()

@@ -35,7 +35,13 @@ pub fn fill(
     }
     let content = history.find(stack, reused.deployment)?.content(tables);
     let names = content.map(payload_names).unwrap_or_default();
-    let stored = payloads_of_stack(tables, stack);
+    let mut stored = payloads_of_stack(tables, stack);
+    // A service that the deployment has left out may have another version. The file's comes last.
+    stored.sort_by_key(|it| {
+        content.is_some_and(|all| {
+            all.secrets.contains(&it.payload.name) || all.configs.contains(&it.payload.name)
+        })
+    });
     let earlier: HashMap<(Kind, &str), &Payload> = (stored.iter().map(|it| &it.payload))
         .filter(|payload| names.contains(&(payload.kind, payload.name.clone())))
         .map(|payload| ((payload.kind, file_name_of(payload)), payload))

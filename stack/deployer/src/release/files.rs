@@ -10,6 +10,7 @@ use skep_objects::{
     labels::FILES_DIGEST, node::stock_manager, settings::ServiceSettings,
     update_phase::UpdatePhase, volumes::mounts,
 };
+use skep_placement::pins;
 use skep_proto::{
     skep::{Deployment, FileChange, StackService, VolumeFile, VolumeFiles, volume_file::Kind},
     swarmkit::{Service, ServiceSpec, TaskSpec},
@@ -84,6 +85,22 @@ pub fn steps(
     Ok(steps)
 }
 
+/// Whether a deployment has files for a volume whose data was replaced since they were compared.
+pub(crate) fn has_replaced_volume(
+    tables: &Tables,
+    deployment: &Deployment,
+) -> Result<bool, Refused> {
+    for asked in deployment.file_changes.iter().flat_map(|change| &change.wanted) {
+        let stored = volume_files::get(tables, &deployment.stack, &asked.volume);
+        if let Some(stored) = stored.unreadable_as_absent()
+            && stored.replaced_at != pins::replaced_at(tables, &asked.volume)?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The indexes of the services that a deployment applies, and that see one of these paths.
 pub fn seeing(
     deployment: &Deployment,
@@ -136,7 +153,7 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
 /// The files of the newest deployment whose services all run its release. If they run releases of
 /// several, those of the last deployment that has worked. `continuing` is the number of the running
 /// one.
-fn wanted(
+pub(super) fn wanted(
     tables: &Tables,
     begun: &[&Record],
     continuing: Option<u64>,
@@ -173,7 +190,7 @@ fn wanted(
 
 /// Whether the service's tasks start with the files of this release. After a failed update, its
 /// slots return to the spec before.
-fn runs(tables: &Tables, service: &Service, release: &StackService) -> bool {
+pub(super) fn runs(tables: &Tables, service: &Service, release: &StackService) -> bool {
     let has_gone_back = UpdatePhase::of(service) == UpdatePhase::Failed
         && ServiceSettings::of_service(service).restores_last_good()
         && !may_have_migrated(tables, service);
@@ -217,7 +234,7 @@ pub(super) fn in_volumes_of(tables: &Tables, stack: &str, spec: &ServiceSpec) ->
     let mut lists: Vec<VolumeFiles> = Vec::new();
     for mount in mounts(spec.task.as_deref()) {
         // Without its list, a rollback leaves a volume as it is.
-        let stored = skep_resources::get::<VolumeFiles>(tables, &[stack, &mount.source]);
+        let stored = volume_files::get(tables, stack, &mount.source);
         if let Some(stored) = stored.unreadable_as_absent()
             && !stored.release.is_empty()
             && lists.iter().all(|list| list.volume != stored.volume)
@@ -334,12 +351,12 @@ fn recorded_list(
     kept.volume_files.into_iter().find(|list| list.volume == volume).map(|list| list.files)
 }
 
-fn list<'r>(release: &'r StackService, volume: &str) -> Option<&'r [VolumeFile]> {
+pub(super) fn list<'r>(release: &'r StackService, volume: &str) -> Option<&'r [VolumeFile]> {
     release.volume_files.iter().find(|list| list.volume == volume).map(|list| &list.files[..])
 }
 
 /// The services that a deployment applies and that mount the volume, with their indexes.
-fn users<'s>(
+pub(super) fn users<'s>(
     deployment: &Deployment,
     services: &'s [StackService],
     volume: &str,
@@ -355,7 +372,7 @@ fn is_user(release: &StackService, volume: &str) -> bool {
         && !release.spec.as_ref().is_some_and(is_step)
 }
 
-fn task(release: &StackService) -> Option<&TaskSpec> {
+pub(super) fn task(release: &StackService) -> Option<&TaskSpec> {
     release.spec.as_ref()?.task.as_deref()
 }
 

@@ -4,11 +4,11 @@ use skep_objects::{
     auto_update::has_data, labels, swarm_images::has_registry, update_phase::UpdatePhase,
 };
 use skep_proto::{
-    skep::{Deployment, DeploymentState, ImageUpdate, StackService},
+    skep::{Deployment, DeploymentState, SavedVolume, StackService},
     swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::image_updates::{
-    has_run, image_of, may_have_migrated, restores, shown, updates,
+    backups_before, has_run, image_of, may_have_migrated, restores, shown, updates,
 };
 use skep_shapes::image::ImageReference;
 use skep_store::Tables;
@@ -187,7 +187,13 @@ impl Releases<'_> {
         if !has_had_data || !is_older {
             return None;
         }
-        Some(older_image_warning(service, wanted, current, update.as_ref()))
+
+        // The data has been the older image's until the first deployment of the current one.
+        let first = recorded.iter().rfind(|it| image(it.release.spec.as_ref()) == current);
+        let time = first.and_then(|it| it.deployment.created_at).unwrap_or_default().seconds;
+        let backups = update.map(|update| update.backups).filter(|all| !all.is_empty());
+        let backups = backups.unwrap_or_else(|| backups_before(self.tables, live, time));
+        Some(older_image_warning(service, wanted, current, &backups))
     }
 
     /// Whether the history has the image `one` before `other`.
@@ -210,41 +216,43 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
     services.retain(|service| {
         UpdatePhase::of(service).has_failed() && may_have_migrated(tables, service)
     });
+    let began_at = deployment.created_at.unwrap_or_default().seconds;
     let warning = |service: &Service| {
         format!(
             "service {} keeps the image {}, which has run on its data and may have migrated it; \
-             deploy a fix, or return to the older image with 'skep stack rollback {}'. \
-             'skep backup ls' lists the backups of its data",
+             deploy a fix, or return to the older image with 'skep stack rollback {}'; {}",
             name_of(service),
             shown(image(service.spec.as_ref())),
-            deployment.stack
+            deployment.stack,
+            way_to_old_data(&backups_before(tables, service, began_at))
         )
     };
     services.into_iter().map(|service| warning(service)).collect()
 }
 
-/// Says that a service's data gets the image `older` after `current`, which `update` has deployed.
+/// Says that a service's data gets the image `older` after `current`. The `backups` are from
+/// before that.
 pub fn older_image_warning(
     service: &str,
     older: &str,
     current: &str,
-    update: Option<&ImageUpdate>,
+    backups: &[SavedVolume],
 ) -> String {
     format!(
         "service {service} gets the older image {}, although {} has run on its data and may have \
          migrated it; {}",
         shown(older),
         shown(current),
-        way_to_old_data(update)
+        way_to_old_data(backups)
     )
 }
 
-/// Names the backups of the update that has replaced the older image.
-fn way_to_old_data(update: Option<&ImageUpdate>) -> String {
-    let Some(update) = update.filter(|update| !update.backups.is_empty()) else {
-        return "no backup was made for that change, and 'skep backup ls' lists the others"
+/// Names the commands that restore the backups from before a new image.
+fn way_to_old_data(backups: &[SavedVolume]) -> String {
+    if backups.is_empty() {
+        return "no backup is known from before that change, and 'skep backup ls' lists all"
             .to_owned();
-    };
-    let commands = restores(update).into_iter().map(|words| format!("'skep {}'", words.join(" ")));
+    }
+    let commands = restores(backups).into_iter().map(|words| format!("'skep {}'", words.join(" ")));
     format!("{} brings back the data from before", Vec::from_iter(commands).join(" and "))
 }

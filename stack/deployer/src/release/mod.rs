@@ -7,6 +7,7 @@
 //!
 //! - `images`: which digest a service keeps, and whether its data gets an older image.
 //! - [`files`]: which files each volume should have, also after a service has gone back.
+//! - [`shared_code`]: the services that go back with the files of another one.
 //! - `carry_over`: the services that the deployment leaves alone.
 //!
 //! `rollback` chooses the releases that a rollback returns to, and [`stop`] the one that a stopped
@@ -16,6 +17,7 @@ mod carry_over;
 pub mod files;
 mod images;
 mod rollback;
+pub mod shared_code;
 pub mod stop;
 
 use std::{cell::OnceCell, collections::HashMap};

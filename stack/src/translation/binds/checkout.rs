@@ -30,6 +30,11 @@ impl Checkout {
         next.is_some_and(|next| next.starts_with(path))
     }
 
+    /// Returns what a volume's list has as the origin of this file.
+    pub(super) fn origin_of(&self, path: &Path) -> u64 {
+        if self.tracks(path) { IN_GIT } else { self.origin_digest() }
+    }
+
     /// Returns what a volume's list has as the origin of the untracked files from here.
     pub(super) fn origin_digest(&self) -> u64 {
         let digest = digest(Kind::File, self.origin.as_bytes());

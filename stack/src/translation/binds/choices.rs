@@ -1,26 +1,13 @@
 //! The paths that the user has named in the options of `skep up`.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use super::Source;
-use crate::{
-    ComposeProject, Context, Error,
-    source::cleaned,
-    translation::{inputs, report::Report},
-};
+use super::sources::Sources;
+use crate::translation::{inputs, report::Report};
+use crate::{ComposeProject, Context, cleaned};
 
-/// Absolute paths.
-pub struct Choices {
-    seeded: Vec<PathBuf>,
-    kept: Vec<PathBuf>,
-    replaced: Vec<PathBuf>,
-    renamed: Vec<PathBuf>,
-    code: Vec<PathBuf>,
-    data: Vec<PathBuf>,
-}
+/// The options by their names, each with an absolute path.
+pub struct Choices(Vec<(&'static str, PathBuf)>);
 
 /// Which side the user wants where the checkout and the swarm differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,98 +22,72 @@ impl Choices {
     /// A path may start at the project's folder or at the working directory.
     pub fn new(
         project: &ComposeProject,
-        sources: &BTreeMap<PathBuf, Source>,
+        sources: &Sources,
         context: &Context,
         report: &mut Report,
     ) -> Choices {
-        let mut find = |option: &str, given: &[PathBuf]| {
-            let is_seed = option == "seed";
+        let Context { seeded, kept, replaced, renamed, code, data, .. } = context;
+        let options = ["seed", "keep", "replace", "renamed", "code", "data"];
+        let given = options.into_iter().zip([seeded, kept, replaced, renamed, code, data]);
+
+        let mut choices = Choices(Vec::new());
+        for (option, path) in given.flat_map(|(option, all)| all.iter().map(move |it| (option, it)))
+        {
             let is_mounted = |path: &PathBuf| {
-                let mut above = path.ancestors().take(if is_seed { 1 } else { usize::MAX });
+                let mut above =
+                    path.ancestors().take(if option == "seed" { 1 } else { usize::MAX });
                 above.any(|path| sources.contains_key(path))
             };
-            let mut found = Vec::new();
-            for path in given {
-                let bases = [&project.folder, &project.working_folder];
-                match bases.map(|base| cleaned(&base.join(path))).into_iter().find(is_mounted) {
-                    Some(path) => found.push(path),
-                    // An anonymous volume.
-                    None if !is_seed && path.to_string_lossy().contains(":/") => {}
-                    None if option == "replace" && inputs::is_variable(project, context, path) => {}
-                    None => {
-                        let cause =
-                            "no service has a relative bind mount of it; write it as in the file";
-                        report.fail(Error::in_file(
-                            "",
-                            format!("--{option} {}: {cause}", path.display()),
-                        ));
-                    }
-                }
+            let bases = [&project.folder, &project.working_folder];
+            match bases.map(|base| cleaned(&base.join(path))).into_iter().find(is_mounted) {
+                Some(path) => choices.0.push((option, path)),
+                // An anonymous volume.
+                None if option != "seed" && path.to_string_lossy().contains(":/") => {}
+                None if option == "replace" && inputs::is_variable(project, context, path) => {}
+                None => report.fail_project(format!(
+                    "--{option} {}: no service has a relative bind mount of it; write it as in the file",
+                    path.display()
+                )),
             }
-            found
-        };
-        let choices = Choices {
-            seeded: find("seed", &context.seeded),
-            kept: find("keep", &context.kept),
-            replaced: find("replace", &context.replaced),
-            renamed: find("renamed", &context.renamed),
-            code: find("code", &context.code),
-            data: find("data", &context.data),
-        };
-        for path in context.kept.iter().filter(|path| context.replaced.contains(path)) {
-            report.fail(Error::in_file(
-                "",
-                format!("choose --keep or --replace for {}", path.display()),
-            ));
         }
-        for path in context.code.iter().filter(|path| context.data.contains(path)) {
-            report.fail(Error::in_file(
-                "",
-                format!("choose --code or --data for {}", path.display()),
-            ));
+
+        for (options, one, other) in
+            [("--keep or --replace", kept, replaced), ("--code or --data", code, data)]
+        {
+            for path in one.iter().filter(|path| other.contains(path)) {
+                report.fail_project(format!("choose {options} for {}", path.display()));
+            }
         }
         choices
     }
 
-    /// The paths of `--code` and `--data`, each with whether it is data.
-    pub fn kinds(&self) -> impl Iterator<Item = (&Path, bool)> {
-        let code = self.code.iter().map(|path| (path.as_path(), false));
-        code.chain(self.data.iter().map(|path| (path.as_path(), true)))
+    /// Returns the paths of an option.
+    pub fn of(&self, option: &str) -> impl Iterator<Item = &Path> {
+        self.0.iter().filter(move |(name, _)| *name == option).map(|(_, path)| path.as_path())
     }
 
-    /// Adds a path as `--seed` does.
-    pub fn seed(&mut self, path: &Path) {
-        self.seeded.push(path.to_owned());
+    /// Whether an option names exactly this path.
+    pub fn has(&self, option: &str, path: &Path) -> bool {
+        self.of(option).any(|named| named == path)
     }
 
-    /// Whether a mounted path must become a volume with a copy. Data can be nowhere else.
+    /// Whether a mounted path must become a volume with a copy. Data can be nowhere else, but a
+    /// missing path has nothing to copy.
     pub fn is_seeded(&self, path: &Path) -> bool {
-        if self.seeded.iter().any(|seeded| seeded == path) {
-            return true;
-        }
-        // `--data` names the path or a part of it. A missing path has nothing to copy.
-        self.data.iter().any(|data| data.starts_with(path)) && path.exists()
+        self.has("seed", path)
+            || self.of("data").any(|data| data.starts_with(path)) && path.exists()
     }
 
-    pub fn is_renamed(&self, path: &Path) -> bool {
-        self.renamed.iter().any(|renamed| renamed == path)
+    /// Returns the choice for this path or for the nearest folder above it, and the path that it
+    /// names.
+    pub fn above<'p>(&self, path: &'p Path) -> Option<(Side, &'p Path)> {
+        let named = path.ancestors().find(|it| self.has("keep", it) || self.has("replace", it))?;
+        Some((if self.has("keep", named) { Side::Swarm } else { Side::Checkout }, named))
     }
 
-    /// The choice for exactly this path.
-    pub fn at(&self, path: &Path) -> Option<Side> {
-        let has = |paths: &[PathBuf]| paths.iter().any(|named| named == path);
-        if has(&self.kept) {
-            Some(Side::Swarm)
-        } else if has(&self.replaced) {
-            Some(Side::Checkout)
-        } else {
-            None
-        }
-    }
-
-    /// The choice for this path, or for the nearest folder above it.
-    pub fn above(&self, path: &Path) -> Option<Side> {
-        path.ancestors().find_map(|path| self.at(path))
+    /// Whether `--replace` is the choice for this path.
+    pub fn replaces(&self, path: &Path) -> bool {
+        matches!(self.above(path), Some((Side::Checkout, _)))
     }
 }
 

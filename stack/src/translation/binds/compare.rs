@@ -37,9 +37,6 @@ pub struct Comparison {
     /// The code of a path or a submodule for which the checkout has no content at all. The
     /// deployment is refused.
     pub missing: Vec<String>,
-    /// The databases and large folders among the code that have changed in the checkout. The
-    /// deployment is refused.
-    pub unmerged: Vec<VolumeFile>,
 }
 
 /// What the checkout and the user say, by the paths in the volume.
@@ -55,21 +52,6 @@ pub struct Request<'r> {
     pub choice: &'r dyn Fn(&str) -> (Option<Side>, bool),
 }
 
-/// What becomes of a path of the volume that the checkout lacks.
-enum Fate {
-    /// It is deleted, unless a container has changed it.
-    Delete,
-    /// It is deleted, or emptied if the checkout has an empty file, whatever the volume has there.
-    DeleteByForce,
-    Keep,
-    /// It stays, and later checkouts may lack it too.
-    KeepFromNowOn,
-    /// Like `Delete`, if the user agrees.
-    DeleteWithConsent,
-    /// The deployment is refused until the user chooses.
-    Ask,
-}
-
 struct Comparer<'c> {
     current: &'c VolumeFiles,
     request: &'c Request<'c>,
@@ -79,43 +61,26 @@ struct Comparer<'c> {
 /// `current` must have the kinds of its paths.
 pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Comparison {
     let roots: Vec<_> = request.roots.iter().map(|root| (*root, is_filled(scan, root))).collect();
-    let unmerged: Vec<_> = scan.files.values().filter(|file| is_never_merged(file)).collect();
     let mut comparer = Comparer { current, request, result: Comparison::default() };
     for old in &current.files {
-        let path = old.path.as_str();
-        // The project no longer mounts this path, so the checkout says nothing about it.
-        let Some(&(_, is_filled)) = roots.iter().find(|(root, _)| is_below(path, root)) else {
-            comparer.keep(old.clone());
-            continue;
-        };
-        let new = scan.files.get(path);
-        if let Some(new) = new
-            && !comparer.is_placeholder(old, new)
-        {
-            comparer.present(Some(old), new);
-            continue;
-        }
-        // A folder of code above it is now a database or too large. The entry of that folder
-        // stands for all its content, and `volume_files::changes` deletes nothing below it.
-        if new.is_none()
-            && !is_data(current, path)
-            && unmerged.iter().any(|folder| is_below(path, &folder.path))
-        {
-            continue;
-        }
-        // A path that cannot be read is not absent. Databases and large folders are never deleted.
-        let is_unknown = scan.unknown.keys().any(|unknown| is_below(path, unknown));
-        if is_unknown || is_never_merged(old) {
-            comparer.keep(old.clone());
-        } else {
-            comparer.absent(old, new, is_filled);
+        let new = scan.files.get(&old.path);
+        let root = roots.iter().find(|(root, _)| is_below(&old.path, root));
+        // A path that cannot be read is not absent, and unlisted content is never deleted.
+        let is_unknown = is_unlisted(old) || scan.unknown.keys().any(|it| is_below(&old.path, it));
+        match (root, new) {
+            (Some(_), Some(new)) if !comparer.is_placeholder(old, new) => {
+                comparer.present(Some(old), new)
+            }
+            (Some((_, is_filled)), _) if !is_unknown => comparer.absent(old, new, *is_filled),
+            // The checkout also says nothing about a path that the project no longer mounts.
+            _ => comparer.keep(old.clone()),
         }
     }
+
     let known: BTreeSet<_> = current.files.iter().map(|file| &file.path).collect();
     for new in scan.files.values().filter(|new| !known.contains(&new.path)) {
         comparer.present(None, new);
     }
-    comparer.add_needed_folders(scan);
     comparer.result
 }
 
@@ -130,8 +95,8 @@ fn is_filled(scan: &Scan, root: &str) -> bool {
     scan.files.values().any(|file| is_below(&file.path, root) && has_content(file))
 }
 
-/// Whether the entry stands for a file or a whole folder that is copied once, and never changed.
-pub fn is_never_merged(file: &VolumeFile) -> bool {
+/// Whether the entry is from before 0.8, and stands for a file or a folder that was only copied.
+pub fn is_unlisted(file: &VolumeFile) -> bool {
     matches!(file.kind(), Kind::Database | Kind::Large)
 }
 
@@ -147,7 +112,7 @@ fn is_unchanged(old: &VolumeFile, new: &VolumeFile) -> bool {
     if !old.declined_digest.is_empty() {
         return old.declined_digest == new.digest;
     }
-    let is_executable = |file: &VolumeFile| file.kind() == Kind::File && file.mode & 0o111 != 0;
+    let is_executable = |file: &VolumeFile| file.kind() != Kind::Folder && file.mode & 0o111 != 0;
     old.digest == new.digest && is_executable(old) == is_executable(new)
 }
 
@@ -155,7 +120,7 @@ impl Comparer<'_> {
     /// Puts an entry into the next list.
     fn keep(&mut self, file: VolumeFile) {
         // An entry that says nothing stands for a path that the list does not have.
-        if !file.digest.is_empty() || !file.declined_digest.is_empty() || is_never_merged(&file) {
+        if !file.digest.is_empty() || !file.declined_digest.is_empty() {
             let settled = VolumeFile { pending_digests: Vec::new(), ..file };
             self.result.files.insert(settled.path.clone(), settled);
         }
@@ -197,21 +162,22 @@ impl Comparer<'_> {
                 let rewrites = old.rewrites + u32::from(is_exact || old.digest == new.digest);
                 self.keep(VolumeFile { rewrites, ..new.clone() });
             }
-            // The volume never got it, and the user has accepted that.
-            _ if is_never_merged(old) && old.digest.is_empty() => self.keep(old.clone()),
-            // `--keep` records what the checkout has, so that the option is needed only once. A
-            // database or a large folder is never written, so its entry can be the checkout's.
-            Some(Side::Swarm) if may_differ && is_never_merged(new) => self.keep(new.clone()),
+            // A mount needs its folder also within data, and a folder replaces its unlisted entry.
+            _ if !is_file
+                && (is_unlisted(old)
+                    || old.digest.is_empty() && self.current.paths.contains_key(&path)) =>
+            {
+                self.keep(new.clone())
+            }
+            // `--keep` records what the checkout has, so that the option is needed only once.
             Some(Side::Swarm) if may_differ => {
-                if is_file && !is_data {
-                    self.result.declined.push(path);
-                }
+                self.result.declined.extend((is_file && !is_data).then_some(path));
                 self.keep(VolumeFile { declined_digest: new.digest.clone(), ..old.clone() });
             }
             _ if is_unchanged(old, new) => {
-                if is_declined && is_file && !is_data {
-                    self.result.still_declined.push(path);
-                }
+                self.result
+                    .still_declined
+                    .extend((is_declined && is_file && !is_data).then_some(path));
                 // The files of a seed stay nobody's, although a checkout still has them.
                 let is_seeded = !self.current.follows_removals && new.checkout != IN_GIT;
                 let checkout = if is_data || is_seeded { old.checkout } else { new.checkout };
@@ -219,99 +185,44 @@ impl Comparer<'_> {
             }
             // Data belongs to the containers. A checkout may only have test data there.
             _ if is_data => {
-                if new.kind() != Kind::Folder {
-                    self.result.withheld.push(new.clone());
-                }
+                self.result.withheld.extend(is_file.then(|| new.clone()));
                 self.keep(old.clone());
             }
-            _ if is_never_merged(new) => self.result.unmerged.push(new.clone()),
             // Code follows the checkout.
             _ => {
                 // Only `--replace` of something that is no file gets here with a choice.
-                if side.is_some() {
-                    self.result.forced.push(path);
-                }
+                self.result.forced.extend(side.map(|_| path));
                 self.keep(VolumeFile { rewrites: old.rewrites, ..new.clone() });
             }
         }
     }
 
-    /// Records the fate of a path that the checkout lacks, or at which it has a placeholder.
-    /// `is_filled` says that the checkout has any content in the mounted path.
+    /// Decides about a path that the checkout lacks, or at which it has a placeholder. What is left
+    /// out of the next list gets deleted. `is_filled` says that the checkout has any content in the
+    /// mounted path.
     fn absent(&mut self, old: &VolumeFile, placeholder: Option<&VolumeFile>, is_filled: bool) {
-        // The volume never got this path, so there is nothing to keep or to delete.
-        if old.digest.is_empty() {
-            return;
-        }
-        match self.fate(old, is_filled) {
-            // It is left out of the next list.
-            Fate::Delete => {}
-            Fate::DeleteByForce => {
-                self.result.forced.push(old.path.clone());
-                if let Some(empty_file) = placeholder {
-                    self.keep(empty_file.clone());
-                }
-            }
-            Fate::Keep => self.keep(old.clone()),
-            Fate::KeepFromNowOn => self.keep(VolumeFile { may_be_missing: true, ..old.clone() }),
-            Fate::DeleteWithConsent => {
-                self.result.of_others.push(old.path.clone());
-                placeholder.into_iter().for_each(|empty_file| self.keep(empty_file.clone()));
-            }
-            Fate::Ask => self.result.missing.push(old.path.clone()),
-        }
-    }
-
-    fn fate(&self, old: &VolumeFile, is_filled: bool) -> Fate {
-        let is_data = is_data(self.current, &old.path);
-        let (side, is_exact) = (self.request.choice)(&old.path);
-        if side == Some(Side::Checkout) {
-            // `--replace` names this very path.
-            if is_exact {
-                return Fate::DeleteByForce;
-            }
-            // It names a folder above the path, which deletes no data.
-            if !is_data {
-                return Fate::DeleteByForce;
-            }
-        }
-        // Data does not follow the checkout.
-        if is_data {
-            return Fate::Keep;
-        }
-        // An earlier `--keep` has accepted checkouts without it.
-        if old.may_be_missing {
-            return Fate::Keep;
-        }
-        if side == Some(Side::Swarm) {
-            return Fate::KeepFromNowOn;
-        }
-
+        let (path, is_data) = (old.path.clone(), is_data(self.current, &old.path));
+        let (side, is_exact) = (self.request.choice)(&path);
         // A fresh clone has no content in a folder that a build fills, or in a submodule.
-        let is_absent = !is_filled || (self.request.lacks_submodule_of)(&old.path);
-        match old.kind() {
-            Kind::Folder if is_absent => Fate::Keep,
-            Kind::Folder => Fate::Delete,
-            _ if is_absent => Fate::Ask,
-            _ if self.is_of_other_origin(old) => Fate::DeleteWithConsent,
-            _ => Fate::Delete,
-        }
-    }
-
-    /// Data gets no folder of the checkout either, unless a mount or a new file needs it.
-    fn add_needed_folders(&mut self, scan: &Scan) {
-        let needing: Vec<_> =
-            self.current.paths.keys().chain(&self.result.forced).cloned().collect();
-        for above in needing.iter().flat_map(|path| Path::new(path).ancestors()) {
-            let Some(folder) = above.to_str().and_then(|path| scan.files.get(path)) else {
-                continue;
-            };
-            let listed = self.result.files.get(&folder.path);
-            if folder.kind() == Kind::Folder && listed.is_none_or(|listed| listed.digest.is_empty())
-            {
-                self.keep(folder.clone());
+        let is_absent = !is_filled || (self.request.lacks_submodule_of)(&path);
+        match side {
+            // The volume never got this path, so there is nothing to keep or to delete.
+            _ if old.digest.is_empty() => return,
+            // `--replace` of a folder deletes no data in it.
+            Some(Side::Checkout) if is_exact || !is_data => self.result.forced.push(path),
+            // An earlier `--keep` may have accepted checkouts without it.
+            _ if is_data || old.may_be_missing => return self.keep(old.clone()),
+            Some(Side::Swarm) => {
+                return self.keep(VolumeFile { may_be_missing: true, ..old.clone() });
             }
+            _ if old.kind() == Kind::Folder && is_absent => return self.keep(old.clone()),
+            _ if is_absent => self.result.missing.push(path),
+            _ if old.kind() != Kind::Folder && self.is_of_other_origin(old) => {
+                self.result.of_others.push(path)
+            }
+            _ => {}
         }
+        placeholder.into_iter().for_each(|empty_file| self.keep(empty_file.clone()));
     }
 }
 

@@ -1,13 +1,14 @@
 //! Reads what a path of the project has, within limits and without leaving the project.
 
 use std::{
-    fs::{self, Metadata},
+    fs,
     io::{self, Read as _},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
 use prost::bytes::Bytes;
+use walkdir::{DirEntry, WalkDir};
 
 /// Files and empty folders of one service. Each takes about 200 of the 512 KiB of its spec, and is
 /// a mount in its containers.
@@ -20,20 +21,28 @@ const FILE_BYTES_LIMIT: u64 = 1000 * 1024;
 const ENTRIES_MAX: usize = 10 * FILES_MAX;
 /// The work for a file grows with the square of its depth.
 pub const DEPTH_MAX: usize = 64;
+/// The start of a file shows what it is.
+pub const START_BYTES: u64 = 512;
 
 /// Names that are not content. The last two only make Git keep an empty folder.
-pub const SKIPPED: [&str; 3] = [".git", ".gitkeep", ".keep"];
+const SKIPPED: [&str; 3] = [".git", ".gitkeep", ".keep"];
 
 /// A file, or the files of a folder.
 #[derive(Default)]
 pub struct Content {
     pub is_file: bool,
-    /// Sorted by path.
+    /// Sorted by path. Beyond the limits of configs, they have only their first bytes.
     pub files: Vec<File>,
     /// The folders below it that have nothing.
     pub empty_folders: Vec<PathBuf>,
     /// Whether a user other than root may write to the folder itself.
     pub is_open: bool,
+    /// The first limit of configs that it exceeds.
+    pub excess: Option<Unreadable>,
+    /// The first entry that cannot be a config.
+    pub obstacle: Option<Unreadable>,
+    /// The size of all files.
+    pub bytes: usize,
 }
 
 #[derive(Default)]
@@ -54,12 +63,10 @@ pub struct File {
 /// Why a path cannot be sent as files.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
-    #[error("it has more than {FILES_MAX} files")]
-    TooMany,
+    #[error("it has more than {FILES_MAX} files or {} MiB", BYTES_MAX >> 20)]
+    TooMuch,
     #[error("it has more than {DEPTH_MAX} levels of folders")]
     TooDeep,
-    #[error("it has more than {} MiB", BYTES_MAX >> 20)]
-    TooMuch,
     #[error("{0} has {limit} KiB or more", limit = FILE_BYTES_LIMIT >> 10)]
     TooLarge(String),
     #[error("{0} is a link that leads out of the project")]
@@ -79,161 +86,133 @@ pub struct Request<'r> {
     pub path: &'r Path,
     /// The path in messages.
     pub shown: &'r Path,
-    /// The folder that no link may leave.
+    /// The folder that no link may leave, itself without links.
     pub root: &'r Path,
-    /// The paths below it to leave out.
+    /// The absolute paths to leave out.
     pub skipped: &'r [PathBuf],
 }
 
 impl Request<'_> {
-    /// Whether the path is a file; `None` if it is missing. This reads no content.
+    /// Returns whether the path is a file; `None` if it is missing. This reads no content.
     pub fn is_file(&self) -> Result<Option<bool>, Unreadable> {
         match fs::symlink_metadata(self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            _ => Ok(Some(Walk::new(self)?.resolve(Path::new(""))?.1.is_file())),
+            _ => Ok(Some(self.resolve(self.path)?.is_file())),
         }
     }
 
-    /// `None` if the path is missing.
-    pub fn read(&self) -> Result<Option<Content>, Unreadable> {
-        let Some(is_file) = self.is_file()? else { return Ok(None) };
-        let mut walk = Walk::new(self)?;
-        walk.visit(Path::new(""))?;
-        Ok(Some(Content { is_file, ..walk.content }))
-    }
-}
+    /// Reads the content, and follows its links.
+    pub fn read(&self) -> Result<Content, Unreadable> {
+        let metadata = self.resolve(self.path)?;
+        let is_file = metadata.is_file();
+        let is_open = !is_file && (metadata.uid() != 0 || metadata.mode() & 0o022 != 0);
+        let mut content = Content { is_file, is_open, ..Content::default() };
 
-struct Walk<'r> {
-    request: &'r Request<'r>,
-    /// Without links, as are `open_folders`.
-    root: PathBuf,
-    open_folders: Vec<PathBuf>,
-    entries: usize,
-    bytes: usize,
-    content: Content,
-}
-
-impl<'r> Walk<'r> {
-    fn new(request: &'r Request<'r>) -> Result<Walk<'r>, Unreadable> {
-        let failed = |error| Unreadable::Io(request.root.display().to_string(), error);
-        let root = request.root.canonicalize().map_err(failed)?;
-        let content = Content::default();
-        Ok(Walk { request, root, open_folders: Vec::new(), entries: 0, bytes: 0, content })
+        let all = WalkDir::new(self.path).follow_links(true).min_depth(usize::from(!is_file));
+        let mut entries = walk(all, |path| !self.skipped.iter().any(|it| it == path));
+        for entry in entries.by_ref().take(ENTRIES_MAX) {
+            let path = entry.as_ref().map_or_else(|it| it.path(), |it| Some(it.path()));
+            let path = path.unwrap_or(self.path).to_owned();
+            let entry = entry.map_err(|error| self.failed(&path, error.into()));
+            let added = entry.and_then(|entry| self.add(&entry, &mut content));
+            content.obstacle = content.obstacle.or(added.err());
+        }
+        if content.obstacle.is_none() && entries.next().is_some() {
+            content.excess = Some(Unreadable::TooMuch);
+        }
+        Ok(content)
     }
 
-    fn shown(&self, below: &Path) -> String {
-        joined(self.request.shown, below).display().to_string()
-    }
-
-    /// Follows the links in a path.
-    fn resolve(&self, below: &Path) -> Result<(PathBuf, Metadata), Unreadable> {
-        let path = joined(self.request.path, below);
-        let failed = |error| Unreadable::Io(self.shown(below), error);
-        let real = match path.canonicalize() {
-            Err(_) if path.is_symlink() => return Err(Unreadable::BrokenLink(self.shown(below))),
-            real => real.map_err(failed)?,
-        };
-        if !real.starts_with(&self.root) {
-            return Err(Unreadable::LinkOut(self.shown(below)));
+    fn add(&self, entry: &DirEntry, content: &mut Content) -> Result<(), Unreadable> {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let below = path.strip_prefix(self.path).unwrap_or(path).to_owned();
+        let metadata = self.resolve(path)?;
+        let is_plain = !name.contains(char::is_control) && !name.contains("{{");
+        if entry.depth() > 0 && (!is_plain || path.to_str().is_none()) {
+            return Err(Unreadable::Name(self.shown(path)));
         }
-        let metadata = fs::metadata(&real).map_err(failed)?;
-        if !metadata.is_file() && !metadata.is_dir() {
-            return Err(Unreadable::Special(self.shown(below)));
-        }
-        Ok((real, metadata))
-    }
-
-    fn visit(&mut self, below: &Path) -> Result<(), Unreadable> {
-        let (real, metadata) = self.resolve(below)?;
-        if metadata.is_file() {
-            self.read_file(below, &real, &metadata)?;
-        } else {
-            self.read_folder(below, real, &metadata)?;
-        }
-        if self.content.files.len() + self.content.empty_folders.len() > FILES_MAX {
-            return Err(Unreadable::TooMany);
-        }
-        Ok(())
-    }
-
-    fn read_file(
-        &mut self,
-        below: &Path,
-        real: &Path,
-        metadata: &Metadata,
-    ) -> Result<(), Unreadable> {
-        let mut data = Vec::new();
-        fs::File::open(real)
-            .and_then(|file| file.take(FILE_BYTES_LIMIT).read_to_end(&mut data))
-            .map_err(|error| Unreadable::Io(self.shown(below), error))?;
-        if data.len() as u64 == FILE_BYTES_LIMIT {
-            return Err(Unreadable::TooLarge(self.shown(below)));
-        }
-        self.bytes += data.len();
-        if self.bytes > BYTES_MAX {
-            return Err(Unreadable::TooMuch);
-        }
-        let name = below.file_name().or(self.request.path.file_name()).unwrap_or_default();
-        self.content.files.push(File {
-            path: below.to_owned(),
-            name: name.to_string_lossy().into_owned(),
-            data: data.into(),
-            uid: metadata.uid(),
-            gid: metadata.gid(),
-            mode: metadata.mode() & 0o777,
-            was_secret: false,
-            is_reused: false,
-        });
-        Ok(())
-    }
-
-    fn read_folder(
-        &mut self,
-        below: &Path,
-        real: PathBuf,
-        metadata: &Metadata,
-    ) -> Result<(), Unreadable> {
-        if self.open_folders.contains(&real) {
-            return Err(Unreadable::BrokenLink(self.shown(below)));
-        }
-        if self.open_folders.len() > DEPTH_MAX {
+        if entry.depth() > DEPTH_MAX + 1 {
             return Err(Unreadable::TooDeep);
         }
-        let shown = self.shown(below);
-        let failed = |error| Unreadable::Io(shown.clone(), error);
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&real).map_err(failed)? {
-            names.push(entry.map_err(failed)?.file_name());
-            self.entries += 1;
-            if self.entries > ENTRIES_MAX {
-                return Err(Unreadable::TooMany);
+
+        // A folder comes directly before its first entry.
+        content.empty_folders.pop_if(|folder| below.starts_with(folder));
+        if metadata.is_dir() {
+            content.empty_folders.push(below);
+        } else {
+            if metadata.len() >= FILE_BYTES_LIMIT {
+                content.excess.get_or_insert(Unreadable::TooLarge(self.shown(path)));
             }
+            let limit = if content.excess.is_some() { START_BYTES } else { FILE_BYTES_LIMIT };
+            let data = read_start(path, limit).map_err(|error| self.failed(path, error))?.into();
+            let (uid, gid, mode) = (metadata.uid(), metadata.gid(), metadata.mode() & 0o777);
+            content.bytes += metadata.len() as usize;
+            content.files.push(File { path: below, name, data, uid, gid, mode, ..File::default() });
         }
-        names.retain(|name| {
-            SKIPPED.iter().all(|skipped| name != skipped)
-                && !self.request.skipped.contains(&below.join(name))
-        });
-        // A folder that has only a `.gitignore` counts as empty.
-        if names == [".gitignore"] {
-            names.clear();
+
+        let count = content.files.len() + content.empty_folders.len();
+        if count > FILES_MAX || content.bytes > BYTES_MAX {
+            content.excess.get_or_insert(Unreadable::TooMuch);
         }
-        names.sort();
-        if self.open_folders.is_empty() {
-            self.content.is_open = metadata.uid() != 0 || metadata.mode() & 0o022 != 0;
-        } else if names.is_empty() {
-            self.content.empty_folders.push(below.to_owned());
-        }
-        self.open_folders.push(real);
-        for name in names {
-            let is_plain = |name: &str| !name.contains(char::is_control) && !name.contains("{{");
-            if !name.to_str().is_some_and(is_plain) {
-                return Err(Unreadable::Name(self.shown(&below.join(name))));
-            }
-            self.visit(&below.join(name))?;
-        }
-        self.open_folders.pop();
         Ok(())
     }
+
+    /// Follows the links in a path, which must lead to a file or a folder of the project.
+    fn resolve(&self, path: &Path) -> Result<fs::Metadata, Unreadable> {
+        let real = path.canonicalize().map_err(|error| self.failed(path, error))?;
+        if !real.starts_with(self.root) {
+            return Err(Unreadable::LinkOut(self.shown(path)));
+        }
+        let metadata = real.metadata().map_err(|error| self.failed(path, error))?;
+        if !metadata.is_file() && !metadata.is_dir() {
+            return Err(Unreadable::Special(self.shown(path)));
+        }
+        Ok(metadata)
+    }
+
+    fn failed(&self, path: &Path, error: io::Error) -> Unreadable {
+        if path.is_symlink() && error.kind() != io::ErrorKind::PermissionDenied {
+            return Unreadable::BrokenLink(self.shown(path));
+        }
+        Unreadable::Io(self.shown(path), error)
+    }
+
+    fn shown(&self, path: &Path) -> String {
+        joined(self.shown, path.strip_prefix(self.path).unwrap_or(path)).display().to_string()
+    }
+}
+
+/// Lists the entries that are content, in the order of their names. It leaves out each path that
+/// is not wanted, with all that is below it.
+pub fn walk(
+    all: WalkDir,
+    mut is_wanted: impl FnMut(&Path) -> bool,
+) -> impl Iterator<Item = walkdir::Result<DirEntry>> {
+    let is_content = |it: &DirEntry| !is_skipped(it.file_name()) && !is_lone_ignore_file(it.path());
+    let entries = all.sort_by_file_name().into_iter();
+    entries.filter_entry(move |it| it.depth() == 0 || is_content(it) && is_wanted(it.path()))
+}
+
+fn is_skipped(name: &std::ffi::OsStr) -> bool {
+    SKIPPED.iter().any(|skipped| name == *skipped)
+}
+
+/// A folder that has only a `.gitignore` counts as empty.
+fn is_lone_ignore_file(path: &Path) -> bool {
+    let names = path.parent().into_iter().flat_map(fs::read_dir).flatten().flatten();
+    path.ends_with(".gitignore") && names.filter(|it| !is_skipped(&it.file_name())).count() == 1
+}
+
+/// Lists the files and links that a path has.
+pub fn files_in(path: &Path) -> impl Iterator<Item = DirEntry> {
+    walk(WalkDir::new(path), |_| true).flatten().filter(|entry| !entry.path().is_dir())
+}
+
+/// Reads at most `limit` bytes of a file.
+pub fn read_start(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    fs::File::open(path)?.take(limit).read_to_end(&mut data)?;
+    Ok(data)
 }
 
 /// Unlike `Path::join`, it adds no slash for an empty `below`.
@@ -256,7 +235,7 @@ mod tests {
             std::os::unix::fs::symlink(format!("../{folder}/key"), &path).unwrap();
             Request { path: &path, shown: &path, root: &root, skipped: &[] }.read()
         };
-        assert_eq!(read_link_into("shop").unwrap().unwrap().files[0].data, "key");
+        assert_eq!(read_link_into("shop").unwrap().files[0].data, "key");
         assert!(matches!(read_link_into("shop-private"), Err(Unreadable::LinkOut(_))));
     }
 
@@ -268,15 +247,5 @@ mod tests {
         assert_eq!(request.is_file().unwrap(), None);
         fs::write(root.path().join("a"), "").unwrap();
         assert!(matches!(request.is_file(), Err(Unreadable::Io(..))));
-    }
-
-    #[test]
-    fn a_file_that_cannot_be_opened_is_not_an_empty_one() {
-        let root = tempfile::tempdir().unwrap();
-        let path = root.path().join("gone");
-        let request = Request { path: &path, shown: &path, root: root.path(), skipped: &[] };
-        let read =
-            Walk::new(&request).unwrap().read_file(&path, &path, &root.path().metadata().unwrap());
-        assert!(matches!(read, Err(Unreadable::Io(..))));
     }
 }

@@ -1,116 +1,195 @@
 //! Decides what a path of the project is on the cluster, without regard to the folders above it.
 
-use std::{
-    collections::BTreeMap,
-    io::ErrorKind,
-    path::{Path, PathBuf},
-};
+use std::{io::ErrorKind, path::Path};
 
-use skep_objects::volumes::mounts;
-use skep_proto::swarmkit::{config_reference, mount::Type, secret_reference};
+use skep_proto::swarmkit::{Mount, mount::Type};
 
 use super::{
-    Bind, Source, below,
-    choices::shell_option,
-    content::{Content, Request, Unreadable},
+    Binds,
+    content::{Content, Request, Unreadable, files_in},
     guess::{self, Purpose},
-    kept,
+    kept, shell_option,
+    sources::{Bind, Source, payload_targets, within},
+    volumes::Start,
 };
-use crate::{ComposeProject, Context, names, tree::Node};
+use crate::names::{file_volume, folder_volume};
 
+/// The first version of Docker Engine that mounts a single file of a volume.
+const SUBPATHS_SINCE: u32 = 26;
+
+#[derive(Default)]
 pub enum Decision {
+    /// It does not exist, and becomes an empty volume.
+    #[default]
+    Missing,
+    /// It has only folders, and becomes an empty volume.
+    Empty(Content),
     /// Its content is sent with each deployment.
     Files(Content),
-    /// It is a volume already.
-    Existing {
-        is_file: bool,
-        has_content: bool,
-    },
-    /// It becomes an empty volume. The content has only folders.
-    Empty(Option<Content>),
-    /// It becomes a volume with a copy of the content.
-    Copied {
-        is_file: bool,
-        reason: CopyReason,
-    },
+    /// It is a volume already, or becomes one with a copy. The flag says that it is a single file.
+    Volume(Start, bool),
     Refused(String),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum CopyReason {
-    /// The user has asked for the copy, as with `--seed`.
-    Asked,
-    /// It looks like the first state of something that the application writes.
-    Written,
-    /// It has code or configuration, and is mounted without `:ro`.
-    Writable,
-}
-
-/// Decides about one path. `decided` must have the paths below it.
-///
-/// 1. A path that has a volume keeps it.
-/// 2. In an edit, a path stays what the last deployment has made of it.
-/// 3. A seeded path becomes a volume with a copy.
-/// 4. Otherwise its content and its mounts decide.
-pub fn decide(
-    project: &ComposeProject,
-    source: &Source,
-    is_seeded: bool,
-    decided: &BTreeMap<&Path, Decision>,
-    context: &Context,
-) -> Decision {
-    let shown = source.shown();
-    let skipped = skipped(source, decided);
-    let mut bases = project.folder.ancestors();
-    let root = bases.find(|base| source.absolute.starts_with(base)).unwrap_or(&project.folder);
-    let request =
-        Request { path: &source.absolute, shown: shown.as_ref(), root, skipped: &skipped };
-
-    let exists = |name: fn(&str, &Path) -> String| match &source.renamed {
-        Some(place) => context.volumes.contains(&place.volume),
-        None => context.volumes.contains(&name(&project.name, &source.relative)),
-    };
-    let file_system = &project.project.file_system;
-    let edit = file_system.edit();
-    let is_file = || match edit {
-        Some(edit) => edit.bound_path(&source.relative).is_some_and(|bound| bound.is_file),
-        None => source.absolute.is_file(),
-    };
-    // A forgotten file has become a folder's volume, which cannot take the place of the file.
-    let is_folder = exists(names::folder_volume) && !is_file();
-    if is_folder || exists(names::file_volume) {
-        let has_files = |content: Content| !content.files.is_empty();
-        let has_content =
-            edit.is_none() && request.read().map_or(true, |content| content.is_some_and(has_files));
-        // If the service runs with configs, the volume is left from an earlier path of this name.
-        let runs_without_volume = source.binds.iter().any(|bind| runs_with_files(bind, context));
-        // A read-only folder has its volume only until it gets its first files.
-        let has_first_files = has_content && is_placeholder(&project.name, source, context);
-        let ignores_volume = runs_without_volume || has_first_files;
-        if is_seeded || !ignores_volume {
-            return Decision::Existing { is_file: !is_folder, has_content };
+impl Binds<'_, '_> {
+    /// Decides about each path. The content of a folder depends on the paths below it.
+    pub fn decide_all(&mut self) {
+        for path in Vec::from_iter(self.sources.keys().rev().cloned()) {
+            let source = &self.sources[&path];
+            let mut decision = self.decide(source, self.choices.is_seeded(&path));
+            if self.context.adopted.is_some() && self.adoption_copies(source, &decision) {
+                decision = self.decide(source, true);
+            }
+            self.sources.entry(path).or_default().decision = decision;
         }
     }
-    if let Some(edit) = edit {
-        return kept::decide(edit, file_system, source);
+
+    /// Whether an adoption gives the path a volume, although a new project would not get one. It
+    /// has stopped the programs that write there, and they must be able to write again.
+    fn adoption_copies(&self, source: &Source, decision: &Decision) -> bool {
+        match decision {
+            Decision::Refused(_) => source.absolute.exists(),
+            Decision::Files(content) => !source.is_read_only() && self.can_mount(content),
+            _ => false,
+        }
     }
-    let outcome = if is_seeded {
-        request.is_file().map(|is_file| match is_file {
-            Some(is_file) => Decision::Copied { is_file, reason: CopyReason::Asked },
-            None => Decision::Refused(format!("--seed {shown}: it does not exist")),
+
+    /// Decides about one path.
+    ///
+    /// 1. A path that has a volume keeps it.
+    /// 2. In an edit, a path stays what the last deployment has made of it.
+    /// 3. A seeded path becomes a volume with a copy.
+    /// 4. Otherwise its content and its mounts decide.
+    fn decide(&self, source: &Source, is_seeded: bool) -> Decision {
+        let (path, shown, folder) = (&source.absolute, source.shown(), &self.project.folder);
+        if let Some(is_file) = self.existing_volume(source, is_seeded) {
+            return Decision::Volume(Start::Existing, is_file);
+        }
+        if let Some(edit) = self.stack.file_system.edit() {
+            return kept::decide(edit, self.stack.file_system, source);
+        }
+
+        // No link may leave the project's folder, or the one above it that has this path.
+        let root = folder.ancestors().find(|base| path.starts_with(base)).unwrap_or(folder);
+        let root = &root.canonicalize().unwrap_or(root.to_owned());
+        let below = within(&self.sources, path).into_iter().skip(1).map(|(_, it)| it);
+        let apart = below.filter(|it| !matches!(it.decision, Decision::Files(_)));
+        let skipped = &Vec::from_iter(apart.map(|it| it.absolute.clone()).chain(source.hidden()));
+        let request = Request { path, shown: shown.as_ref(), root, skipped };
+
+        let outcome = request.is_file().and_then(|is_file| match is_file {
+            Some(is_file) if is_seeded => Ok(Decision::Volume(Start::Seed, is_file)),
+            Some(_) => self.by_content(source, request.read()?),
+            None if is_seeded => {
+                Ok(Decision::Refused(format!("--seed {shown}: it does not exist")))
+            }
+            None => Ok(self.for_missing(source)),
+        });
+        outcome.unwrap_or_else(|cause| Decision::Refused(refusal(source, &cause)))
+    }
+
+    /// Returns whether the volume that a path keeps is that of a file; `None` if it keeps none.
+    fn existing_volume(&self, source: &Source, is_seeded: bool) -> Option<bool> {
+        let Source { absolute, relative, renamed, .. } = source;
+        let own =
+            [folder_volume(self.stack.name, relative), file_volume(self.stack.name, relative)];
+        let exists =
+            |own| self.context.volumes.contains(renamed.as_ref().map_or(own, |it| &it.volume));
+        let edit = self.stack.file_system.edit();
+        let is_file_in =
+            |edit: &crate::Edit| edit.bound_path(relative).is_some_and(|it| it.is_file);
+        // A forgotten file has become a folder's volume, which cannot take the place of the file.
+        let is_folder = exists(&own[0]) && !edit.map_or_else(|| absolute.is_file(), is_file_in);
+
+        // A read-only folder has its volume only while its files cannot be configs.
+        let is_unwritten = self.context.files_of(&own[0]).is_some_and(|list| list.is_unwritten);
+        let is_plain = source.is_read_only() && renamed.is_none() && !self.is_nested(source);
+        let has_files = || edit.is_none() && files_in(absolute).next().is_some();
+        // If the service runs with configs, the volume is left from an earlier path of this name.
+        let is_given_up =
+            self.with_files(source).is_some() || is_unwritten && is_plain && has_files();
+        ((is_folder || exists(&own[1])) && (is_seeded || !is_given_up)).then_some(!is_folder)
+    }
+
+    /// Decides about a path that exists, has no volume and is not seeded.
+    fn by_content(&self, source: &Source, content: Content) -> Result<Decision, Unreadable> {
+        // A path that a service has as configs becomes a volume only when it outgrows them.
+        let (shown, is_new) = (source.shown(), self.with_files(source).is_none());
+        let fits = content.excess.is_none() && content.obstacle.is_none();
+        let written = source.binds.iter().filter(|bind| !bind.is_read_only);
+        let targets = Vec::from_iter(written.map(|bind| bind.target.as_path()));
+        let is_database = !targets.is_empty() && guess::is_database_folder(&source.absolute);
+        let is_writable_folder = !targets.is_empty() && !content.is_file;
+        let needs_volume = content.excess.is_some() || is_new && is_writable_folder;
+
+        let refuse =
+            |what| Decision::Refused(format!("{shown} {what}: {}", advice_for_data(&shown)));
+        let start = match guess::purpose(&content, &source.relative, &targets) {
+            _ if is_new && fits && content.files.is_empty() => return Ok(Decision::Empty(content)),
+            _ if is_database => return Ok(refuse("is a database".into())),
+            Purpose::Data(name) => {
+                return Ok(refuse(format!("has data, such as {name}, and no :ro")));
+            }
+            Purpose::Written if is_new && fits => Start::Written,
+            Purpose::Read if needs_volume && self.can_have_volume(source, &content) => Start::Code,
+            _ if fits => return Ok(Decision::Files(content)),
+            _ => return Err(content.obstacle.or(content.excess).unwrap_or(Unreadable::TooMuch)),
+        };
+        Ok(Decision::Volume(start, content.is_file))
+    }
+
+    fn for_missing(&self, source: &Source) -> Decision {
+        let must_exist = |bind: &Bind| {
+            let option = bind.entry.node.get("bind").and_then(|all| all.get("create_host_path"));
+            option.and_then(|option| option.as_text()) == Some("false")
+        };
+        let cause = match self.with_files(source) {
+            // Git removes a folder with its last file.
+            Some((_, true)) => return Decision::Files(Content::default()),
+            Some((name, _)) => {
+                format!("{name} runs with its files: bring it back, or remove the mount")
+            }
+            None if source.binds.iter().any(must_exist) => "'create_host_path' is false".into(),
+            None => return Decision::Missing,
+        };
+        Decision::Refused(format!("{} is missing, and {cause}", source.shown()))
+    }
+
+    /// Whether a volume for this code works wherever configs would. It ties its services to one
+    /// node, and a single file or a path within another needs a newer engine.
+    fn can_have_volume(&self, source: &Source, content: &Content) -> bool {
+        let can_merge = self.context.volume_files.is_some() && !self.context.has_plain_workers;
+        let can_stay = source.binds.iter().all(|bind| bind.can_stay);
+        can_merge && can_stay && !self.is_nested(source) && self.can_mount(content)
+    }
+
+    fn can_mount(&self, content: &Content) -> bool {
+        !content.is_file || self.context.newest_engine.is_none_or(|it| it >= SUBPATHS_SINCE)
+    }
+
+    /// Whether another path of the project is above or below this one.
+    fn is_nested(&self, source: &Source) -> bool {
+        source.absolute.ancestors().skip(1).any(|above| self.sources.contains_key(above))
+            || within(&self.sources, &source.absolute).len() > 1
+    }
+
+    /// Returns a service that runs with the path as configs, and whether they are a folder.
+    fn with_files<'s>(&self, source: &'s Source) -> Option<(&'s str, bool)> {
+        source.binds.iter().find_map(|Bind { service_name, target, .. }| {
+            let container = self.context.container(service_name)?;
+            let is_here = |it: &&Mount| it.readonly && Path::new(&it.target) == target;
+            let is_folder =
+                container.mounts.iter().filter(is_here).any(|it| it.r#type() == Type::Tmpfs);
+            let has_files = is_folder || payload_targets(container).any(|it| it == *target);
+            has_files.then_some((service_name.as_str(), is_folder))
         })
-    } else {
-        request.read().map(|content| by_content(source, content, context))
-    };
-    outcome.unwrap_or_else(|cause| Decision::Refused(refusal(source, is_seeded, &cause)))
+    }
 }
 
 /// Says why a path cannot be sent to the nodes, and what the user can do.
-fn refusal(source: &Source, is_seeded: bool, cause: &Unreadable) -> String {
-    let shown = source.shown();
-    if !is_seeded && guess::is_database_folder(&source.absolute) {
-        return format!("{shown} is a database: {}", advice_for_data(&shown));
-    }
+fn refusal(source: &Source, cause: &Unreadable) -> String {
+    let (shown, seed) = (source.shown(), shell_option("seed", &source.shown()));
+    let into_image = format!("put it into the image, or copy it into a volume once with {seed}");
     let advice = match cause {
         Unreadable::LinkOut(_) | Unreadable::BrokenLink(_) | Unreadable::Special(_) => {
             "use --in-place on a node, mount an absolute host path, or replace that".to_owned()
@@ -119,125 +198,13 @@ fn refusal(source: &Source, is_seeded: bool, cause: &Unreadable) -> String {
         Unreadable::Io(_, error) if error.kind() == ErrorKind::PermissionDenied => {
             "run the command as a user who can read it".to_owned()
         }
-        _ if source.is_read_only() => {
-            let option = seed_option(&shown);
-            format!("put it into the image, or copy it into a volume once with {option}")
-        }
+        _ if source.is_read_only() => into_image,
         _ => advice_for_data(&shown),
     };
     format!("{shown} cannot be sent to the nodes, because {cause}: {advice}")
 }
 
-/// The paths below a folder that no service gets as files.
-fn skipped(source: &Source, decided: &BTreeMap<&Path, Decision>) -> Vec<PathBuf> {
-    let apart = below(decided, &source.absolute)
-        .filter(|(_, decision)| !matches!(decision, Decision::Files(_)))
-        .map(|(path, _)| path.to_owned());
-    let covered = source.binds.iter().flat_map(|bind| &bind.covered);
-    let covered = covered.filter(|path| source.binds.iter().all(|bind| !bind.shows(path)));
-    apart.chain(covered.cloned()).collect()
-}
-
-/// Decides about a path that has no volume and is not seeded. `content` is `None` if it is missing.
-fn by_content(source: &Source, content: Option<Content>, context: &Context) -> Decision {
-    let shown = source.shown();
-    // A path that a service has as configs does not become a volume by itself.
-    let with_files = source.binds.iter().find(|bind| runs_with_files(bind, context));
-    let Some(content) = content else {
-        return match with_files {
-            // Git removes a folder with its last file.
-            Some(bind) if runs_with_folder(bind, context) => Decision::Files(Content::default()),
-            Some(Bind { service_name, .. }) => Decision::Refused(format!(
-                "{shown} is missing, and {service_name} runs with its files: bring it back, or remove the mount"
-            )),
-            None if source.binds.iter().any(must_exist) => {
-                Decision::Refused(format!("{shown} is missing, and 'create_host_path' is false"))
-            }
-            None => Decision::Empty(None),
-        };
-    };
-    if content.files.is_empty() && with_files.is_none() {
-        return Decision::Empty(Some(content));
-    }
-    if source.is_read_only() {
-        return Decision::Files(content);
-    }
-    let written = source.binds.iter().filter(|bind| !bind.is_read_only);
-    let targets: Vec<_> = written.map(|bind| bind.target.as_path()).collect();
-    match guess::purpose(&content, &source.relative, &targets) {
-        Purpose::Data(_) if guess::is_database_folder(&source.absolute) => {
-            Decision::Refused(format!("{shown} is a database: {}", advice_for_data(&shown)))
-        }
-        Purpose::Data(name) => Decision::Refused(format!(
-            "{shown} has data, such as {name}: {}; if it is only read, add :ro",
-            advice_for_data(&shown)
-        )),
-        Purpose::Written if with_files.is_none() => {
-            Decision::Copied { is_file: content.is_file, reason: CopyReason::Written }
-        }
-        Purpose::Read
-            if with_files.is_none() && !content.is_file && can_stay_writable(source, context) =>
-        {
-            Decision::Copied { is_file: false, reason: CopyReason::Writable }
-        }
-        Purpose::Written | Purpose::Read => Decision::Files(content),
-    }
-}
-
-/// Whether a volume for this folder works wherever configs would. It ties its services to one node,
-/// and a path within another needs a newer engine.
-fn can_stay_writable(source: &Source, context: &Context) -> bool {
-    context.volume_files.is_some()
-        && !context.has_plain_workers
-        && !source.is_nested
-        && source.binds.iter().all(|bind| bind.can_stay)
-}
-
-/// Whether the path's volume only stands for a read-only folder that had no files yet.
-fn is_placeholder(stack: &str, source: &Source, context: &Context) -> bool {
-    let volume = names::folder_volume(stack, &source.relative);
-    let list = context.volume_files.as_ref().and_then(|lists| lists.get(&volume));
-    source.is_read_only()
-        && source.renamed.is_none()
-        && !source.is_nested
-        && list.is_some_and(|list| list.is_unwritten)
-}
-
 fn advice_for_data(shown: &str) -> String {
-    format!(
-        "copy it into a volume once with {}, or move it away to start empty",
-        seed_option(shown)
-    )
-}
-
-pub fn seed_option(path: &str) -> String {
-    shell_option("seed", path)
-}
-
-fn must_exist(bind: &Bind) -> bool {
-    let option = bind.entry.node.get("bind").and_then(|options| options.get("create_host_path"));
-    option.and_then(Node::as_text) == Some("false")
-}
-
-/// Whether the running service has a file or a folder of files at the target of this mount.
-fn runs_with_files(bind: &Bind, context: &Context) -> bool {
-    let task = context.translated(&bind.service_name).and_then(|spec| spec.task.as_deref());
-    let Some(container) = task.and_then(|task| task.container()) else {
-        return false;
-    };
-    let is_here = |target: &str| Path::new(target) == bind.target;
-    runs_with_folder(bind, context)
-        || container.configs.iter().any(|config| {
-            matches!(&config.target, Some(config_reference::Target::File(file)) if is_here(&file.name))
-        })
-        || container.secrets.iter().any(|secret| {
-            matches!(&secret.target, Some(secret_reference::Target::File(file)) if is_here(&file.name))
-        })
-}
-
-/// Whether the running service has a folder of configs at the target of this mount.
-fn runs_with_folder(bind: &Bind, context: &Context) -> bool {
-    let task = context.translated(&bind.service_name).and_then(|spec| spec.task.as_deref());
-    let mut in_memory = mounts(task).iter().filter(|mount| mount.r#type() == Type::Tmpfs);
-    in_memory.any(|mount| mount.readonly && Path::new(&mount.target) == bind.target)
+    let seed = shell_option("seed", shown);
+    format!("copy it into a volume once with {seed}, or move it away to start empty")
 }

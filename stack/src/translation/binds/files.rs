@@ -8,36 +8,27 @@ use std::{
 use prost::bytes::Bytes;
 use skep_objects::plugins::SECRET_BYTES;
 use skep_proto::swarmkit::{
-    Annotations, ConfigReference, ConfigSpec, Driver, FileTarget, Mount, SecretReference,
-    SecretSpec, config_reference,
+    Annotations, ConfigReference, ConfigSpec, ContainerSpec, Driver, FileTarget, Mount,
+    SecretReference, SecretSpec, config_reference,
     mount::{TmpfsOptions, Type},
     secret_reference,
 };
 
-use super::{
-    Bind, Source,
-    content::{BYTES_MAX, Content, FILES_MAX, File, joined},
-    decide::seed_option,
-    guess,
-};
-use crate::{
-    Error, Objects, names,
-    objects::Stack,
-    translation::{
-        draft::{Draft, Mounted},
-        report::Report,
-    },
-};
+use super::content::{BYTES_MAX, Content, FILES_MAX, joined};
+use super::sources::{Bind, Source};
+use super::{guess, shell_option};
+use crate::translation::draft::{Draft, Mounted};
+use crate::{Objects, names, objects::Stack, translation::report::Report};
 
 /// A swarm stores no empty payload, but this template gives an empty file.
 const EMPTY_TEMPLATE: &str = "{{/* an empty file */}}";
 
-/// The content of the files, by the name of the object. Each path has its own, because an engine
+/// The content of the files. Each path has an object of its own, because an engine
 /// gives an object one owner and mode in a container.
 #[derive(Default)]
 pub struct Payloads {
-    configs: BTreeMap<String, Bytes>,
-    secrets: BTreeMap<String, Bytes>,
+    /// By whether the object is a secret, and its name.
+    contents: BTreeMap<(bool, String), Bytes>,
     /// By the index of the service.
     counts: HashMap<usize, usize>,
 }
@@ -52,96 +43,88 @@ impl Payloads {
         drafts: &mut [Draft<'t>],
         report: &mut Report,
     ) {
-        let shown = source.shown();
-        let is_secret = |file: &File| guess::is_secret(&source.relative, file);
-        let files = Vec::from_iter(content.files.iter().map(|file| (file, is_secret(file))));
+        let (shown, seed) = (source.shown(), shell_option("seed", &source.shown()));
+        report.inputs.add_mounted_files(&shown, content);
         for bind in &source.binds {
             let draft = &mut drafts[bind.service];
-            let (mut configs, mut secrets) = (0, 0);
-            for (file, is_secret) in files.iter().filter(|(file, _)| bind.shows(&file.path)) {
+            let files = Vec::from_iter(content.files.iter().filter(|file| bind.shows(&file.path)));
+            let mut secrets = 0;
+            for file in &files {
+                let is_secret = guess::is_secret(&source.relative, file);
                 let name = names::payload(stack.name, &joined(&source.relative, &file.path));
                 let path = joined(&bind.target, &file.path).display().to_string();
-                let target = access_in_container(path, file.uid, file.gid, file.mode);
                 if file.is_reused {
-                    stack.trace.reuse(*is_secret, &name);
+                    stack.trace.reuse(is_secret, &name);
                 }
-                if !is_secret {
-                    configs += 1;
-                    self.add_config(draft, name, file, target);
-                } else if file.data.len() < SECRET_BYTES {
-                    secrets += 1;
-                    self.add_secret(draft, name, file, target);
-                } else {
+                if is_secret && file.data.len() >= SECRET_BYTES {
                     let cause =
                         format!("{} looks like a key, and is too large for a secret", file.name);
-                    report
-                        .refuse(&bind.entry, format_args!("{cause}: use {}", seed_option(&shown)));
+                    report.refuse(&bind.entry, format_args!("{cause}: use {seed}"));
                 }
+                secrets += usize::from(is_secret);
+                self.contents.insert((is_secret, name.clone()), file.data.clone());
+                refer(
+                    draft,
+                    is_secret,
+                    name,
+                    access_in_container(path, file.uid, file.gid, file.mode),
+                );
             }
+
             let folders = content.empty_folders.iter().filter(|folder| bind.shows(folder));
             let folders = Vec::from_iter(folders.map(|folder| bind.target.join(folder)));
-            if !content.is_file {
-                draft.mounts.push(empty_folder(bind, &bind.target));
-            }
+            draft.mounts.extend((!content.is_file).then(|| empty_folder(bind, &bind.target)));
             draft.mounts.extend(folders.iter().map(|folder| empty_folder(bind, folder)));
 
             let count = self.counts.entry(bind.service).or_default();
-            *count += configs + secrets + folders.len();
+            *count += files.len() + folders.len();
             if *count > FILES_MAX {
-                let advice = format!("put some into the image, or use {}", seed_option(&shown));
-                let cause = format!("the service mounts more than {FILES_MAX} files: {advice}");
-                report.refuse(&bind.entry, cause);
-            }
-            report.change(&bind.entry, format!("{shown} becomes {}", counted(configs, secrets)));
-            if !bind.is_read_only {
-                let instead = format!(
-                    "add :ro if that is right, or give it a volume with {}",
-                    seed_option(&shown)
+                let cause = format!("the service mounts more than {FILES_MAX} files");
+                report.refuse(
+                    &bind.entry,
+                    format!("{cause}: put some into the image, or use {seed}"),
                 );
+            }
+            report.change(
+                &bind.entry,
+                format!("{shown} becomes {}", counted(files.len() - secrets, secrets)),
+            );
+            if !bind.is_read_only {
+                let instead = format!("add :ro if that is right, or give it a volume with {seed}");
                 report.note(&bind.entry, format!("{shown} is mounted read-only"), instead);
             }
         }
     }
 
-    fn add_config(&mut self, draft: &mut Draft, name: String, file: &File, target: FileTarget) {
-        self.configs.insert(name.clone(), file.data.clone());
-        let target = Some(config_reference::Target::File(target));
-        let reference = ConfigReference { config_name: name, target, ..Default::default() };
-        draft.container.configs.push(reference);
-    }
-
-    fn add_secret(&mut self, draft: &mut Draft, name: String, file: &File, target: FileTarget) {
-        self.secrets.insert(name.clone(), file.data.clone());
-        let target = Some(secret_reference::Target::File(target));
-        let reference = SecretReference { secret_name: name, target, ..Default::default() };
-        draft.container.secrets.push(reference);
-    }
-
     pub fn add_to(self, stack: &Stack, objects: &mut Objects, report: &mut Report) {
-        if self.configs.values().chain(self.secrets.values()).map(Bytes::len).sum::<usize>()
-            > BYTES_MAX
-        {
-            let cause = format!(
+        if self.contents.values().map(Bytes::len).sum::<usize>() > BYTES_MAX {
+            report.fail_project(format!(
                 "the mounted files of the project have more than {} MiB: put some into images, or \
                  copy them into volumes with --seed PATH",
                 BYTES_MAX >> 20
-            );
-            report.fail(Error::in_file("", cause));
+            ));
         }
-        let annotations = |name| {
-            Some(Annotations { name, labels: stack.labels(BTreeMap::new()), ..Default::default() })
-        };
-        for (name, data) in self.configs {
-            objects.configs.push(ConfigSpec {
-                annotations: annotations(name),
-                data,
-                templating: None,
-            });
+        for ((is_secret, name), data) in self.contents {
+            let labels = stack.labels(BTreeMap::new());
+            let annotations = Some(Annotations { name, labels, ..Default::default() });
+            if is_secret {
+                objects.secrets.push(SecretSpec { annotations, data, ..Default::default() });
+            } else {
+                objects.configs.push(ConfigSpec { annotations, data, templating: None });
+            }
         }
-        for (name, data) in self.secrets {
-            let annotations = annotations(name);
-            objects.secrets.push(SecretSpec { annotations, data, ..Default::default() });
-        }
+    }
+}
+
+/// Gives a service the secret or config of this name.
+fn refer(draft: &mut Draft, is_secret: bool, name: String, target: FileTarget) {
+    let ContainerSpec { secrets, configs, .. } = &mut draft.container;
+    if is_secret {
+        let target = Some(secret_reference::Target::File(target));
+        secrets.push(SecretReference { secret_name: name, target, ..Default::default() });
+    } else {
+        let target = Some(config_reference::Target::File(target));
+        configs.push(ConfigReference { config_name: name, target, ..Default::default() });
     }
 }
 
@@ -169,16 +152,12 @@ fn empty_folder<'t>(bind: &Bind<'t>, target: &Path) -> Mounted<'t> {
 }
 
 fn counted(configs: usize, secrets: usize) -> String {
-    let some = |count: usize, noun: &str| match count {
-        1 => format!("a {noun}"),
-        _ => format!("{count} {noun}s"),
-    };
-    match (configs, secrets) {
-        (0, 0) => "an empty folder".to_owned(),
-        (_, 0) => some(configs, "config"),
-        (0, _) => some(secrets, "secret"),
-        _ => format!("{} and {}", some(configs, "config"), some(secrets, "secret")),
-    }
+    let some =
+        [(configs, "config"), (secrets, "secret")].into_iter().filter(|(count, _)| *count > 0);
+    let some = some.map(
+        |(count, noun)| if count == 1 { format!("a {noun}") } else { format!("{count} {noun}s") },
+    );
+    some.reduce(|one, other| format!("{one} and {other}")).unwrap_or("an empty folder".into())
 }
 
 /// Lets secrets and configs be empty, as files can.

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::content::{Content, File};
+use super::content::{Content, File, START_BYTES, read_start};
 
 /// The purpose of content that is mounted without `:ro`.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,27 +47,6 @@ const DATABASE_FILES: [&str; 6] = [
 ];
 const DATABASE_EXTENSIONS: [&str; 7] = ["aof", "db", "ibd", "mdb", "rdb", "sqlite", "sqlite3"];
 const CODE_EXTENSIONS: [&str; 9] = ["js", "lua", "php", "pl", "py", "rb", "sh", "sql", "ts"];
-const TEXT_EXTENSIONS: [&str; 19] = [
-    "cfg",
-    "cnf",
-    "conf",
-    "config",
-    "crt",
-    "env",
-    "hcl",
-    "html",
-    "ini",
-    "json",
-    "log",
-    "pem",
-    "properties",
-    "template",
-    "toml",
-    "txt",
-    "xml",
-    "yaml",
-    "yml",
-];
 const JUNK_EXTENSIONS: [&str; 4] = ["ds_store", "pyc", "swo", "swp"];
 const KEY_EXTENSIONS: [&str; 10] =
     ["env", "htpasswd", "jks", "kdbx", "key", "keystore", "keytab", "p12", "pfx", "ppk"];
@@ -78,31 +57,34 @@ const KEY_MARKS: [&[u8]; 4] =
 
 /// The purpose of the content of `source`, which services may write at `targets`.
 pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
+    if targets.is_empty() {
+        return Purpose::Read;
+    }
+
     let files = || content.files.iter();
     let has_only_placeholders =
         files().all(|file| file.data.is_empty() || extension(&file.name) == "log");
     let has_only_code = files().all(|file| CODE_EXTENSIONS.contains(&&*extension(&file.name)));
     let is_at_data_path = targets.iter().any(|target| is_written_place(source, target));
     let is_written = has_only_placeholders || (is_at_data_path && !has_only_code);
-    match files().find(|file| is_data(source, file, is_written)) {
+    let is_data =
+        |file: &&File| is_database(file) || is_written && is_binary(file) && !is_key(source, file);
+    match files().find(is_data) {
         Some(file) => Purpose::Data(file.name.clone()),
         None if is_written => Purpose::Written,
         None => Purpose::Read,
     }
 }
 
-/// Whether an application has probably produced this file of `source`. `is_written` says that
-/// applications usually write there.
-fn is_data(source: &Path, file: &File, is_written: bool) -> bool {
-    if is_database(file) {
-        return true;
+/// Whether a file or a folder of this machine is a database, or a part of one.
+pub fn is_part_of_database(path: &Path) -> bool {
+    if !path.is_file() {
+        return is_database_folder(path);
     }
-    is_written && is_binary(file) && !is_key(source, file)
-}
-
-/// Whether a file is a database or a part of one, by its name and the start of its content.
-pub fn is_part_of_database(file: &File) -> bool {
-    is_database(file) || ["-wal", "-shm", "-journal"].iter().any(|end| file.name.ends_with(end))
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let data = read_start(path, START_BYTES).unwrap_or_default().into();
+    ["-wal", "-shm", "-journal"].iter().any(|end| name.ends_with(end))
+        || is_database(&File { name, data, ..File::default() })
 }
 
 /// Whether a folder of this machine is a database.
@@ -169,15 +151,11 @@ pub fn is_junk(path: &Path) -> bool {
         || JUNK_EXTENSIONS.contains(&extension(&name).as_str())
 }
 
-/// Whether the name of a missing path is that of a file.
+/// Whether the name of a missing path is that of a file, as `app.conf` and `Caddyfile` are.
 pub fn is_file_name(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let extension = extension(&name);
-    let mut known = TEXT_EXTENSIONS.iter().chain(&CODE_EXTENSIONS).chain(&KEY_EXTENSIONS);
-    let is_hidden_folder = name == ".config";
-    (known.any(|known| *known == extension) || DATABASE_EXTENSIONS.contains(&extension.as_str()))
-        && !is_hidden_folder
-        || name.ends_with("file")
+    let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+    let has_extension = extension.len() > 1 && extension.starts_with(char::is_alphabetic);
+    has_extension || path.ends_with(".env") || path.to_string_lossy().ends_with("file")
 }
 
 /// In lower case. That of `.env` is `env`.

@@ -4,20 +4,16 @@ use std::{io::Read as _, path::PathBuf};
 
 use skep_proto::skep::{BoundPath, bound_path};
 
-use super::{
-    Source,
-    content::{Content, File, joined},
-    decide::Decision,
-    guess,
-};
+use super::content::{Content, File, joined};
+use super::{decide::Decision, guess, sources::Source};
 use crate::{kept::Edit, objects::Stack, source::FileSystem};
 
 /// Notes what an edit needs to know about a path. Volumes with data need no note, because the
 /// leader lists them.
-pub fn note(stack: &Stack, source: &Source, decision: &Decision) {
+pub fn note(stack: &Stack, source: &Source) {
     let mut bound = BoundPath { path: source.relative.display().to_string(), ..Default::default() };
-    match decision {
-        Decision::Empty(_) => bound.is_volume = true,
+    match &source.decision {
+        Decision::Missing | Decision::Empty(_) => bound.is_volume = true,
         Decision::Files(content) => {
             let file = |file: &File| bound_path::File {
                 path: file.path.display().to_string(),
@@ -31,7 +27,7 @@ pub fn note(stack: &Stack, source: &Source, decision: &Decision) {
             bound.files = content.files.iter().map(file).collect();
             bound.empty_folders = folders.map(|folder| folder.display().to_string()).collect();
         }
-        Decision::Existing { .. } | Decision::Copied { .. } | Decision::Refused(_) => return,
+        Decision::Volume(..) | Decision::Refused(_) => return,
     }
     stack.trace.bound_path(bound);
 }
@@ -39,14 +35,11 @@ pub fn note(stack: &Stack, source: &Source, decision: &Decision) {
 /// The decision for a path that is no volume yet.
 pub fn decide(edit: &Edit, file_system: &FileSystem, source: &Source) -> Decision {
     let Some(bound) = edit.bound_path(&source.relative) else {
-        return Decision::Refused(format!(
-            "the swarm does not have {}: run 'skep up' in the project's folder, or use a named \
-             volume",
-            source.shown()
-        ));
+        let advice = "run 'skep up' in the project's folder, or use a named volume";
+        return Decision::Refused(format!("the swarm does not have {}: {advice}", source.shown()));
     };
     if bound.is_volume {
-        return Decision::Empty(None);
+        return Decision::Missing;
     }
     let file = |kept: &bound_path::File| {
         let (path, mut data) = (joined(&source.absolute, kept.path.as_ref()), Vec::new());
@@ -62,10 +55,7 @@ pub fn decide(edit: &Edit, file_system: &FileSystem, source: &Source) -> Decisio
             is_reused: read.is_err(),
         }
     };
-    Decision::Files(Content {
-        is_file: bound.is_file,
-        files: bound.files.iter().map(file).collect(),
-        empty_folders: bound.empty_folders.iter().map(PathBuf::from).collect(),
-        is_open: false,
-    })
+    let (is_file, files) = (bound.is_file, bound.files.iter().map(file).collect());
+    let empty_folders = bound.empty_folders.iter().map(PathBuf::from).collect();
+    Decision::Files(Content { is_file, files, empty_folders, ..Content::default() })
 }

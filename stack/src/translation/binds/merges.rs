@@ -1,39 +1,20 @@
 //! Plans which of the project's files each volume gets, and restarts the services that see them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    path::{Path, PathBuf},
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
-use aws_lc_rs::digest::{Context as Hasher, SHA256};
 use skep_folder_copy::merge::{self, digest};
 use skep_objects::labels::FILES_DIGEST;
-use skep_proto::skep::{FileChange, VolumeFile, VolumeFiles, volume_file::Kind};
+use skep_proto::skep::{FileChange, MountedPath, VolumeFile, VolumeFiles, volume_file::Kind};
 use skep_resources::volume_files::is_data;
 
-use super::{
-    Source,
-    checkout::{FROM_SEED, IN_GIT},
-    choices::{Choices, Side, shell_option},
-    compare::{self, Comparison, compare, is_never_merged},
-    content::joined,
-    decide::CopyReason,
-    differences::Differences,
-    kinds,
-    scan::{self, Scan, Unknown},
-    volumes::{Place, Places, Start, is_new_part},
-};
-use crate::{
-    Context, Seed,
-    objects::Stack,
-    translation::{draft::Draft, report::Report},
-};
-
-/// The paths that a message names.
-const NAMED_MAX: usize = 5;
-/// The options that it advises, before it falls back on the mounted folders.
-const ADVISED_MAX: usize = 30;
+use super::checkout::{FROM_SEED, IN_GIT};
+use super::choices::{Choices, Side, shell_option};
+use super::compare::{self, Comparison, compare, is_unlisted};
+use super::scan::{self, Scan, Unknown};
+use super::volumes::{Place, Start};
+use super::{Binds, content::joined, messages::NAMED_MAX, named, sources::Source};
+use crate::translation::{Context, draft::Draft, inputs::salted_digest, report::Report};
 
 /// The files that one volume is to have.
 #[derive(Clone)]
@@ -47,7 +28,7 @@ pub struct FileMerge {
     /// Whether `--keep` names all paths of the volume.
     is_kept: bool,
     /// The code in `wanted` that is not from this checkout; `None` without a checkout.
-    foreign: Option<Vec<String>>,
+    foreign: Option<BTreeSet<String>>,
     roots: Vec<Root>,
 }
 
@@ -81,29 +62,22 @@ struct Root {
 }
 
 impl FileMerge {
-    /// A path of the volume as the Compose file would have it.
+    /// Returns a path of the volume as the Compose file would have it.
     pub fn shown(&self, path: &str) -> String {
-        let shown =
-            |(root, rest): (&Root, &Path)| joined(root.shown.as_ref(), rest).display().to_string();
-        root_of(&self.roots, path).map_or_else(|| path.to_owned(), shown)
+        let Some((root, rest)) = self.root_of(path) else { return path.to_owned() };
+        joined(root.shown.as_ref(), rest).display().to_string()
     }
 
-    /// The first of these paths, and the options that concern all of them and little else.
+    /// Returns the first of these paths, and a few options that concern them and little else.
     pub fn describe(&self, paths: &[String], option: &str) -> (String, String) {
-        let named = named(&paths.iter().map(|path| self.shown(path)).collect::<Vec<_>>());
-        let mut advised: BTreeSet<String> = if paths.len() > NAMED_MAX {
-            paths.iter().map(|path| self.missing_folder(path)).collect()
-        } else {
-            paths.iter().map(|path| self.shown(path)).collect()
-        };
-        if advised.len() > ADVISED_MAX {
-            advised = paths
-                .iter()
-                .filter_map(|path| Some(root_of(&self.roots, path)?.0.shown.clone()))
-                .collect();
-        }
-        let options: Vec<_> = advised.iter().map(|path| shell_option(option, path)).collect();
-        (named, options.join(" "))
+        let parts = Vec::from_iter(paths.iter().map(|path| Vec::from_iter(path.split('/'))));
+        let cut =
+            |depth: usize| parts.iter().map(|it| it[..depth.min(it.len())].join("/")).collect();
+        let depths = (0..=parts.iter().map(Vec::len).max().unwrap_or(0)).rev();
+        let few = depths.map(cut).find(|all: &BTreeSet<String>| all.len() <= NAMED_MAX);
+        let options = few.iter().flatten().map(|path| shell_option(option, &self.shown(path)));
+        let shown = Vec::from_iter(paths.iter().map(|path| self.shown(path)));
+        (named(&shown), Vec::from_iter(options).join(" "))
     }
 
     /// Returns the options that deploy without the code of this volume. `None` if the volume is
@@ -114,65 +88,46 @@ impl FileMerge {
         (has_code && !self.is_kept).then(|| Vec::from_iter(options).join(" "))
     }
 
-    /// The highest folder above a path that the checkout lacks, or else the path.
-    fn missing_folder(&self, path: &str) -> String {
-        let Some((root, rest)) = root_of(&self.roots, path) else { return path.to_owned() };
-        let missing = rest.ancestors().take_while(|above| !joined(&root.absolute, above).exists());
-        joined(root.shown.as_ref(), missing.last().unwrap_or(rest)).display().to_string()
-    }
-
     /// The part of a deployment's request that lets the leader make this merge.
     pub fn change(&self) -> FileChange {
         let wanted: BTreeSet<_> = self.wanted.files.iter().map(|file| &file.path).collect();
-        let before =
-            self.base.list().into_iter().flat_map(|list| &list.files).map(|file| &file.path);
+        let before = self.base.list().into_iter().flat_map(|it| &it.files).map(|it| &it.path);
         FileChange {
             wanted: Some(VolumeFiles { is_replaced: false, ..self.wanted.clone() }),
             forced: self.forced.clone(),
             removed: before.filter(|path| !wanted.contains(path)).cloned().collect(),
-            foreign: self.foreign.clone().unwrap_or_default(),
+            foreign: self.foreign.iter().flatten().cloned().collect(),
             keeps_all: self.foreign.is_none(),
         }
     }
 
     /// Whether the checkout has the content that this path of the volume is to have.
     pub fn has_content_of(&self, path: &str) -> bool {
-        // An edit has no checkout.
-        let Some(foreign) = &self.foreign else { return false };
-        if foreign.binary_search_by(|other| other.as_str().cmp(path)).is_ok() {
-            return false;
-        }
-        let wanted = self.wanted.files.binary_search_by(|file| file.path.as_str().cmp(path));
-        wanted.is_ok_and(|at| matches!(self.wanted.files[at].kind(), Kind::File | Kind::Link))
+        let is_local = self.foreign.as_ref().is_some_and(|foreign| !foreign.contains(path));
+        let at = self.wanted.files.binary_search_by(|file| file.path.as_str().cmp(path));
+        is_local
+            && at.is_ok_and(|at| matches!(self.wanted.files[at].kind(), Kind::File | Kind::Link))
     }
 
-    /// Where a path of the volume is on this machine.
-    fn absolute(&self, path: &str) -> Option<PathBuf> {
-        root_of(&self.roots, path).map(|(root, rest)| joined(&root.absolute, rest))
+    /// Reads what the checkout has at a path of the volume.
+    pub fn read(&self, path: &str) -> std::io::Result<Vec<u8>> {
+        Ok(scan::read(&self.absolute(path).unwrap_or_default(), self.is_root(path))?.1)
     }
 
-    /// The user's choice for a path of the volume, and whether an option names exactly that path.
-    pub(super) fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
-        let Some(absolute) = self.absolute(path) else { return (None, false) };
-        let (side, is_exact) = (choices.above(&absolute), choices.at(&absolute).is_some());
-        // To replace a folder of code says nothing about the data within it.
-        if side == Some(Side::Checkout) && is_data(&self.wanted, path) {
-            let named = absolute.ancestors().find(|above| choices.at(above).is_some());
-            let named = named.and_then(|named| self.path_in_volume(named));
-            if !named.is_some_and(|named| is_data(&self.wanted, &named)) {
-                return (None, is_exact);
-            }
-        }
-        (side, is_exact)
+    fn root_of<'p>(&self, path: &'p str) -> Option<(&Root, &'p Path)> {
+        self.roots.iter().find_map(|it| Some((it, Path::new(path).strip_prefix(&it.subpath).ok()?)))
     }
 
-    /// Whether an entry of the next list is code whose content this checkout does not have.
-    fn is_foreign(&self, file: &VolumeFile, scan: &Scan) -> bool {
-        !is_data(&self.wanted, &file.path)
-            && scan.files.get(&file.path).is_none_or(|local| local.digest != file.digest)
+    pub(super) fn is_root(&self, path: &str) -> bool {
+        self.roots.iter().any(|root| root.subpath == path)
     }
 
-    /// Where a path of this machine is in the volume.
+    /// Returns where a path of the volume is on this machine.
+    pub(super) fn absolute(&self, path: &str) -> Option<PathBuf> {
+        self.root_of(path).map(|(root, rest)| joined(&root.absolute, rest))
+    }
+
+    /// Returns where a path of this machine is in the volume.
     pub(super) fn path_in_volume(&self, absolute: &Path) -> Option<String> {
         self.roots.iter().find_map(|root| {
             let rest = absolute.strip_prefix(&root.absolute).ok()?;
@@ -180,273 +135,219 @@ impl FileMerge {
         })
     }
 
-    /// What the checkout has at a path of the volume.
-    pub fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        let (root, rest) = root_of(&self.roots, path).ok_or(io::ErrorKind::NotFound)?;
-        let absolute = joined(&root.absolute, rest);
-        let is_root = rest.as_os_str().is_empty();
-        scan::content(
-            &absolute,
-            &if is_root { absolute.metadata()? } else { absolute.symlink_metadata()? },
-        )
+    pub(super) fn is_data(&self, path: &str) -> bool {
+        is_data(&self.wanted, path)
+    }
+
+    pub(super) fn set_kind(&mut self, path: String, is_data: bool, follows_git: bool) {
+        let shown = self.shown(&path);
+        self.wanted.paths.insert(path, MountedPath { shown, is_data, follows_git });
+    }
+
+    /// The user's choice for a path of the volume, and whether an option names exactly that path.
+    pub(super) fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
+        let absolute = self.absolute(path).unwrap_or_default();
+        let Some((side, named)) = choices.above(&absolute) else { return (None, false) };
+        // To replace a folder of code says nothing about the data within it.
+        let names_data = self.path_in_volume(named).is_some_and(|named| self.is_data(&named));
+        let is_meant = side == Side::Swarm || names_data || !self.is_data(path);
+        (is_meant.then_some(side), named == absolute)
     }
 }
 
-/// The first of these paths, and the number of the others.
-pub fn named(paths: &[String]) -> String {
-    match paths.split_at_checked(NAMED_MAX) {
-        Some((first, rest)) if !rest.is_empty() => {
-            format!("{} and {} more", first.join(", "), rest.len())
+/// A path of the project that is in a volume.
+pub type Member<'m, 't> = (&'m Source<'t>, &'m Place);
+
+impl Binds<'_, '_> {
+    /// Returns the files that each volume is to have, and reports what the user must decide.
+    pub fn plan_merges(&self, report: &mut Report) -> Vec<FileMerge> {
+        let mut volumes = BTreeMap::<&str, Vec<Member>>::new();
+        for source in self.sources.values().filter(|_| self.context.volume_files.is_some()) {
+            let Some(place) = &source.place else { continue };
+            volumes.entry(&place.volume).or_default().push((source, place));
         }
-        _ => paths.join(", "),
-    }
-}
 
-fn root_of<'r, 'p>(roots: &'r [Root], path: &'p str) -> Option<(&'r Root, &'p Path)> {
-    roots.iter().find_map(|root| Some((root, Path::new(path).strip_prefix(&root.subpath).ok()?)))
-}
-
-/// The paths of the project that are in one volume, each folder before its content.
-pub(super) type Members<'m, 't> = [(&'m Source<'t>, &'m Place)];
-
-pub fn plan(
-    stack: &Stack,
-    sources: &BTreeMap<PathBuf, Source>,
-    places: &Places,
-    choices: &Choices,
-    context: &Context,
-    report: &mut Report,
-) -> Vec<FileMerge> {
-    let Some(lists) = &context.volume_files else { return Vec::new() };
-    let mut volumes = BTreeMap::<&str, Vec<(&Source, &Place)>>::new();
-    for (path, place) in places {
-        volumes
-            .entry(&place.volume)
-            .or_default()
-            .extend(sources.get(*path).map(|source| (source, place)));
-    }
-    let mut merges = Vec::new();
-    for (volume, members) in volumes {
-        let base = match lists.get(volume) {
-            _ if !context.volumes.contains(volume) => MergeBase::New,
-            Some(list) => MergeBase::Known(list.clone()),
-            None => MergeBase::Unknown,
-        };
-        let mut merge = unchanged(stack.name, &members, base);
-        if stack.file_system.edit().is_none() {
-            let scan = scan_members(&merge, &members, places, context);
-            merge.is_kept =
-                merge.roots.iter().all(|root| choices.above(&root.absolute) == Some(Side::Swarm));
-            kinds::decide(&mut merge, &scan, &members, choices, report);
-            update(&mut merge, &scan, &members, choices, context, report);
-        } else if merge.base == MergeBase::Unknown {
+        let mut merges = Vec::from_iter(volumes.values().map(|members| self.unchanged(members)));
+        if self.stack.file_system.edit().is_some() {
             // An edit has no checkout from which it could make the first list.
-            continue;
+            merges.retain(|merge| merge.base != MergeBase::Unknown);
+            return merges;
         }
-        merges.push(merge);
+        for (merge, members) in merges.iter_mut().zip(volumes.values()) {
+            self.decide_kinds(merge, members, report);
+            let scan = self.scan_members(merge, members);
+            self.follow_git(merge, &scan);
+            self.update(merge, &scan, members[0], report);
+        }
+        merges
     }
-    merges
-}
 
-/// The merge for a checkout that has what the volume has.
-fn unchanged(stack: &str, members: &Members, base: MergeBase) -> FileMerge {
-    let mut roots: Vec<Root> = Vec::new();
-    for (source, place) in members {
-        if !roots.iter().any(|root| source.absolute.starts_with(&root.absolute)) {
-            let subpath = place.subpath.display().to_string();
-            roots.push(Root { subpath, absolute: source.absolute.clone(), shown: source.shown() });
+    /// Returns the merge for a checkout that has what the volume has.
+    fn unchanged(&self, members: &[Member]) -> FileMerge {
+        let mut roots: Vec<Root> = Vec::new();
+        for (source, place) in members {
+            let (subpath, absolute) =
+                (place.subpath.display().to_string(), source.absolute.clone());
+            if !roots.iter().any(|root| absolute.starts_with(&root.absolute)) {
+                roots.push(Root { subpath, absolute, shown: source.shown() });
+            }
         }
-    }
-    let place = members[0].1;
-    let is_written = members.iter().any(|(_, place)| place.is_written);
-    let wanted = match &base {
-        MergeBase::Known(list) => {
-            VolumeFiles { is_unwritten: list.is_unwritten && !is_written, ..list.clone() }
-        }
-        MergeBase::New | MergeBase::Unknown => VolumeFiles {
-            stack: stack.to_owned(),
-            volume: place.volume.clone(),
-            follows_removals: matches!(place.start, Start::Copy(_, CopyReason::Writable)),
-            is_unwritten: place.start == Start::Empty && !is_written,
+
+        let Place { volume, start, .. } = members[0].1;
+        let base = match self.context.files_of(volume) {
+            _ if !self.context.volumes.contains(volume) => MergeBase::New,
+            list => list.cloned().map_or(MergeBase::Unknown, MergeBase::Known),
+        };
+        let mut wanted = base.list().cloned().unwrap_or_else(|| VolumeFiles {
+            stack: self.stack.name.to_owned(),
+            volume: volume.clone(),
+            follows_removals: *start == Start::Code,
+            is_unwritten: matches!(start, Start::Code | Start::Empty),
             ..VolumeFiles::default()
-        },
-    };
-    FileMerge { wanted, base, forced: Vec::new(), is_written, is_kept: false, foreign: None, roots }
+        });
+        let is_written = members.iter().any(|(_, place)| place.is_written);
+        wanted.is_unwritten &= !is_written;
+        FileMerge { wanted, base, forced: vec![], is_written, is_kept: false, foreign: None, roots }
+    }
+
+    fn scan_members(&self, merge: &mut FileMerge, members: &[Member]) -> Scan {
+        // The scan skips the paths of other volumes, and those that other mounts hide.
+        let is_other = |place: &Place| place.volume != merge.wanted.volume;
+        let elsewhere = self.sources.values().filter(|it| it.place.as_ref().is_some_and(is_other));
+        let hidden = members.iter().flat_map(|(source, _)| source.hidden());
+        let skipped = Vec::from_iter(elsewhere.map(|it| it.absolute.clone()).chain(hidden));
+
+        let mut scan = Scan::default();
+        let is_seed = merge.base.list().is_none() && !merge.wanted.follows_removals;
+        for path in Vec::from_iter(merge.wanted.paths.keys().cloned()) {
+            self.scan(merge, &path, &skipped, &mut scan);
+            // A seed that is too large to be code is data.
+            if is_seed && matches!(scan.unknown.get(&path), Some(Unknown::TooLarge)) {
+                merge.set_kind(path, true, false);
+            }
+        }
+
+        // An engine mounts only a part of a volume that exists. So a mounted folder counts as
+        // present although the checkout lacks it.
+        for (_, place) in members.iter().filter(|(source, _)| !source.absolute.exists()) {
+            let (path, kind) = (place.subpath.display().to_string(), Kind::Folder.into());
+            let is_listed = merge.wanted.files.iter().any(|it| it.path == path && it.kind == kind);
+            if !path.is_empty() && (is_listed || self.is_new_part(place)) {
+                let digest = digest(merge::Kind::Folder, &[]).into();
+                let folder = VolumeFile { path, kind, digest, mode: 0o755, ..Default::default() };
+                scan.files.insert(folder.path.clone(), folder);
+            }
+        }
+        scan
+    }
+
+    /// Gives the merge the files of the checkout, or refuses. `first` is the volume's first path.
+    fn update(&self, merge: &mut FileMerge, scan: &Scan, first: Member, report: &mut Report) {
+        let (checkout, entry) = (&self.context.checkout, &first.0.binds[0].entry);
+        let request = compare::Request {
+            roots: &Vec::from_iter(merge.roots.iter().map(|root| root.subpath.as_str())),
+            has_git: checkout.tracked.is_some(),
+            origin: checkout.origin_digest(),
+            lacks_submodule_of: &|it| {
+                checkout.lacks_submodule_of(&merge.absolute(it).unwrap_or_default())
+            },
+            choice: &|path| merge.choice(&self.choices, path),
+        };
+        let mut found = match merge.base {
+            MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
+            _ => compare(&merge.wanted, scan, &request),
+        };
+        let untracked = found.files.values_mut().filter(|file| file.checkout != IN_GIT);
+        untracked.filter(|_| first.1.start == Start::Seed).for_each(|it| it.checkout = FROM_SEED);
+        complete_older_list(merge, &mut found);
+
+        self.report_differences(merge, &found, entry, report);
+        for (path, why) in &scan.unknown {
+            let (shown, is_data) = (merge.shown(path), merge.is_data(path));
+            let keep = shell_option("keep", &shown);
+            let cause = format!("{shown} {why}, or add {keep} to deploy without its changes");
+            match (merge.choice(&self.choices, path), why) {
+                ((Some(Side::Checkout), exact), _) if exact || is_data => {
+                    report.refuse(entry, cause)
+                }
+                ((side, _), _) if side == Some(Side::Swarm) || is_data => {}
+                (_, Unknown::Database) => {
+                    report.note(entry, format!("{shown} is a database, which gets no changes"), "");
+                }
+                _ => report.refuse(entry, cause),
+            }
+        }
+        for MountedPath { shown, is_data, .. } in merge.wanted.paths.values() {
+            report.change(entry, format!("{shown} is {}", if *is_data { "data" } else { "code" }));
+        }
+
+        let is_local =
+            |it: &VolumeFile| scan.files.get(&it.path).is_some_and(|own| own.digest == it.digest);
+        let foreign = found.files.values().filter(|it| !merge.is_data(&it.path) && !is_local(it));
+        merge.foreign = Some(foreign.map(|file| file.path.clone()).collect());
+        let is_kept =
+            |root: &Root| matches!(self.choices.above(&root.absolute), Some((Side::Swarm, _)));
+        merge.is_kept = merge.roots.iter().all(is_kept);
+        (merge.wanted.files, merge.forced) = (found.files.into_values().collect(), found.forced);
+    }
 }
 
-fn scan_members(merge: &FileMerge, members: &Members, places: &Places, context: &Context) -> Scan {
-    let listed = &merge.wanted.files;
-    let never_merged: BTreeMap<_, _> = listed
-        .iter()
-        .filter(|file| is_never_merged(file))
-        .map(|file| (file.path.as_str(), file.kind()))
-        .collect();
-    // The scan skips the paths of other volumes, and those that other mounts hide in all services.
-    let elsewhere = places.iter().filter(|(_, place)| place.volume != merge.wanted.volume);
-    let mut skipped: Vec<_> = elsewhere.map(|(path, _)| path.to_path_buf()).collect();
-    for (source, _) in members {
-        let covered = source.binds.iter().flat_map(|bind| &bind.covered);
-        let hidden = covered.filter(|path| source.binds.iter().all(|bind| !bind.shows(path)));
-        let hidden = hidden.map(|path| source.absolute.join(path));
-        skipped.extend(
-            hidden
-                .filter(|path| !members.iter().any(|(other, _)| other.absolute.starts_with(path))),
-        );
-    }
-    let request = scan::Request {
-        skipped: &skipped,
-        never_merged: &never_merged,
-        is_copied: merge.base == MergeBase::New,
-        checkout: &context.checkout,
-    };
-    let mut scan = Scan::default();
-    for root in &merge.roots {
-        scan.add(&root.absolute, &root.subpath, &request);
-    }
-    // An engine mounts only a part of a volume that exists. So a mounted folder counts as present
-    // although the checkout lacks it.
-    for (_, place) in members.iter().filter(|(source, _)| !source.absolute.exists()) {
-        let path = place.subpath.display().to_string();
-        let is_folder = |file: &VolumeFile| file.path == path && file.kind() == Kind::Folder;
-        if !path.is_empty() && (listed.iter().any(is_folder) || is_new_part(place, context)) {
-            let digest = digest(merge::Kind::Folder, &[]).into();
-            let folder = VolumeFile {
-                path: path.clone(),
-                kind: Kind::Folder.into(),
-                digest,
-                mode: 0o755,
-                checkout: context.checkout.origin_digest(),
-                ..Default::default()
-            };
-            scan.files.insert(path, folder);
-        }
-    }
-    scan
-}
+/// Takes the checkout's files for those that the volume has got, where no list has said which.
+/// Listing them must neither warn nor restart a service.
+fn complete_older_list(merge: &FileMerge, found: &mut Comparison) {
+    let unlisted = merge.wanted.files.iter().filter(|file| is_unlisted(file));
+    let folders = Vec::from_iter(unlisted.map(|it| Path::new(&it.path)));
+    let is_inside =
+        |path: &str| Path::new(path).ancestors().skip(1).any(|it| folders.contains(&it));
+    found.files.values_mut().for_each(|file| file.is_unlabelled |= is_inside(&file.path));
 
-/// Gives the merge the files of the checkout, or refuses.
-fn update(
-    merge: &mut FileMerge,
-    scan: &Scan,
-    members: &Members,
-    choices: &Choices,
-    context: &Context,
-    report: &mut Report,
-) {
-    let checkout = &context.checkout;
-    let roots: Vec<_> = merge.roots.iter().map(|root| root.subpath.as_str()).collect();
-    let request = compare::Request {
-        roots: &roots,
-        has_git: checkout.tracked.is_some(),
-        origin: checkout.origin_digest(),
-        lacks_submodule_of: &|path| {
-            merge.absolute(path).is_some_and(|it| checkout.lacks_submodule_of(&it))
-        },
-        choice: &|path| merge.choice(choices, path),
-    };
-    let mut comparison = match merge.base {
-        MergeBase::New => Comparison { files: scan.files.clone(), ..Comparison::default() },
-        _ => compare(&merge.wanted, scan, &request),
-    };
-    if matches!(members[0].1.start, Start::Copy(_, CopyReason::Asked)) {
-        let untracked = comparison.files.values_mut().filter(|file| file.checkout != IN_GIT);
-        untracked.for_each(|file| file.checkout = FROM_SEED);
-    }
-    if merge.base == MergeBase::Unknown {
-        // Without a list, nothing shows that a database or a large folder has changed. It is only
-        // recorded.
-        comparison
-            .files
-            .extend(comparison.unmerged.drain(..).map(|file| (file.path.clone(), file)));
-        // The checkout probably has the seed, which is older than the data.
-        for VolumeFile { path, digest, .. } in comparison.withheld.drain(..) {
-            let seen =
-                VolumeFile { path: path.clone(), declined_digest: digest, ..Default::default() };
-            comparison.files.insert(path, seen);
-        }
-    }
-    let mut messages = Differences { merge, entry: &members[0].0.binds[0].entry, report };
-    messages.of_comparison(&comparison, request.has_git);
-    for (path, why) in scan.unknown.iter().filter(|(path, _)| !is_data(&merge.wanted, path)) {
-        let (side, _) = merge.choice(choices, path);
-        if side != Some(Side::Swarm) {
-            let is_untracked =
-                request.has_git && merge.absolute(path).is_some_and(|path| !checkout.tracks(&path));
-            messages.of_unknown(path, why, is_untracked);
-        } else if matches!(why, Unknown::OtherDatabase) {
-            // An entry without a digest records the `--keep`, so that it is needed only once.
-            let declined = VolumeFile {
-                path: path.clone(),
-                kind: Kind::Database.into(),
-                ..Default::default()
-            };
-            comparison.files.entry(path.clone()).or_insert(declined);
-        }
-    }
-    let foreign = comparison.files.values().filter(|file| merge.is_foreign(file, scan));
-    merge.foreign = Some(foreign.map(|file| file.path.clone()).collect());
-    merge.wanted.files = comparison.files.into_values().collect();
-    merge.forced = comparison.forced;
-}
-
-/// A volume for code gets what a merge would give it, and so no `.git`.
-pub fn limit_seeds(merges: &[FileMerge], seeds: &mut [Seed]) {
-    for FileMerge { wanted, .. } in merges.iter().filter(|merge| merge.wanted.follows_removals) {
-        if let Some(seed) = seeds.iter_mut().find(|seed| seed.volume == wanted.volume) {
-            seed.only = Some(wanted.files.iter().map(|file| PathBuf::from(&file.path)).collect());
-        }
+    // The checkout probably has the seed, which is older than the data.
+    let is_seed = |file: &mut VolumeFile| merge.base == MergeBase::Unknown || is_inside(&file.path);
+    for VolumeFile { path, digest, .. } in found.withheld.extract_if(.., is_seed) {
+        let seen = VolumeFile { path: path.clone(), declined_digest: digest, ..Default::default() };
+        found.files.insert(path, seen);
     }
 }
 
 /// Gives each container a label that changes with the files that it sees. A changed label restarts
 /// the service.
 pub fn label(merges: &[FileMerge], drafts: &mut [Draft], context: &Context) {
+    let lacks_list = merges.iter().any(|merge| merge.base == MergeBase::Unknown);
+    let is_unknown = lacks_list || context.volume_files.is_none();
     for draft in drafts {
         let running = context.container(draft.name());
         let old = running.and_then(|container| container.labels.get(FILES_DIGEST)).cloned();
-        let wanted = digest_of_files(draft, merges, context, |merge| &merge.wanted.files);
-        let present = digest_of_files(draft, merges, context, |merge| match &merge.base {
+        let wanted = seen_files(draft, merges, |merge| &merge.wanted.files);
+        let present = seen_files(draft, merges, |merge| match &merge.base {
             MergeBase::Known(list) => &list.files,
             MergeBase::Unknown if !merge.forced.is_empty() => &[],
             MergeBase::New | MergeBase::Unknown => &merge.wanted.files,
         });
-        let is_unknown = context.volume_files.is_none()
-            || merges.iter().any(|merge| merge.base == MergeBase::Unknown);
+
         // A running service must not restart while its files stay the same. So it gets its first
         // label with the first change, and keeps its label while a list of files is unknown.
-        let runs_with_same_files = running.is_some() && wanted == present;
-        let keeps_label = runs_with_same_files && (old.is_none() || is_unknown);
-        let label = if keeps_label { old } else { wanted };
+        let keeps_label = running.is_some() && wanted == present && (old.is_none() || is_unknown);
+        let digest = salted_digest(&context.record.salt, &wanted).to_le_bytes();
+        let new = (!wanted.is_empty()).then(|| data_encoding::HEXLOWER.encode(&digest));
+        let label = if keeps_label { old } else { new };
         draft.container.labels.extend(label.map(|label| (FILES_DIGEST.to_owned(), label)));
     }
 }
 
-/// `None` if the service sees none of the files.
-fn digest_of_files(
-    draft: &Draft,
-    merges: &[FileMerge],
-    context: &Context,
-    list: fn(&FileMerge) -> &[VolumeFile],
-) -> Option<String> {
-    let mut hasher = Hasher::new(&SHA256);
-    let mut has_files = false;
-    hasher.update(&context.record.salt);
+/// Returns the names and digests of the files that a service sees.
+fn seen_files(draft: &Draft, all: &[FileMerge], list: fn(&FileMerge) -> &[VolumeFile]) -> Vec<u8> {
+    let mut seen = Vec::new();
     for mount in draft.mounts.iter().map(|mounted| &mounted.mount) {
-        let Some(merge) = merges.iter().find(|merge| merge.wanted.volume == mount.source) else {
-            continue;
-        };
         let subpath = mount.volume_options.as_ref().map_or("", |options| &options.subpath);
-        for file in list(merge).iter().filter(|file| Path::new(&file.path).starts_with(subpath)) {
-            if matches!(file.kind(), Kind::File | Kind::Link) && !file.digest.is_empty() {
-                has_files = true;
-                let (path, is_executable) = (&file.path, file.mode & 0o111 != 0);
-                hasher.update(format!("{path:?} {is_executable} {} ", file.rewrites).as_bytes());
-                hasher.update(&file.digest);
+        let files = all.iter().filter(|merge| merge.wanted.volume == mount.source).flat_map(list);
+        let files =
+            files.filter(|it| matches!(it.kind(), Kind::File | Kind::Link) && !it.is_unlabelled);
+        for VolumeFile { path, mode, rewrites, digest, .. } in files {
+            if !digest.is_empty() && Path::new(path).starts_with(subpath) {
+                seen.extend(format!("{path:?} {} {rewrites} ", mode & 0o111 != 0).bytes());
+                seen.extend(digest);
             }
         }
     }
-    if !has_files {
-        return None;
-    }
-    Some(data_encoding::HEXLOWER.encode(&hasher.finish().as_ref()[..8]))
+    seen
 }

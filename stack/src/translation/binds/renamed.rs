@@ -1,226 +1,154 @@
 //! A volume is named after its path, so a renamed path would get another one. That is refused until
 //! the user says whether the data follows.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
 use skep_proto::skep::project_record::Place;
 
-use super::{
-    Bind, Source,
-    choices::{Choices, Side, shell_option},
-};
-use crate::{
-    Context, names,
-    translation::{
-        draft::Draft,
-        record::{Earlier, EarlierMount},
-        report::Report,
-    },
-};
+use super::sources::{Bind, Source};
+use super::{Binds, shell_option};
+use crate::names::{file_volume, folder_volume, is_path_volume};
+use crate::translation::{draft::Draft, record::EarlierMount, report::Report};
 
-type Sources<'t> = BTreeMap<PathBuf, Source<'t>>;
+impl<'b> Binds<'b, '_> {
+    /// Gives renamed paths their volumes. Returns whether no data is left behind unasked.
+    pub fn follow_renames(&mut self, drafts: &[Draft], report: &mut Report) -> bool {
+        self.restore_renames();
+        let mut is_safe = true;
+        for path in Vec::from_iter(self.sources.keys().cloned()) {
+            let source = &self.sources[&path];
+            let left_behind = |bind| Some((bind, self.left_behind(source, bind, drafts)?));
+            let Some((bind, old)) = source.binds.iter().find_map(left_behind) else { continue };
 
-/// Gives renamed paths their volumes. Returns the paths that are refused.
-pub fn resolve(
-    stack: &str,
-    sources: &mut Sources,
-    drafts: &[Draft],
-    choices: &Choices,
-    earlier: &Earlier,
-    context: &Context,
-    report: &mut Report,
-) -> BTreeSet<PathBuf> {
-    restore(stack, sources, context);
-    let mounted = drafts.iter().flat_map(|draft| &draft.mounts);
-    let project = Project {
-        stack,
-        sources,
-        named: mounted.map(|mounted| mounted.mount.source.as_str()).collect(),
-        earlier,
-        context,
-    };
-    let mut refused = BTreeSet::new();
-    let mut kept = Vec::new();
-    for source in sources.values() {
-        let left =
-            source.binds.iter().find_map(|bind| Some((bind, project.left_behind(source, bind)?)));
-        let Some((bind, old)) = left else { continue };
-        let can_follow = project.is_unused(old);
-        // A path within a renamed folder follows that folder.
-        let follows = kept.iter().any(|(path, place): &(PathBuf, Place)| {
-            source.absolute.starts_with(path) && place.volume == old.source
-        });
-        if follows {
-            continue;
+            // `--renamed` takes the data along, and `--replace` deploys without it. Code is
+            // replaced anyway, so its volume follows with what containers have written there.
+            let (can_follow, is_replaced) =
+                (self.is_unused(old, drafts), self.choices.replaces(&path));
+            let is_code = !is_replaced && path.is_dir() && self.had_only_code(bind, old);
+            if can_follow && (is_code || self.choices.has("renamed", &path)) {
+                let place = Place { volume: old.source.clone(), subpath: old.subpath.clone() };
+                self.sources.entry(path).or_default().renamed = Some(place);
+            } else if !is_replaced {
+                report.refuse(&bind.entry, refusal(&source.shown(), old, can_follow));
+                is_safe = false;
+            }
         }
-        // `--renamed` takes the data along, and `--replace` deploys without it. Code is replaced
-        // anyway, so its volume follows with what containers have written there.
-        let is_replaced = choices.above(&source.absolute) == Some(Side::Checkout);
-        let is_code = !is_replaced && project.is_folder_of_code(source, bind, old);
-        if can_follow && (is_code || choices.is_renamed(&source.absolute)) {
-            let place = Place { volume: old.source.clone(), subpath: old.subpath.clone() };
-            kept.push((source.absolute.clone(), place));
-        } else if !is_replaced {
-            report.refuse(&bind.entry, refusal(source, old, can_follow));
-            refused.insert(source.absolute.clone());
+        is_safe
+    }
+
+    /// Gives paths the volumes that they have taken along earlier.
+    fn restore_renames(&mut self) {
+        let (stack, volumes) = (self.stack.name, &self.context.volumes);
+        for path in Vec::from_iter(self.sources.keys().cloned()) {
+            let relative = &self.sources[&path].relative;
+            let recorded = self.context.record.renamed.get(&folder_volume(stack, relative));
+            let mut place = recorded.filter(|place| volumes.contains(&place.volume)).cloned();
+
+            // If a renamed path has taken the volume of this name, a new path needs another one.
+            if place.is_none() && self.own_volumes(relative).iter().any(|it| self.is_taken(it)) {
+                let mut names =
+                    (2..).map(|it| folder_volume(stack, &relative.join(format!("#{it}"))));
+                let volume = names.find(|name| !volumes.contains(name)).unwrap_or_default();
+                let name = path.file_name().filter(|_| path.is_file()).unwrap_or_default();
+                place = Some(Place { volume, subpath: name.to_string_lossy().into_owned() });
+            }
+            self.sources.entry(path).or_default().renamed = place;
         }
     }
-    for (path, place) in kept {
-        sources.entry(path).and_modify(|source| source.renamed = Some(place));
-    }
-    refused
-}
 
-/// Gives paths the volumes that they have taken along earlier.
-fn restore(stack: &str, sources: &mut Sources, context: &Context) {
-    for source in sources.values_mut() {
-        let recorded = context.record.renamed.get(&names::folder_volume(stack, &source.relative));
-        source.renamed = recorded.filter(|place| context.volumes.contains(&place.volume)).cloned();
+    /// Whether a volume belongs to a path with another name.
+    pub fn is_taken(&self, volume: &str) -> bool {
+        let now = self.sources.values().filter_map(|source| source.renamed.as_ref());
+        let mut all = self.context.record.renamed.values().chain(now);
+        self.context.volumes.contains(volume) && all.any(|place| place.volume == volume)
     }
-    // If a renamed path has taken the volume of this name, a new path of that name needs another.
-    let taken = taken(sources, context);
-    for source in sources.values_mut().filter(|source| source.renamed.is_none()) {
-        if own_volumes(stack, &source.relative).iter().any(|volume| taken.contains(volume)) {
-            let mut names = (2..).map(|number| {
-                names::folder_volume(stack, &source.relative.join(format!("#{number}")))
-            });
-            let volume = names.find(|name| !context.volumes.contains(name)).unwrap_or_default();
-            let is_file = source.absolute.is_file();
-            let file_name = if is_file { source.absolute.file_name() } else { None };
-            let subpath = file_name.unwrap_or_default().to_string_lossy().into_owned();
-            source.renamed = Some(Place { volume, subpath });
+
+    /// A renamed path that has left the file keeps its data, so that its former name does not.
+    pub fn keep_unmounted_renames(&self, report: &mut Report) {
+        let (renamed, volumes) = (&mut report.record.renamed, &self.context.volumes);
+        for (key, place) in &self.context.record.renamed {
+            if volumes.contains(&place.volume) && renamed.values().all(|other| other != place) {
+                renamed.entry(key.clone()).or_insert_with(|| place.clone());
+            }
         }
     }
-}
 
-/// The volumes that belong to paths with other names.
-pub fn taken(sources: &Sources, context: &Context) -> BTreeSet<String> {
-    let recorded =
-        context.record.renamed.values().filter(|place| context.volumes.contains(&place.volume));
-    let now = sources.values().filter_map(|source| source.renamed.as_ref());
-    recorded.chain(now).map(|place| place.volume.clone()).collect()
-}
-
-/// A renamed path that has left the file keeps its data, so that its former name does not get it.
-pub fn keep_unmounted(context: &Context, report: &mut Report) {
-    let renamed = &mut report.record.renamed;
-    for (key, place) in &context.record.renamed {
-        if context.volumes.contains(&place.volume) && renamed.values().all(|other| other != place) {
-            renamed.entry(key.clone()).or_insert_with(|| place.clone());
-        }
+    fn own_volumes(&self, relative: &Path) -> [String; 2] {
+        [folder_volume(self.stack.name, relative), file_volume(self.stack.name, relative)]
     }
-}
 
-fn own_volumes(stack: &str, relative: &Path) -> [String; 2] {
-    [names::folder_volume(stack, relative), names::file_volume(stack, relative)]
-}
-
-fn refusal(source: &Source, old: &EarlierMount, can_follow: bool) -> String {
-    let shown = source.shown();
-    let [renamed, replace] = ["renamed", "replace"].map(|name| shell_option(name, &shown));
-    let path = if old.path.is_empty() { String::new() } else { format!(" of {}", old.path) };
-    let follow = if can_follow {
-        format!("if the path was renamed, add {renamed}; ")
-    } else {
-        String::new()
-    };
-    format!(
-        "{shown} would not get the data{path} that {} has at {}, in the volume {}: {follow}to \
-         deploy without that data, add {replace}",
-        old.service, old.target, old.source
-    )
-}
-
-struct Project<'p, 't> {
-    stack: &'p str,
-    sources: &'p Sources<'t>,
-    /// The volumes that the file mounts by name.
-    named: BTreeSet<&'p str>,
-    earlier: &'p Earlier,
-    context: &'p Context,
-}
-
-impl<'p> Project<'p, '_> {
-    /// The data that this mount probably stood for, and would not get.
-    fn left_behind(&self, source: &Source, bind: &Bind) -> Option<&'p EarlierMount> {
+    /// Returns the data that this mount probably stood for, and would not get.
+    fn left_behind(&self, source: &Source, bind: &Bind, all: &[Draft]) -> Option<&'b EarlierMount> {
+        let (earlier, service) = (self.earlier, &bind.service_name);
         let is_other_data = |old: &&EarlierMount| self.has_data(old) && !self.is_own(source, old);
-        if let Some(old) = self.earlier.at(&bind.service_name, &bind.target) {
+        if let Some(old) = earlier.at(service, &bind.target) {
             return Some(old).filter(is_other_data);
         }
+
         // The target or the service may have been renamed together with the path.
-        let own = match &source.renamed {
-            Some(place) => vec![place.volume.clone()],
-            None => own_volumes(self.stack, &source.relative).into(),
-        };
-        if own.iter().any(|name| self.earlier.has_source(name)) {
-            return None;
-        }
+        let renamed = source.renamed.as_ref().map(|place| vec![place.volume.clone()]);
+        let own = renamed.unwrap_or_else(|| self.own_volumes(&source.relative).into());
+        let is_new = !own.iter().any(|name| earlier.has_source(name));
         // Only a writable mount may stand for a mount that its service had at another target.
-        let of_service = if bind.is_read_only { &[] } else { self.earlier.of(&bind.service_name) };
-        let of_removed = self.earlier.of_removed(&bind.service_name, &bind.target);
-        let all = of_service.iter().chain(of_removed);
-        all.filter(is_other_data).find(|old| self.is_unused(old) && !self.is_replaced(old))
+        let of_service = if bind.is_read_only { &[] } else { earlier.of(service) };
+        let others = of_service.iter().chain(earlier.of_removed(service, &bind.target));
+        // If another path now has the target, the user is asked about that one.
+        let binds = || self.sources.values().flat_map(|source| &source.binds);
+        let is_free = |old| !binds().any(|bind| is_at(old, bind));
+        others.filter(is_other_data).find(|old| is_new && self.is_unused(old, all) && is_free(*old))
     }
 
-    /// Whether the mount showed the volume of a path, and containers may have written to it.
+    /// Whether the mount showed the volume of a path, and containers may have written to it. A
+    /// service that only reads may have written before, or read what another has written.
     fn has_data(&self, old: &EarlierMount) -> bool {
-        if !names::is_path_volume(self.stack, &old.source)
-            || !self.context.volumes.contains(&old.source)
-        {
-            return false;
-        }
-        if !old.is_read_only {
-            return true;
-        }
-        // A service that only reads may have written before, or read what another has written.
-        let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
-        list.is_some_and(|list| !list.is_unwritten)
+        let was_written = self.context.files_of(&old.source).is_some_and(|list| !list.is_unwritten);
+        let exists = self.context.volumes.contains(&old.source);
+        exists && is_path_volume(self.stack.name, &old.source) && (!old.is_read_only || was_written)
     }
 
-    /// Whether a folder takes the place of one that had only code, in the same service.
-    fn is_folder_of_code(&self, source: &Source, bind: &Bind, old: &EarlierMount) -> bool {
-        let list = self.context.volume_files.as_ref().and_then(|all| all.get(&old.source));
-        let has_only_code = list.is_some_and(|it| {
-            it.paths.contains_key("") && it.paths.values().all(|path| !path.is_data)
-        });
-        let is_same_mount =
-            old.service == bind.service_name && bind.target == Path::new(&old.target);
-        has_only_code && is_same_mount && old.subpath.is_empty() && source.absolute.is_dir()
-    }
-
-    /// Whether another path now has the target of this mount, and is asked about it.
-    fn is_replaced(&self, old: &EarlierMount) -> bool {
-        let mut binds = self.sources.values().flat_map(|source| &source.binds);
-        binds.any(|bind| bind.service_name == old.service && bind.target == Path::new(&old.target))
+    /// Whether a mount takes the place of a folder that had only code.
+    fn had_only_code(&self, bind: &Bind, old: &EarlierMount) -> bool {
+        let Some(list) = self.context.files_of(&old.source) else { return false };
+        let is_code = list.paths.contains_key("") && list.paths.values().all(|path| !path.is_data);
+        is_code && is_at(old, bind) && old.subpath.is_empty()
     }
 
     /// Whether no service of the file still has the data of this mount.
-    fn is_unused(&self, old: &EarlierMount) -> bool {
-        let mut listed = self.earlier.of_listed();
-        !self.named.contains(old.source.as_str())
+    fn is_unused(&self, old: &EarlierMount, drafts: &[Draft]) -> bool {
+        let mut inactive =
+            self.earlier.of_listed().filter(|it| self.earlier.is_inactive(&it.service));
+        !drafts.iter().flat_map(|draft| &draft.mounts).any(|it| it.mount.source == old.source)
             && !self.sources.values().any(|source| self.is_own(source, old))
-            && !listed
-                .any(|other| other.source == old.source && self.earlier.is_inactive(&other.service))
+            && !inactive.any(|other| other.source == old.source)
     }
 
     /// Whether the mount showed this path, in its own volume or in that of a folder above it.
     fn is_own(&self, source: &Source, old: &EarlierMount) -> bool {
-        if source.renamed.is_none()
-            && old.source == names::file_volume(self.stack, &source.relative)
-        {
-            return true;
-        }
-        source.relative.ancestors().zip(source.absolute.ancestors()).any(|(above, absolute)| {
+        let (stack, relative) = (self.stack.name, &source.relative);
+        let is_in_folder = |(above, absolute): (&Path, &Path)| {
             let renamed = self.sources.get(absolute).and_then(|outer| outer.renamed.clone());
-            let own =
-                || Place { volume: names::folder_volume(self.stack, above), ..Place::default() };
-            let place = renamed.unwrap_or_else(own);
-            let rest = source.relative.strip_prefix(above).unwrap_or(above);
-            place.volume == old.source
-                && Path::new(&place.subpath).join(rest) == Path::new(&old.subpath)
-        })
+            let own = Place { volume: folder_volume(stack, above), ..Place::default() };
+            let Place { volume, subpath } = renamed.unwrap_or(own);
+            let rest = relative.strip_prefix(above).unwrap_or(above);
+            volume == old.source && Path::new(&subpath).join(rest) == Path::new(&old.subpath)
+        };
+        source.renamed.is_none() && old.source == file_volume(stack, relative)
+            || relative.ancestors().zip(source.absolute.ancestors()).any(is_in_folder)
     }
+}
+
+/// Whether both mounts are of one service, and have the same target.
+fn is_at(old: &EarlierMount, bind: &Bind) -> bool {
+    old.service == bind.service_name && bind.target == Path::new(&old.target)
+}
+
+fn refusal(shown: &str, old: &EarlierMount, can_follow: bool) -> String {
+    let EarlierMount { service, target, source, path, .. } = old;
+    let [renamed, replace] = ["renamed", "replace"].map(|name| shell_option(name, shown));
+    let path = if path.is_empty() { "" } else { &format!(" of {path}") };
+    let follow = if can_follow { &format!("if the path was renamed, add {renamed}; ") } else { "" };
+    format!(
+        "{shown} would not get the data{path} that {service} has at {target}, in the volume \
+         {source}: {follow}to deploy without that data, add {replace}"
+    )
 }

@@ -18,7 +18,7 @@ use skep_proto::skep::{
     project_input::{Kind, Source},
 };
 
-pub use self::current::{Current, is_variable};
+pub use self::current::{Current, is_variable, salted_digest};
 use super::{ComposeProject, Context, binds::named, draft::Draft, report::Report};
 use crate::source::cleaned;
 
@@ -30,6 +30,11 @@ type Key = (Kind, String, String);
 
 fn key(input: &ProjectInput) -> Key {
     (input.kind(), input.owner.clone(), input.name.clone())
+}
+
+fn input(kind: Kind, owner: &str, name: &str, file: &str) -> ProjectInput {
+    let (owner, name, file) = (owner.to_owned(), name.to_owned(), file.to_owned());
+    ProjectInput { kind: kind.into(), owner, name, file, ..Default::default() }
 }
 
 /// Returns the name of a variable, or the path of a file as the Compose file would have it.
@@ -60,23 +65,27 @@ pub fn check(project: &ComposeProject, drafts: &[Draft], context: &Context, repo
     report.record.stored_variables = stored;
     report.record.env_files = project.project.withheld_files().into_keys().collect();
 
-    let mut comparison = Comparison {
-        project,
-        context,
-        current: std::mem::take(&mut report.inputs),
-        changed: BTreeSet::new(),
-        removed: BTreeSet::new(),
-        unconfirmed: BTreeMap::new(),
-    };
-    let earlier = earlier::inputs(project, &comparison.current, context);
-    report.record.inputs = if project.project.file_system.edit().is_some() {
-        // An edit has the values that the swarm has kept.
-        earlier.into_values().collect()
-    } else {
-        comparison.current.add_variables(project, context);
-        comparison.current.add_env_files(project, context);
-        comparison.compare(earlier)
-    };
+    let current = std::mem::take(&mut report.inputs);
+    let (changed, removed, unconfirmed) = Default::default();
+    let mut comparison = Comparison { project, context, current, changed, removed, unconfirmed };
+    let mut inputs = context.record.inputs.clone();
+    if inputs.is_empty() {
+        inputs = earlier::inputs(project, &comparison.current, context);
+        inputs.iter_mut().for_each(|input| comparison.note_git(input));
+    }
+    // An edit has the values that the swarm has kept.
+    if project.project.file_system.edit().is_none() {
+        comparison.current.add_variables(project);
+        comparison.current.add_env_files(project);
+        inputs = comparison.compare(inputs.into_iter().map(|it| (key(&it), it)).collect());
+    }
+
+    // While the swarm is upgraded, a leader of 0.7 stores only these.
+    for input in inputs.iter().filter(|input| input.kind() == Kind::Variable) {
+        report.record.variables.insert(input.name.clone(), input.file.clone());
+        report.record.variable_digests.insert(input.name.clone(), input.digest);
+    }
+    report.record.inputs = inputs;
     drafts.iter().for_each(|draft| comparison.name_changed_variables(draft));
 
     for (what, names) in comparison.unconfirmed {
@@ -94,10 +103,11 @@ impl Comparison<'_> {
         let mut next = BTreeMap::new();
         for (key, mut input) in self.current.inputs.clone() {
             let old = earlier.remove(&key);
-            if self.current.is_unused(&input) {
+            if self.current.unused.contains(&key) {
                 next.extend(old.map(|old| (key, old)));
                 continue;
             }
+            self.note_git(&mut input);
             self.compare_present(old.as_ref(), &input);
 
             let same = old.filter(|old| old.digest == input.digest);
@@ -127,13 +137,9 @@ impl Comparison<'_> {
         self.changed.extend(old.map(shown));
 
         let is_from_file =
-            |input: &ProjectInput| matches!(input.source(), Source::LocalFile | Source::Git);
-        let is_stored = self.project.project.variables.stored(&new.name).is_some();
-        if new.kind() == Kind::Variable
-            && is_stored
-            && is_from_file(new)
-            && !old.is_some_and(is_from_file)
-        {
+            |it: &ProjectInput| matches!(it.source(), Source::LocalFile | Source::Git);
+        let is_stored = new.kind() == Kind::Variable && self.is_stored(new);
+        if is_stored && is_from_file(new) && !old.is_some_and(is_from_file) {
             return self.ask(new, format!("{} would override the values of 'skep env'", new.file));
         }
 
@@ -148,22 +154,26 @@ impl Comparison<'_> {
         self.removed.insert(shown(old));
         let is_shown_by_git =
             old.source() == Source::Git && self.context.checkout.shows_deletion(&self.path(old));
-        let is_unstored = old.source() == Source::Stored
-            && self.project.project.variables.stored(&old.name).is_none_or(str::is_empty);
-        if is_shown_by_git || is_unstored {
+        if is_shown_by_git || old.source() == Source::Stored && !self.is_stored(old) {
             return;
         }
 
-        if let Some(whole) = self.current.empty_whole_of(old) {
-            self.ask(
-                old,
-                format!("{whole} is missing or empty, and this would remove what it had"),
-            );
-        } else if self.current.is_emptied(old) {
-            self.ask(old, "these variables had a value, and would be empty".into());
-        } else if !self.is_own(old) {
-            self.ask(old, format!("this would remove what {} has deployed", deployer(old)));
-        }
+        let what = match self.current.empty_whole_of(old) {
+            Some(whole) => {
+                format!("{whole} is missing or empty, and this would remove what it had")
+            }
+            None if self.current.is_emptied(old) => {
+                "these variables had a value, and would be empty".into()
+            }
+            None if self.is_own(old) => return,
+            None => format!("this would remove what {} has deployed", deployer(old)),
+        };
+        self.ask(old, what);
+    }
+
+    /// Whether `skep env` has a value for the variable.
+    fn is_stored(&self, input: &ProjectInput) -> bool {
+        self.project.project.variables.stored(&input.name).is_some_and(|value| !value.is_empty())
     }
 
     /// Reports a change that needs consent, unless `--replace` names it.
@@ -176,6 +186,13 @@ impl Comparison<'_> {
         };
         if !self.context.replaced.iter().any(|argument| is_named(argument)) {
             self.unconfirmed.entry(what).or_default().insert(shown(input));
+        }
+    }
+
+    /// Corrects the source of an input whose file Git tracks.
+    fn note_git(&self, input: &mut ProjectInput) {
+        if input.source() == Source::LocalFile && self.context.checkout.tracks(&self.path(input)) {
+            input.set_source(Source::Git);
         }
     }
 
@@ -196,14 +213,11 @@ impl Comparison<'_> {
         let next =
             BTreeMap::from_iter(draft.container.env.iter().filter_map(|it| it.split_once('=')));
         for (name, value) in running.env.iter().filter_map(|pair| pair.split_once('=')) {
-            match next.get(name) {
-                None => self.removed.insert(name.to_owned()),
-                Some(new) => {
-                    *new != value
-                        && !self.removed.contains(name)
-                        && self.changed.insert(name.to_owned())
-                }
-            };
+            if !next.contains_key(name) {
+                self.removed.insert(name.to_owned());
+            } else if next[name] != value && !self.removed.contains(name) {
+                self.changed.insert(name.to_owned());
+            }
         }
     }
 }

@@ -178,7 +178,7 @@ fn a_seeded_database_is_never_merged_into() {
     let translate =
         |context: &Context| load_project(&files.search()).unwrap().translate(context).unwrap();
     let list = translate(&context).merges.remove(0).wanted;
-    assert_eq!(Vec::from_iter(list.files.iter().map(|file| &file.path)), ["a.conf", "db"]);
+    assert_eq!(Vec::from_iter(list.files.iter().map(|file| &file.path)), ["a.conf"]);
     context = Context {
         volume_files: Some([(list.volume.clone(), list.clone())].into()),
         ..files.up_with(&context).deployed()
@@ -186,9 +186,9 @@ fn a_seeded_database_is_never_merged_into() {
     fs::write(files.path("d/db/rows"), "2").unwrap();
     assert_eq!(changes(&list.files, &translate(&context).merges[0].wanted.files, &[]), []);
     context.code.push("d".into());
-    assert_lines(&files.refusals(&context), &["does not merge a database"]);
-    context.kept.push("d/db".into());
     assert_eq!(changes(&list.files, &translate(&context).merges[0].wanted.files, &[]), []);
+    context.replaced.push("d/db".into());
+    assert_lines(&files.refusals(&context), &["./d/db is a database, which is not merged"]);
 }
 
 #[test]

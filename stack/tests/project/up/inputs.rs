@@ -136,6 +136,14 @@ fn a_record_of_0_7_protects_its_variables_and_env_files() {
 }
 
 #[test]
+fn a_variable_stays_protected_if_a_leader_of_0_7_drops_the_inputs() {
+    let mut swarm = deploy(&with_sources("A=${X}", "file=a"), ALICE, None, Context::default());
+    swarm.record.inputs.clear();
+    let found = refusal(&with_sources("A=${X}", "file=b"), BOB, None, &swarm);
+    assert_refusal(&found, "somebody has deployed: X", "");
+}
+
+#[test]
 fn the_output_names_what_changes_without_values() {
     let swarm = deploy(&with_env_file("A=1\nB=1\nC=1"), ALICE, None, Context::default());
     let next = with_env_file("A=2\nC=1");

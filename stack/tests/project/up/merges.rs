@@ -4,6 +4,8 @@ use std::{fs, os::unix::fs::symlink};
 
 use skep_folder_copy::merge::BYTES_MAX;
 use skep_objects::labels::FILES_DIGEST;
+use skep_proto::skep::{VolumeFile, volume_file::Kind};
+use skep_resources::volume_files::FILES_MAX;
 use skep_stack::{Context, FileMerge, load_project};
 
 use super::{
@@ -44,26 +46,127 @@ fn a_checkout_is_not_asked_for_a_file_that_only_another_one_has() {
     assert_eq!(["local.py", "main.py"].map(|path| merge.has_content_of(path)), [false, true]);
 }
 
-#[test]
-fn a_folder_with_too_many_files_is_one_entry_and_not_merged_in_part() {
-    let files = project(MOUNT, &[("d/main.js", "a")]);
-    for package in ["a", "b"] {
-        let folder = files.path("d/node_modules").join(package);
-        fs::create_dir_all(&folder).unwrap();
-        for number in 0..2_500 {
-            fs::hard_link(files.path("d/main.js"), folder.join(number.to_string())).unwrap();
-        }
+/// Adds this many files to the folder `d/vendor`.
+fn add_files(files: &Files, count: usize) {
+    fs::create_dir_all(files.path("d/vendor")).unwrap();
+    for number in 0..count {
+        fs::hard_link(files.path("d/main.js"), files.path(&format!("d/vendor/{number}"))).unwrap();
     }
-    assert_eq!(paths(&merge(&files, &seeded()).wanted), ["main.js", "node_modules"]);
+}
+
+fn add_large_file(files: &Files, path: &str, bytes: u64) {
+    fs::File::create(files.path(path)).unwrap().set_len(bytes).unwrap();
 }
 
 #[test]
-fn a_large_file_that_has_become_a_database_is_called_a_database() {
-    let files = project(MOUNT, &[("d/main.py", "a")]);
-    fs::File::create(files.path("d/map.png")).unwrap().set_len(BYTES_MAX + 1).unwrap();
-    let deployed = after(&files.up_with(&seeded()));
-    fs::write(files.path("d/map.png"), "SQLite format 3\0").unwrap();
-    assert_lines(&files.refusals(&deployed), &["does not merge a database"]);
+fn a_folder_that_is_too_large_for_configs_is_code_with_all_its_files() {
+    for mount in [MOUNT, "./d:/app:ro"] {
+        let files = project(mount, &[("d/main.js", "a")]);
+        add_files(&files, 6_000);
+
+        let up = files.up_with(&first());
+
+        assert_eq!(paths(&up.lists[0]).len(), 6_002);
+        assert!(files.up_with(&after(&up)).objects.services == up.objects.services, "{mount}");
+    }
+}
+
+#[test]
+fn a_file_that_outgrows_a_config_gets_a_volume_and_may_be_renamed() {
+    let small = project("./app-1.jar:/app.jar:ro", &[("app-1.jar", "a")]);
+    let deployed = after(&small.up_with(&first()));
+    add_large_file(&small, "app-1.jar", 20 << 20);
+
+    let large = small.up_with(&deployed);
+    assert_eq!(large.mounts("web"), ["/app.jar volume shop_app-1-jar app-1.jar ro"]);
+
+    let next = project("./app-2.jar:/app.jar:ro", &[]);
+    add_large_file(&next, "app-2.jar", 20 << 20);
+    assert_lines(&next.up_with(&after(&large)).mounts("web"), &["app-2.jar ro"]);
+}
+
+#[test]
+fn code_above_the_limit_is_refused_and_each_advice_helps() {
+    let deployed = after(&project(MOUNT, &[("d/main.js", "a")]).up_with(&first()));
+    let [many, large] =
+        [(); 2].map(|()| project(MOUNT, &[("d/main.js", "a"), ("d/vendor/a", "a")]));
+    add_files(&many, FILES_MAX);
+    add_large_file(&large, "d/vendor/video.mp4", BYTES_MAX + 1);
+
+    for files in [many, large] {
+        assert_lines(&files.refusals(&deployed), &["above 128 MiB: put it into an image"]);
+        for context in [
+            Context { data: vec!["d/vendor".into()], ..deployed.clone() },
+            Context { kept: vec!["d".into()], ..deployed.clone() },
+        ] {
+            assert_eq!(paths(&files.up_with(&context).lists[0])[0], "main.js");
+        }
+        assert_lines(&files.up_with(&seeded()).notes, &["./d is data"]);
+    }
+}
+
+#[test]
+fn a_tracked_file_follows_git_also_within_much_data() {
+    let deployed = after(&project("./d:/data", &[]).up_with(&first()));
+    let files = project("./d:/data", &[("d/main.js", "a")]);
+    add_files(&files, 6_000);
+
+    let checkout = files.checkout(1, Some(&["d/main.js"]));
+
+    assert_eq!(paths(&merge(&files, &Context { checkout, ..deployed }).wanted), ["main.js"]);
+}
+
+#[test]
+fn a_database_among_code_is_deployed_only_if_git_tracks_it_or_it_is_declared() {
+    let deployed = after(&project(MOUNT, &[("d/main.py", "a")]).up_with(&first()));
+    let files = project(MOUNT, &[("d/main.py", "a"), ("d/geo", "SQLite format 3\0")]);
+    let local = files.up_with(&deployed);
+    assert_eq!(paths(&local.lists[0]), ["main.py"]);
+    assert_lines(&local.notes, &["./d/geo is a database, which gets no changes"]);
+
+    for context in [
+        Context { checkout: files.checkout(1, Some(&["d/geo"])), ..deployed.clone() },
+        Context { code: vec!["d/geo".into()], ..deployed },
+    ] {
+        assert_eq!(paths(&files.up_with(&context).lists[0]), ["geo", "main.py"]);
+    }
+}
+
+#[test]
+fn a_large_folder_in_a_list_of_0_7_restarts_nothing() {
+    for (context, is_code) in [(first(), true), (seeded(), false)] {
+        let mut up = project(MOUNT, &[("d/main.js", "a")]).up_with(&context);
+        let (path, kind) = ("vendor".into(), Kind::Large.into());
+        up.lists[0].files.push(VolumeFile {
+            path,
+            kind,
+            digest: "tree".into(),
+            ..Default::default()
+        });
+        let files = project(MOUNT, &[("d/main.js", "a"), ("d/vendor/a.js", "a")]);
+
+        let upgraded = files.up_with(&after(&up));
+        let again = files.up_with(&after(&upgraded));
+
+        for next in [&upgraded, &again] {
+            assert!(next.objects.services == up.objects.services);
+            assert_lines(&next.warnings, &[]);
+        }
+        assert_eq!(paths(&again.lists[0]).contains(&"vendor/a.js"), is_code);
+        fs::write(files.path("d/vendor/a.js"), "b").unwrap();
+        assert_eq!(files.up_with(&after(&again)).objects.services != up.objects.services, is_code);
+    }
+}
+
+#[test]
+fn a_link_in_place_of_a_declared_file_is_not_followed() {
+    let files = project(MOUNT, &[("d/main.py", "a"), ("private", "secret")]);
+    let deployed = after(&files.up_with(&first()));
+    symlink("../private", files.path("d/link")).unwrap();
+
+    let merge = merge(&files, &Context { code: vec!["d/link".into()], ..deployed });
+
+    assert_eq!(merge.read("link").unwrap(), b"../private");
 }
 
 #[test]

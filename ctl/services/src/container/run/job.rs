@@ -8,9 +8,13 @@ use skep_ctl_base::{
     objects::Stored as _,
     wait::{Progress, Stop, Wait},
 };
+use skep_ctl_operations::deployment::request_parts;
 use skep_objects::task::{has_ended, is_wanted, state, status_error};
 use skep_proto::{
-    skep::{CreateOneOffRequest, OneOffOptions, StartOneOffRequest, WaitOneOffRequest},
+    skep::{
+        CreateOneOffRequest, DeploymentRequest, OneOffOptions, StartOneOffRequest,
+        WaitOneOffRequest,
+    },
     swarmkit::{Service, Task, TaskState},
 };
 use tokio::time::{Instant, timeout};
@@ -20,6 +24,14 @@ use tonic::Code;
 const SLOW_START: Duration = Duration::from_secs(5);
 /// The lease covers a removal that fails, so the command does not wait long for it.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the task of `skep run` is made from.
+pub struct Origin {
+    /// The service. With a `release`, it has the spec of that release, and no ID.
+    pub service: Service,
+    /// The deployment of a release that the service does not have yet. It is not carried out.
+    pub release: Option<DeploymentRequest>,
+}
 
 /// A job that the leader has created.
 pub struct Job<'c> {
@@ -43,24 +55,40 @@ pub fn has_run(task: &Task) -> bool {
 impl<'c> Job<'c> {
     pub async fn create(
         connection: &'c Connection,
-        service: &Service,
+        origin: &Origin,
         options: OneOffOptions,
     ) -> Result<Job<'c>, Failure> {
         let request = CreateOneOffRequest {
-            service_id: service.id.clone(),
+            service_id: origin.service.id.clone(),
             key: format!("{:08x}", rand::random::<u32>()),
             options: Some(options),
         };
-        let create = async || match connection
-            .deployments()
-            .create_one_off(connection.request(request.clone()))
-            .await
-        {
-            Ok(reply) => Ok(reply.into_inner().job_id),
-            Err(status) if status.code() == Code::Unimplemented => Err(Failure::Invalid(
-                "a stock leader cannot run one-off tasks; finish the takeover".into(),
-            )),
-            Err(status) => Err(Failure::call(format!("run {}", service.name()))(status)),
+        let of_release = |release: &DeploymentRequest| DeploymentRequest {
+            one_off: Some(request.clone()),
+            ..release.clone()
+        };
+        let of_release = origin.release.as_ref().map(of_release);
+
+        let create = async || {
+            let (mut client, name) = (connection.deployments(), origin.service.name());
+            let reply = match &of_release {
+                Some(release) => {
+                    client.create_one_off_of_release(request_parts(connection, release)).await
+                }
+                None => client.create_one_off(connection.request(request.clone())).await,
+            };
+            match reply {
+                Ok(reply) => Ok(reply.into_inner().job_id),
+                Err(status) if status.code() != Code::Unimplemented => {
+                    Err(Failure::call(format!("run {name}"))(status))
+                }
+                Err(_) if of_release.is_some() => Err(Failure::Invalid(one_line(&format!(
+                    "the leader cannot run the release of this folder; upgrade it, or name the service {name} to use the deployed release"
+                )))),
+                Err(_) => Err(Failure::Invalid(
+                    "a stock leader cannot run one-off tasks; finish the takeover".into(),
+                )),
+            }
         };
         Ok(Job { connection, id: Wait::new(None, false).retry(create).await? })
     }

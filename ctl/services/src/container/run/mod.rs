@@ -21,10 +21,11 @@ use skep_ctl_base::{
 use skep_objects::task::has_ended;
 use skep_proto::{
     skep::{OneOffOptions, one_off_options::Entrypoint},
-    swarmkit::{Service, Task, TaskState, task_status::RuntimeStatus},
+    swarmkit::{Task, TaskState, task_status::RuntimeStatus},
 };
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use self::job::Origin;
 use self::{job::Job, output::Output, piped::Outcome};
 use super::{
     project,
@@ -33,16 +34,9 @@ use super::{
     variables,
 };
 
-/// Run a command in a new task with the image, secrets, networks and volumes of a service
-///
-/// The service need not have a running task. The new one gets no traffic, and is removed when this
-/// command ends. The exit code is that of the command, or 125 if skep itself fails.
+/// The options of `skep run` that concern its task.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
-  skep run shop_web ./manage.py migrate
-  skep run -it shop_web sh
-  cat rows.csv | skep run shop_web ./manage.py import
-  skep run --entrypoint ls shop_db -l /var/lib/postgresql")]
+#[group(skip)]
 pub struct Run {
     /// Pass standard input to the command [default: true for a pipe or a file]
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
@@ -79,10 +73,25 @@ pub struct Run {
 }
 
 impl Run {
-    /// Runs the command, and ends with its exit code.
-    pub async fn run(mut self, session: Session) -> Result<(), Failure> {
-        let (connection, mut options) = (&session.connection, self.options()?);
-        let of_project = self.project.service(connection, &self.words[0]).await?;
+    /// Returns the options that name the project, and the name of the service as it was given.
+    pub fn choice(&self) -> (&project::ProjectChoice, &str) {
+        (&self.project, &self.words[0])
+    }
+
+    /// Runs the command, and ends with its exit code. `find_release` returns what the project's
+    /// file has for the service, unless that is deployed.
+    pub async fn run(
+        mut self,
+        mut session: Session,
+        find_release: impl AsyncFnOnce(&Run, &mut Session) -> Result<Option<Origin>, Failure>,
+    ) -> Result<(), Failure> {
+        let mut options = self.options()?;
+        let mut of_project = find_release(&self, &mut session).await?;
+        let connection = &session.connection;
+        let deployed = |service| Origin { service, release: None };
+        if of_project.is_none() {
+            of_project = self.project.service(connection, &self.words[0]).await?.map(deployed);
+        }
         if of_project.is_some()
             && !self.no_tty
             && self.interactive.is_none()
@@ -90,13 +99,14 @@ impl Run {
         {
             (self.tty, options.tty, options.stdin) = (true, true, true);
         }
-        let service = match of_project {
-            Some(service) => service,
-            None => find_service(connection, &self.words[0]).await?,
+        let origin = match of_project {
+            Some(origin) => origin,
+            None => deployed(resolve(connection, &self.words[0]).await?),
         };
+
         let mut stopped = pin!(stop_signal()?);
         if !self.tty && self.interactive.unwrap_or_else(piped::has_input) {
-            match run_piped(connection, &service, &options, stopped.as_mut()).await? {
+            match run_piped(connection, &origin, &options, stopped.as_mut()).await? {
                 Outcome::Exited(0) => return Ok(()),
                 Outcome::Exited(code) => return Err(Failure::Exited(code)),
                 Outcome::Impossible(why) if self.interactive.is_some() => {
@@ -109,7 +119,7 @@ impl Run {
             }
         }
         let has_keys = options.stdin;
-        let job = Job::create(connection, &service, options).await?;
+        let job = Job::create(connection, &origin, options).await?;
         let (printer, mut mode) = (Printer::start()?, None);
         let outcome = tokio::select! {
             biased;
@@ -186,11 +196,11 @@ impl Run {
 
 async fn run_piped(
     connection: &Connection,
-    service: &Service,
+    origin: &Origin,
     options: &OneOffOptions,
     stopped: Pin<&mut impl Future<Output = u8>>,
 ) -> Result<Outcome, Failure> {
-    let job = Job::create(connection, service, piped::of_shell(options)).await?;
+    let job = Job::create(connection, origin, piped::of_shell(options)).await?;
     let printer = Printer::start()?;
     let outcome = tokio::select! {
         biased;
@@ -198,24 +208,11 @@ async fn run_piped(
             job.remove().await;
             return Ok(Outcome::Exited(code));
         }
-        outcome = piped::run(&job, service, options, &printer) => outcome,
+        outcome = piped::run(&job, &origin.service, options, &printer) => outcome,
     };
     job.remove().await;
     printer.finish().await?;
     outcome
-}
-
-/// For a name that no service of the folder's project has. Those come first, since `db` may also
-/// begin an ID.
-async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
-    match resolve(connection, given).await {
-        Err(Failure::NotFound { .. }) if project::is_inactive(given) => {
-            Err(Failure::Invalid(one_line(&format!(
-                "{given} has a profile, and is not deployed; run 'skep up --profile NAME' first. With 'scale: 0' in the file, that starts no task"
-            ))))
-        }
-        found => found,
-    }
 }
 
 /// Resolves with the exit code for the first signal that asks this process to end.

@@ -47,8 +47,7 @@ fn outcome(case: &str) -> &'static str {
         }
     }
     if has("unreadable") {
-        let error = std::io::ErrorKind::PermissionDenied.into();
-        scan.unknown.insert(PATH.into(), Unknown::Unreadable(error));
+        scan.unknown.insert(PATH.into(), Unknown::TooLarge);
     }
     let choice = match case.split_once("--").map(|(_, option)| option) {
         Some("keep") => (Some(Side::Swarm), true),

@@ -1,0 +1,23 @@
+//! The request of a deployment, which may be larger than one message.
+
+use bytes::Bytes;
+use prost::Message as _;
+use skep_ctl_base::connect::Connection;
+use skep_proto::skep::{DeploymentRequest, DeploymentRequestPart};
+use tonic::Request;
+
+const PART_BYTES: usize = 1 << 20;
+
+/// Splits a request into parts. An empty one marks its end.
+pub fn request_parts(
+    connection: &Connection,
+    request: &DeploymentRequest,
+) -> Request<impl futures::Stream<Item = DeploymentRequestPart> + use<>> {
+    let encoded = Bytes::from(request.encode_to_vec());
+    let mut parts: Vec<Bytes> =
+        encoded.chunks(PART_BYTES).map(|part| encoded.slice_ref(part)).collect();
+    parts.push(Bytes::new());
+    connection.request(futures::stream::iter(
+        parts.into_iter().map(|data| DeploymentRequestPart { data }),
+    ))
+}

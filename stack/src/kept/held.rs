@@ -1,0 +1,107 @@
+//! The services that `skep up SERVICE` has left out. Each keeps its own release.
+//!
+//! The kept files are those of the newest deployment, and may have changes for such a service that
+//! nobody has deployed. The service is then *held*: an edit leaves it out too. Any other one gets
+//! what only the earlier deployment has read for it, so that it can be edited like the rest.
+
+use std::collections::BTreeMap;
+
+use skep_proto::skep::ProjectFiles;
+
+use super::{Edit, Edited};
+use crate::{
+    ComposeProject, Error, Project,
+    tree::{Node, to_yaml},
+};
+
+impl ComposeProject {
+    /// Completes the `files` that this deployment keeps with those of the `earlier` one, and
+    /// releases the services for which they are the same. `stored` has the stack's variables.
+    pub fn release_unchanged(
+        &self,
+        files: &mut ProjectFiles,
+        earlier: ProjectFiles,
+        stored: &BTreeMap<String, String>,
+    ) {
+        // The services' absolute paths must not differ by the folder of a checkout.
+        let (folder, working_folder) = (files.folder.clone(), files.working_folder.clone());
+        let earlier = ProjectFiles { folder, working_folder, ..earlier };
+        let mut joined = files.clone();
+        join(&mut joined, &earlier);
+        joined.held_services.retain(|key| earlier.held_services.contains(key));
+
+        let load = |kept: &ProjectFiles| {
+            let edit = Edit { kept: kept.clone(), stored: stored.clone(), ..Edit::default() };
+            match edit.load_without(self.name(), kept.held_services.clone()) {
+                Ok(Edited::Compose(project)) => Some(project.project),
+                _ => None,
+            }
+        };
+        let Some((now, before)) = load(&joined).zip(load(&earlier)) else { return };
+        if declarations(&now) == declarations(&before) {
+            let is_same = |key: &str| {
+                definition(&now, key).is_some_and(|it| Some(it) == definition(&before, key))
+            };
+            joined.held_services = files.held_services.clone();
+            joined.held_services.retain(|key| !is_same(key));
+            *files = joined;
+        }
+    }
+}
+
+/// Adds what only the `earlier` deployment has read.
+fn join(files: &mut ProjectFiles, earlier: &ProjectFiles) {
+    fn add<T: Clone>(all: &mut Vec<T>, more: &[T], is_same: impl Fn(&T, &T) -> bool) {
+        let missing = more.iter().filter(|other| !all.iter().any(|own| is_same(own, other)));
+        all.extend(Vec::from_iter(missing.cloned()));
+    }
+    add(&mut files.payloads, &earlier.payloads, |a, b| {
+        (a.is_secret, &a.name) == (b.is_secret, &b.name)
+    });
+    add(&mut files.bound_paths, &earlier.bound_paths, |a, b| a.path == b.path);
+    add(&mut files.withheld_paths, &earlier.withheld_paths, String::eq);
+    add(&mut files.ignored_fields, &earlier.ignored_fields, String::eq);
+    for (key, image) in &earlier.built_images {
+        files.built_images.entry(key.clone()).or_insert_with(|| image.clone());
+    }
+
+    let Some((hidden, earlier)) = files.hidden.as_mut().zip(earlier.hidden.as_ref()) else {
+        return;
+    };
+    for (path, content) in &earlier.files {
+        hidden.files.entry(path.clone()).or_insert_with(|| content.clone());
+    }
+    // An `env_file` of a service that was left out may use further variables.
+    for (path, variables) in &earlier.variables {
+        let values = &mut hidden.variables.entry(path.clone()).or_default().values;
+        for (name, value) in
+            variables.values.iter().filter(|(name, _)| !files.variables.contains(name))
+        {
+            values.insert(name.clone(), value.clone());
+        }
+    }
+}
+
+/// Returns what the services of a project may refer to.
+fn declarations(project: &Project) -> [Option<String>; 4] {
+    ["networks", "volumes", "secrets", "configs"].map(|key| project.tree.get(key).map(to_yaml))
+}
+
+/// Returns the text of a service with its variables filled in, and its environment.
+fn definition(project: &Project, key: &str) -> Option<(String, Vec<String>)> {
+    let text = to_yaml(project.tree.get("services")?.get(key)?);
+    Some((text, project.resolved.as_ref().ok()?.get(key)?.env.clone()))
+}
+
+/// Refuses an edit of a held service, because it would also deploy the changes that were left out.
+pub(super) fn check_unchanged(edited: &Project, unedited: &Project) -> Result<(), Error> {
+    let is_changed = |(key, node): &(&String, &Node)| {
+        unedited.unselected_services.get(*key).map(to_yaml) != Some(to_yaml(node))
+    };
+    let Some((key, _)) = edited.unselected_services.iter().find(is_changed) else { return Ok(()) };
+    let cause = format!(
+        "service {key} cannot be edited here, because these files have changes for it that were \
+         not deployed: run 'skep up {key}' in the project's folder"
+    );
+    Err(Error::in_file("", cause))
+}

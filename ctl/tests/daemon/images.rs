@@ -266,6 +266,24 @@ fn no_image_of_a_project_changes_unnoticed_and_a_database_keeps_its_major_versio
 }
 
 #[test]
+fn a_tag_of_another_major_version_needs_consent() {
+    let Some(setup) = Setup::start() else { return };
+    for (tag, major) in [("17.1", 17), ("17.2", 17), ("18.0", 18)] {
+        let config = json!({ "os": "linux", "config": { "Env": [format!("PG_MAJOR={major}")] } });
+        setup.registry.push_config(tag, OCI_IMAGE, &config);
+    }
+    let db = "{image: '$APP:$TAG', deploy: {replicas: 0}, volumes: [data:/data]}";
+    setup.daemon.write("compose.yaml", &format!("{{services: {{db: {db}}}, volumes: {{data: }}}}"));
+    setup.succeed("TAG=17.1 skep up -q -p shop && TAG=17.2 skep up -q -p shop");
+
+    let (said, code) = setup.run("TAG=18.0 skep up -q -p shop");
+
+    assert!(code == 1 && said.contains("has data of PostgreSQL 17"), "{said}");
+    assert!(setup.pinned("shop_db").0.starts_with(":17.2@"));
+    setup.warn("TAG=18.0 skep up -q -p shop --yes");
+}
+
+#[test]
 fn a_database_whose_running_version_is_unknown_keeps_its_image() {
     let Some(setup) = Setup::start() else { return };
     let config = json!({ "os": "linux", "config": { "Env": ["PG_MAJOR=18"] } });

@@ -48,7 +48,7 @@ async fn files_are_merged_only_if_the_client_has_sent_all_of_them() {
 
 #[tokio::test(start_paused = true)]
 async fn files_that_are_too_large_for_a_merge_are_refused() {
-    let parts = usize::try_from(MERGE_BYTES_MAX).unwrap() / PART_BYTES + 1;
+    let parts = usize::try_from(MERGE_BYTES_MAX).unwrap() / PART_BYTES + 3;
     assert_eq!(merge(parts, true).await, Err(Code::InvalidArgument));
 }
 

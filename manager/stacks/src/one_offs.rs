@@ -149,7 +149,7 @@ impl Deployer {
     }
 
     /// Lets the task run, unless it does already or was stopped.
-    pub(crate) async fn start_one_off(
+    pub async fn start_one_off(
         &self,
         author: &Author,
         request: &StartOneOffRequest,

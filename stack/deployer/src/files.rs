@@ -13,7 +13,12 @@ use skep_proto::{
 use skep_resources::{ReadError, Typed as _};
 use skep_store::Tables;
 
-use crate::{Refused, Write, history::History, release::Releases};
+use crate::{
+    Refused, Write,
+    history::{History, Record},
+    plan::queue::FOUND_ORIGIN,
+    release::Releases,
+};
 
 /// Each manager has the files of ten deployments of each stack in its memory.
 pub const FILES_BYTES_MAX: usize = 256 << 10;
@@ -59,6 +64,15 @@ pub fn get(
     let has_changed_since = record.deployment.state() == DeploymentState::Complete
         && !Releases::new(tables, stack, &history).are_those_of(record);
     Ok(GetDeploymentFilesResponse { number, files: Some(files), has_changed_since })
+}
+
+/// Returns the numbers of the deployments whose files may describe what runs: the last that has
+/// worked, and all since. Records of changes by hand have no files, and are left out.
+pub fn in_effect(newest_first: &[Record]) -> Vec<u64> {
+    let all = newest_first.iter().map(|record| &record.deployment);
+    let of_files = Vec::from_iter(all.filter(|deployment| deployment.origin != FOUND_ORIGIN));
+    let count = of_files.iter().position(|it| it.has_worked).map_or(of_files.len(), |at| at + 1);
+    of_files[..count].iter().map(|deployment| deployment.number).collect()
 }
 
 /// The files that were stored with this very deployment.

@@ -15,44 +15,53 @@ use crate::{
 };
 
 impl ComposeProject {
-    /// Completes the `files` that this deployment keeps with those of the `earlier` one, and
-    /// releases the services for which they are the same. `stored` has the stack's variables.
+    /// Completes the `files` that this deployment keeps with those of `earlier` ones, and releases
+    /// the services for which they are all the same. A service may have the release of any
+    /// deployment since the last that has worked, so `earlier` must have these, the newest first.
+    /// `stored` has the stack's variables.
     pub fn release_unchanged(
         &self,
         files: &mut ProjectFiles,
-        earlier: ProjectFiles,
+        earlier: Vec<ProjectFiles>,
         stored: &BTreeMap<String, String>,
     ) {
-        // The services' absolute paths must not differ by the folder of a checkout.
-        let (folder, working_folder) = (files.folder.clone(), files.working_folder.clone());
-        let earlier = ProjectFiles { folder, working_folder, ..earlier };
         let mut joined = files.clone();
-        join(&mut joined, &earlier);
-        joined.held_services.retain(|key| earlier.held_services.contains(key));
+        earlier.iter().for_each(|earlier| join(&mut joined, earlier));
+        joined.held_services.retain(|key| earlier.iter().any(|it| it.held_services.contains(key)));
 
-        let load = |kept: &ProjectFiles| {
-            let edit = Edit { kept: kept.clone(), stored: stored.clone(), ..Edit::default() };
-            match edit.load_without(self.name(), kept.held_services.clone()) {
+        let load = |kept: ProjectFiles| {
+            // The services' absolute paths must not differ by the folder of a checkout.
+            let (folder, working_folder) = (files.folder.clone(), files.working_folder.clone());
+            let held = kept.held_services.clone();
+            let kept = ProjectFiles { folder, working_folder, ..kept };
+            match (Edit { kept, stored: stored.clone(), ..Edit::default() })
+                .load_without(self.name(), held)
+            {
                 Ok(Edited::Compose(project)) => Some(project.project),
                 _ => None,
             }
         };
-        let Some((now, before)) = load(&joined).zip(load(&earlier)) else { return };
-        if declarations(&now) == declarations(&before) {
-            let is_same = |key: &str| {
-                definition(&now, key).is_some_and(|it| Some(it) == definition(&before, key))
-            };
-            joined.held_services = files.held_services.clone();
-            joined.held_services.retain(|key| !is_same(key));
-            *files = joined;
+        let before: Option<Vec<Project>> = earlier.into_iter().map(load).collect();
+        let Some((now, before)) = load(joined.clone()).zip(before) else { return };
+        if before.is_empty() || before.iter().any(|it| declarations(it) != declarations(&now)) {
+            return;
         }
+
+        let is_same = |key: &str| {
+            let own = definition(&now, key);
+            own.is_some() && before.iter().all(|earlier| definition(earlier, key) == own)
+        };
+        let held_services =
+            files.held_services.iter().filter(|key| !is_same(key)).cloned().collect();
+        *files = ProjectFiles { held_services, ..joined };
     }
 }
 
 /// Adds what only the `earlier` deployment has read.
 fn join(files: &mut ProjectFiles, earlier: &ProjectFiles) {
     fn add<T: Clone>(all: &mut Vec<T>, more: &[T], is_same: impl Fn(&T, &T) -> bool) {
-        let missing = more.iter().filter(|other| !all.iter().any(|own| is_same(own, other)));
+        let missing =
+            more.iter().filter(|other| !all.iter().any(|present| is_same(present, other)));
         all.extend(Vec::from_iter(missing.cloned()));
     }
     add(&mut files.payloads, &earlier.payloads, |a, b| {

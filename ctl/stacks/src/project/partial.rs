@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_deployer::files::in_effect;
 use skep_proto::{
     skep::{ProjectFiles, ProjectRecord, project_input::Kind},
     swarmkit::ServiceSpec,
@@ -10,7 +11,7 @@ use skep_proto::{
 use skep_stack::{ComposeProject, Objects};
 
 use super::stored_project::StoredProject;
-use crate::stack::kept;
+use crate::stack::{deployments, kept};
 
 /// A translated project.
 pub struct Partial<'p> {
@@ -33,9 +34,11 @@ impl Partial<'_> {
         if files.held_services.is_empty() || self.project.files().reused_payloads().is_some() {
             return Ok(());
         }
-        let Some(earlier) = kept::newest(connection, self.project.name()).await? else {
-            return Ok(());
-        };
+        let (stack, mut earlier) = (self.project.name(), Vec::new());
+        for number in in_effect(&deployments::records(connection, stack).await?) {
+            let Some(files) = kept::find(connection, stack, number).await? else { return Ok(()) };
+            earlier.push(files);
+        }
 
         // The kept files do not have the content of secrets and configs, so only the records show
         // that it changes.

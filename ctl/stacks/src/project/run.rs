@@ -87,7 +87,7 @@ impl ReleaseOptions {
         }
 
         let ignored =
-            kept::newest(&session.connection, &stack).await?.unwrap_or_default().ignored_fields;
+            kept::find(&session.connection, &stack, 0).await?.unwrap_or_default().ignored_fields;
         let mut options =
             ComposeOptions { overwrites: self.overwrite, ..ComposeOptions::ignoring(&ignored)? };
         let selection = Selection {

@@ -14,14 +14,15 @@ use skep_ctl_operations::{
     repository::{self, failed, runs},
     wait::WaitOptions,
 };
-use skep_objects::{backups::BackupPolicy, volumes::spec_name};
+use skep_objects::{autoscale::replicas, backups::BackupPolicy, volumes::spec_name};
 use skep_proto::{
     skep::{
-        BackupRun, BackupStatus, DeploymentRequest, StartBackupRunsRequest,
+        BackupRun, DeploymentRequest, StartBackupRunsRequest,
         backup_run::{Kind, Mode},
         deployment_request::Source,
+        local_data::Coverage,
     },
-    swarmkit::Service,
+    swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::image_updates::image_of;
 
@@ -78,25 +79,35 @@ async fn start(
     running: &[Service],
     is_quiet: bool,
 ) -> Result<Vec<BackupRun>, Failure> {
-    let mut statuses = repository::summary(connection).await?.statuses;
-    let policy = |status: &BackupStatus| {
-        let service = running.iter().find(|service| service.name() == status.service_name)?;
-        BackupPolicy::with_repository(service.spec.as_ref()?)
-    };
-    statuses.retain(|status| status.kind() == Kind::Volumes && policy(status).is_some());
-    let is_quick = |status: &BackupStatus| {
-        let seconds = status.last.as_ref().map_or(0, |last| status.succeeded_at - last.created_at);
-        seconds <= QUICK_SECONDS_MAX
-            && policy(status).is_some_and(|policy| policy.mode != Mode::Stop)
-    };
-    let (quick, slow): (Vec<_>, Vec<_>) = statuses.into_iter().partition(is_quick);
-    let [volumes, slow] =
-        [quick, slow].map(|all| Vec::from_iter(all.into_iter().map(|status| status.volume)));
+    let summary = repository::summary_with_data(connection).await?;
+    let (mut volumes, mut slow) = (Vec::new(), Vec::new());
+    for data in summary.local_data.iter().filter(|data| data.coverage() == Coverage::Saved) {
+        let users =
+            running.iter().filter(|it| data.service_names.iter().any(|name| name == it.name()));
+        let specs = Vec::from_iter(users.flat_map(|service| &service.spec));
+        if specs.is_empty() {
+            continue;
+        }
+
+        let mut statuses = summary.statuses.iter().filter(|status| status.volume == data.name);
+        let takes_long = statuses.any(|status| {
+            status
+                .last
+                .as_ref()
+                .is_some_and(|last| status.succeeded_at - last.created_at > QUICK_SECONDS_MAX)
+        });
+
+        if takes_long || specs.into_iter().any(needs_stop_or_start) {
+            slow.push(data.name.clone());
+        } else {
+            volumes.push(data.name.clone());
+        }
+    }
 
     if !slow.is_empty() && !is_quiet {
         let names = one_line(&slow.join(" "));
         eprintln!(
-            "Note: backups that take long or stop tasks are not made before a new image; 'skep backup run {names}' makes them"
+            "Note: backups that take long, or that stop or start tasks, are not made before a new image; 'skep backup run {names}' makes them"
         );
     }
     if volumes.is_empty() {
@@ -105,4 +116,13 @@ async fn start(
     let request = StartBackupRunsRequest { kind: Kind::Volumes.into(), volumes, read_all: false };
     let reply = connection.repository().start_backup_runs(connection.request(request)).await;
     Ok(reply.map_err(failed("start the backup"))?.into_inner().runs)
+}
+
+/// Whether a backup would stop the tasks of a service, or needs a task that it does not have.
+fn needs_stop_or_start(spec: &ServiceSpec) -> bool {
+    match BackupPolicy::with_repository(spec).map(|policy| policy.mode) {
+        Some(Mode::Stop) => true,
+        Some(Mode::Command) => replicas(spec) == Some(0),
+        _ => false,
+    }
 }

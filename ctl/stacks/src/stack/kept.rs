@@ -52,12 +52,16 @@ async fn read(
     Ok(connection.deployments().get_deployment_files(request).await?.into_inner())
 }
 
-/// Returns the files of a stack's newest deployment, if the swarm has kept them.
-pub async fn newest(connection: &Connection, stack: &str) -> Result<Option<ProjectFiles>, Failure> {
-    match read(connection, stack, 0).await {
+/// Returns the files of a deployment, or of the newest one for 0, if the swarm has kept them.
+pub async fn find(
+    connection: &Connection,
+    stack: &str,
+    number: u64,
+) -> Result<Option<ProjectFiles>, Failure> {
+    match read(connection, stack, number).await {
         Ok(reply) => Ok(reply.files),
         Err(status) if matches!(status.code(), Code::NotFound | Code::Unimplemented) => Ok(None),
-        Err(status) => Err(Failure::call("read the files of the last deployment")(status)),
+        Err(status) => Err(Failure::call("read the files of an earlier deployment")(status)),
     }
 }
 

@@ -102,8 +102,98 @@ fn exec_and_run_know_the_names_in_the_file() {
     let said = text(&daemon.run("skep exec web.1 true"));
     let node = succeeds(&daemon, NODES);
     assert!(said.contains(&format!("in shop_web.1 on {}", node.trim())), "{said}");
-    let said = text(&daemon.run("skep run debug true"));
-    assert!(said.contains("'skep up --profile NAME'"), "{said}");
+
+    // As in Compose, a service of another profile need not be deployed.
+    succeeds(&daemon, "skep run -e SKEP_SIM=run=10ms debug true");
+    assert!(!succeeds(&daemon, "skep service ls").contains("debug"));
+}
+
+#[test]
+fn a_run_has_the_release_of_the_folder_unless_it_names_the_deployed_service() {
+    let daemon = Daemon::with_workers(1);
+    let web = "{image: 'app:1', environment: ['SKEP_SIM=run=10ms,exit=${CODE}'], scale: 0}";
+    daemon.write("compose.yaml", &format!("{{name: shop, services: {{web: {web}}}}}"));
+    succeeds(&daemon, "echo CODE=5 > .env && skep up -q && echo CODE=6 > .env");
+    let code = |command| daemon.run(command).status.code().unwrap();
+
+    assert_eq!(code("skep run web"), 6);
+    assert_eq!(code("skep run shop_web"), 5);
+    assert_eq!(code("cd / && skep run -p shop web"), 5);
+
+    let colleague = text(&daemon.run("USER=colleague skep run web"));
+    assert!(
+        colleague.contains("--overwrite") && colleague.contains("'skep run shop_web'"),
+        "{colleague}"
+    );
+    assert_eq!(code("USER=colleague skep run --overwrite web"), 6);
+    assert_eq!(code("echo broken > compose.yaml; skep run shop_web"), 5);
+}
+
+#[test]
+fn an_edit_after_the_deployment_of_one_service_ships_nothing_that_it_has_left_out() {
+    const FILE: &str = "
+name: shop
+x-all: &all {deploy: {update_config: {monitor: 100ms}}}
+services:
+  web: {<<: *all, image: 'web:1'}
+  db: {<<: *all, image: 'db:1', environment: ['KEY=$KEY']}
+  proxy:
+    <<: *all
+    image: proxy:1
+    env_file: proxy.env
+    depends_on: [db]
+    volumes: ['./site.conf:/site.conf:ro']
+";
+    let daemon = Daemon::with_workers(1);
+    let specs = || succeeds(&daemon, "skep service inspect -f '{{json .Spec}}' shop_db shop_proxy");
+    daemon.write("compose.yaml", FILE);
+    succeeds(&daemon, "echo one > site.conf; echo A=1 > proxy.env; KEY=live skep up -q");
+    let before = specs();
+
+    // Only the change of web is deployed, twice, from a folder with other values.
+    succeeds(
+        &daemon,
+        "echo two > site.conf; echo A=2 > proxy.env; sed -i s/web:1/web:2/ compose.yaml",
+    );
+    succeeds(
+        &daemon,
+        "KEY=test skep up -q web && sed -i s/web:2/web:3/ compose.yaml && KEY=test skep up -q web",
+    );
+    let said = succeeds(&daemon, "rm site.conf proxy.env && skep stack redeploy -q shop");
+    assert!(said.contains("has left out db,") && !said.contains("Warning"), "{said}");
+    assert_eq!(specs(), before);
+    assert!(fails(&daemon, "skep stack redeploy -q --prune shop").contains("has left out db"));
+
+    let edit = "skep stack redeploy -q --file compose.yaml shop";
+    let said = succeeds(&daemon, &format!("sed -i s/proxy:1/proxy:2/ compose.yaml && {edit}"));
+    assert!(said.ends_with("Updating service shop_proxy\n"), "{said}");
+    assert_eq!(specs(), before.replace("proxy:1", "proxy:2"));
+
+    let said = fails(&daemon, &format!("sed -i s/db:1/db:2/ compose.yaml && {edit}"));
+    assert!(said.contains("run 'skep up db'"), "{said}");
+    succeeds(
+        &daemon,
+        &format!("KEY=live skep up -q db && sed -i s/db:2/db:3/ compose.yaml && {edit}"),
+    );
+    assert_eq!(specs(), before.replace("proxy:1", "proxy:2").replace("db:1", "db:3"));
+}
+
+#[test]
+fn an_edit_does_not_give_a_service_the_new_content_of_a_file_that_it_shares() {
+    let daemon = daemon();
+    succeeds(
+        &daemon,
+        "sed -i 's,\\[uploads:/in,[./site.conf:/site.conf:ro\\, uploads:/in,' compose.yaml",
+    );
+    succeeds(&daemon, "skep up -q && echo two > site.conf && skep up -q web");
+    let configs =
+        || [CONFIG.to_owned(), CONFIG.replace("_web", "_worker")].map(|it| succeeds(&daemon, &it));
+    let before = configs();
+    assert_ne!(before[0], before[1]);
+
+    succeeds(&daemon, "skep stack redeploy -q shop");
+
+    assert_eq!(configs(), before);
 }
 
 #[test]

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use skep_control::control::{errors::ControlError, service as services};
-use skep_deployer::history::{History, Record, is_unfinished};
+use skep_deployer::{
+    files,
+    history::{History, Record, is_unfinished},
+};
 use skep_objects::{data_group::outline, update_phase::UpdatePhase, volumes::spec_name};
 use skep_orchestrator::canary;
 use skep_proto::{
@@ -15,7 +18,10 @@ use skep_proto::{
     swarmkit::{Service, service_spec::Mode},
 };
 use skep_resources::{Typed as _, volumes::active_operation};
-use skep_stack::{Checkout, Context, FileMerge, Search, Selection, Translation, load_selection};
+use skep_stack::{
+    Checkout, ComposeProject, Context, Edit, Edited, FileMerge, Search, Selection, Translation,
+    load_selection,
+};
 use tokio::time::sleep;
 
 use super::{
@@ -39,32 +45,63 @@ pub enum Outcome {
     Holds,
 }
 
+fn stored_variables() -> BTreeMap<String, String> {
+    [("DB_PASSWORD".to_owned(), PASSWORD.to_owned())].into()
+}
+
 fn refusal(error: impl std::fmt::Display) -> Refusal {
     Refusal(error.to_string())
 }
 
 impl Swarm {
-    /// All that `skep up` does before it submits its request. Returns that request.
+    /// All that `skep up` does before it submits its request. Returns that, and the warnings.
     pub async fn prepare(
         &self,
         folder: &Folder,
         checkout: Checkout,
         only: Option<&str>,
         replaced: &[PathBuf],
-    ) -> Result<DeploymentRequest, Refusal> {
+    ) -> Result<(DeploymentRequest, Vec<String>), Refusal> {
         let context = Context { checkout, replaced: replaced.to_vec(), ..self.context().await? };
         let mut search = Search {
             name: Some(STACK.into()),
             working_folder: folder.path.clone(),
             ..Search::default()
         };
-        search.source.stored = [("DB_PASSWORD".to_owned(), PASSWORD.to_owned())].into();
+        search.source.stored = stored_variables();
         let selection = Selection {
             services: only.into_iter().map(str::to_owned).collect(),
             ..Selection::default()
         };
-        let translation = load_selection(&search, &selection).map_err(refusal)?.translate(&context);
-        let Translation { mut objects, merges, record, .. } = translation
+        let project = load_selection(&search, &selection).map_err(refusal)?;
+        let (mut request, warnings) = self.translate(&project, context).await?;
+
+        let kept = |number| files::get(&self.volumes.store.view(), STACK, number).ok()?.files;
+        let earlier: Option<_> = files::in_effect(&self.history()).into_iter().map(kept).collect();
+        if let Some((files, earlier)) = request.files.as_mut().zip(earlier) {
+            project.release_unchanged(files, earlier, &stored_variables());
+        }
+        Ok((request, warnings))
+    }
+
+    /// All that `skep stack redeploy` does before it submits its request.
+    pub async fn prepare_edit(&self) -> Result<DeploymentRequest, Refusal> {
+        let reply = files::get(&self.volumes.store.view(), STACK, 0).map_err(refusal)?;
+        let (deployment, kept) = (reply.number, reply.files.unwrap_or_default());
+        let edit = Edit { deployment, kept, stored: stored_variables(), ..Edit::default() };
+        let Edited::Compose(project) = edit.load(STACK).map_err(refusal)? else {
+            return Err(refusal("the files are those of a stack"));
+        };
+        Ok(self.translate(&project, self.context().await?).await?.0)
+    }
+
+    async fn translate(
+        &self,
+        project: &ComposeProject,
+        context: Context,
+    ) -> Result<(DeploymentRequest, Vec<String>), Refusal> {
+        let Translation { mut objects, merges, record, warnings, .. } = project
+            .translate(&context)
             .map_err(|all| Refusal(all.into_iter().map(|error| error.cause + " ").collect()))?;
 
         // The tag is not `latest`, so it is looked up only for a new service.
@@ -93,15 +130,18 @@ impl Swarm {
             let files = seed.source.as_deref().map(project::read).unwrap_or_default();
             self.volumes.seed(&request, 1, machine::archive(&files)).await.map_err(refusal)?;
         }
-        Ok(DeploymentRequest {
+        let request = DeploymentRequest {
             stack: STACK.into(),
+            files: Some(project.files().kept_files()),
+            reused: project.files().reused_payloads(),
             source: Some(Source::File(objects.into())),
             project: Some(record),
             seen_project: Some(context.record),
             kept_images: context.running.into_keys().collect(),
             file_changes: merges.iter().map(FileMerge::change).collect(),
             ..Default::default()
-        })
+        };
+        Ok((request, warnings.iter().map(ToString::to_string).collect()))
     }
 
     async fn context(&self) -> Result<Context, Refusal> {
@@ -225,13 +265,13 @@ impl Swarm {
         self.deployer.stop(&Default::default(), &request).await.map(drop).map_err(Violation::new)
     }
 
-    pub async fn start(&self, key: &str) -> Result<(), Violation> {
+    pub async fn scale(&self, key: &str, replicas: u64) -> Result<(), Violation> {
         let id = self.service(key).unwrap_or_default().id;
         let scaled = self.volumes.store.update(|tx| -> Result<(), ControlError> {
             let service = Service::clone(skep_control::control::wanted(tx, &id)?);
             let mut spec = service.spec.clone().unwrap_or_default();
             if let Some(Mode::Replicated(mode)) = &mut spec.mode {
-                mode.replicas = project::replicas(key);
+                mode.replicas = replicas;
             }
             services::replace(tx, service, &spec).map(drop)
         });

@@ -12,7 +12,7 @@ use super::{
     History,
     client::{Outcome, Refusal},
     machine,
-    project::{self, Folder, LICENCE, SERVICES, TEST_DATA, Version, Versions},
+    project::{self, BUNDLE, Folder, LICENCE, SERVICES, TEST_DATA, Version, Versions},
 };
 use crate::{Violation, plan::pick, timeline};
 
@@ -25,10 +25,10 @@ const UPDATE_SECONDS_MAX: u32 = 70;
 const CANARY_DELAY: Duration = Duration::from_secs(10);
 
 /// A `skep up`.
-struct Up {
-    folder: Folder,
-    commit: Versions,
-    only: Option<&'static str>,
+pub(super) struct Up {
+    pub folder: Folder,
+    pub commit: Versions,
+    pub only: Option<&'static str>,
 }
 
 impl Up {
@@ -61,9 +61,10 @@ impl History {
             2 => {
                 let other = self.random_up();
                 let request = self.prepare(&other).await?;
-                if !other.folder.has_git {
-                    self.model.untracked_code.extend(other.commit["web"].code().into_keys());
-                }
+                let code = other.commit["web"].code().into_keys();
+                let untracked =
+                    code.filter(|name| !other.folder.has_git || name.starts_with(BUNDLE));
+                self.model.untracked_code.extend(untracked);
                 self.submit(&other, request).await?;
             }
             _ => {}
@@ -72,7 +73,7 @@ impl History {
     }
 
     /// Mostly for a new commit, and sometimes for the last one or an older one.
-    fn random_up(&mut self) -> Up {
+    pub(super) fn random_up(&mut self) -> Up {
         let mut commit = self.commits[self.commits.len() - 1].clone();
         if self.rng.random_ratio(1, 8) {
             commit = self.commits[self.rng.random_range(0..self.commits.len())].clone();
@@ -107,7 +108,7 @@ impl History {
     }
 
     /// Returns the folder of whoever has the licence, and has made the first deployment.
-    fn main_folder(&mut self) -> Folder {
+    pub(super) fn main_folder(&mut self) -> Folder {
         if self.has_only_pipeline {
             return self.job();
         }
@@ -125,8 +126,9 @@ impl History {
     }
 
     /// `advice`: does what each refusal says, until the command has nothing more to say.
-    /// `pipeline`: the only origin is never refused, unless a restore has changed its code.
-    async fn prepare(&mut self, up: &Up) -> Result<DeploymentRequest, Violation> {
+    /// `pipeline`: the only origin is never warned. Nor is it refused, unless a restore has changed
+    /// its code.
+    pub(super) async fn prepare(&mut self, up: &Up) -> Result<DeploymentRequest, Violation> {
         let name = up.folder.path.file_name().unwrap_or_default().display();
         timeline::record("user", format_args!("up {:?} in {name}", up.versions()));
         let mut replaced: Vec<PathBuf> = Vec::new();
@@ -134,7 +136,14 @@ impl History {
         for _ in 0..ATTEMPTS_MAX {
             let checkout = up.folder.check_out(&up.commit, self.has_canary);
             said = match self.swarm.prepare(&up.folder, checkout, up.only, &replaced).await {
-                Ok(request) => return Ok(request),
+                Ok((_, warnings))
+                    if self.has_only_pipeline
+                        && !self.model.worked.is_empty()
+                        && !warnings.is_empty() =>
+                {
+                    return Err(violation!("pipeline: it is warned: {warnings:?}"));
+                }
+                Ok((request, _)) => return Ok(request),
                 Err(Refusal(said)) => said,
             };
             timeline::record("client", &said);
@@ -157,7 +166,11 @@ impl History {
     }
 
     /// `verdict`: a deployment fails exactly if one of its releases crashes.
-    async fn submit(&mut self, up: &Up, request: DeploymentRequest) -> Result<(), Violation> {
+    pub(super) async fn submit(
+        &mut self,
+        up: &Up,
+        request: DeploymentRequest,
+    ) -> Result<(), Violation> {
         let plan = match self.swarm.submit(request).await {
             Err(Refusal(said)) if said.contains("run it again") => {
                 let request = self.prepare(up).await?;
@@ -167,6 +180,9 @@ impl History {
         };
         let plan =
             plan.map_err(|Refusal(said)| violation!("advice: the leader refuses: {said}"))?;
+        if self.has_only_pipeline && !plan.warnings.is_empty() {
+            return Err(violation!("pipeline: the leader warns: {:?}", plan.warnings));
+        }
         let (versions, mut outcome) = (up.versions(), self.follow(&plan).await?);
         if outcome == Outcome::Holds {
             if self.rng.random_bool(0.5) {
@@ -183,7 +199,7 @@ impl History {
         }
     }
 
-    async fn follow(&mut self, plan: &DeploymentPlan) -> Result<Outcome, Violation> {
+    pub(super) async fn follow(&mut self, plan: &DeploymentPlan) -> Result<Outcome, Violation> {
         self.disturb().await;
         let (outcome, warnings) = self.swarm.follow(plan).await?;
         self.model.was_warned =
@@ -371,7 +387,7 @@ impl History {
 
     async fn start(&mut self, key: &'static str) -> Result<(), Violation> {
         timeline::record("user", format_args!("start {key}"));
-        self.swarm.start(key).await?;
+        self.swarm.scale(key, project::replicas(key)).await?;
         self.model.stopped.remove(key);
         self.settle().await
     }

@@ -151,7 +151,7 @@ impl Machine {
             folders.insert(mount.target.as_str(), folder(&mount.source));
         }
         let container = task.container().cloned().unwrap_or_default();
-        let service = service_name(task).trim_start_matches("shop_").to_owned();
+        let service = service_name(task).trim_start_matches("shop_").replace("-run-once", "");
         let text = match service.as_str() {
             "web" => {
                 project::write(&folders["/app"], &[(CACHE.to_owned(), "cache".to_owned())].into());

@@ -1,9 +1,11 @@
 //! Weeks in the life of a project: a server, a laptop and CI deploy good and crashing releases,
-//! with canaries, nightly updates, stops, restores and rollbacks. Commands overlap, clients are
-//! killed, and the leader changes. After each command, what runs is compared with the `model`.
+//! with canaries, nightly updates, stops, restores, rollbacks, one-off tasks, edits and changes by
+//! hand. Commands overlap, clients are killed, and the leader changes. After each command, what
+//! runs is compared with the `model`.
 
 mod client;
 mod commands;
+mod daily;
 mod machine;
 mod model;
 mod project;
@@ -70,13 +72,16 @@ impl History {
         self.first_deployment().await?;
         self.back_up();
         for _ in 0..COMMANDS {
-            match self.rng.random_range(0..20) {
+            match self.rng.random_range(0..25) {
                 0..9 => self.up().await?,
                 9..13 => self.undo().await?,
                 13 => self.return_to_first().await?,
                 14..17 => self.stop_or_start().await?,
                 17 => self.nightly_update().await?,
                 18 => self.back_up(),
+                19..21 => self.run_once().await?,
+                21..23 => self.redeploy().await?,
+                23 => self.scale_by_hand().await?,
                 _ => self.restore().await?,
             }
         }

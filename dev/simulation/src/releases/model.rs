@@ -39,6 +39,12 @@ pub struct Model {
 }
 
 impl Model {
+    /// Whether each service runs the release that its last deployment has asked for.
+    pub fn is_in_order(&self) -> bool {
+        let concerned = [&self.stopped, &self.down, &self.unrepaired];
+        concerned.iter().all(|keys| keys.is_empty()) && !self.has_last_failed && !self.is_restored
+    }
+
     /// The states that a rollback may lead to.
     pub fn undone(&self) -> Vec<Versions> {
         let Some(last) = self.worked.last() else { return Vec::new() };

@@ -16,6 +16,8 @@ pub const SERVICES: [&str; 3] = ["web", "worker", "db"];
 pub const DATABASE_IMAGE: &str = "example.org/db:17";
 pub const PASSWORD: &str = "production";
 pub const LICENCE: &str = "certs/licence.txt";
+/// The beginning of the name of a file that a build makes, and that Git ignores.
+pub const BUNDLE: &str = "bundle-";
 pub const TEST_DATA: &str = "test-user.json";
 
 /// The content of files, by their paths.
@@ -41,7 +43,8 @@ impl Version {
         Some(Version { number, crashes: text.ends_with("-crashes") })
     }
 
-    /// The files of `./app`. Each version deletes the library of the one before it.
+    /// The files of `./app`. Each version deletes the library of the one before it, and its build
+    /// gives the bundle another name.
     pub fn code(self) -> Files {
         let library =
             (format!("library-{}.py", self.number % 3), format!("library {}", self.number));
@@ -49,6 +52,7 @@ impl Version {
             ("main.py".to_owned(), self.text()),
             ("common.py".to_owned(), "common".to_owned()),
             library,
+            (format!("{BUNDLE}{}.js", self.number), self.text()),
         ]
         .into()
     }
@@ -105,7 +109,8 @@ volumes: {{tables: {{}}}}
         ]);
         let _ = fs::remove_dir_all(self.path.join("app"));
         write(&self.path, &files);
-        let tracked = self.has_git.then(|| files.keys().map(|name| self.path.join(name)).collect());
+        let names = files.keys().filter(|name| !name.contains(BUNDLE));
+        let tracked = self.has_git.then(|| names.map(|name| self.path.join(name)).collect());
         Checkout { origin: self.origin.to_owned(), tracked }
     }
 

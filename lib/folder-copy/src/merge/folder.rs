@@ -35,7 +35,8 @@ pub enum Present {
         data: Vec<u8>,
         access: Option<Access>,
     },
-    /// A special or very large file, a database with writes in its log, or a path below something that is no folder.
+    /// A special or very large file, a database with writes in its log, or a path below
+    /// something that is no folder.
     Other,
 }
 

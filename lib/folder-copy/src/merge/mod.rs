@@ -22,7 +22,8 @@ use self::{
 };
 use crate::error::{at, invalid};
 
-/// The most content that one merge may bring with it, and so the largest file. It is held in memory.
+/// The most content that one merge may bring with it, and so the largest file. It is held in
+/// memory.
 pub const BYTES_MAX: u64 = 128 << 20;
 /// The most content that one merge may write, if earlier ones have staged it.
 pub const STAGED_BYTES_MAX: u64 = 1 << 30;

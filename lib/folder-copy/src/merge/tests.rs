@@ -172,9 +172,9 @@ fn a_file_that_the_other_program_writes_after_the_comparison_stays() {
     let store_path = volume.0.path().join("store");
     let store = Store::new(&store_path);
     let changes = vec![change("a", Some("old"), Some("new"))];
-    let (steps, _) = Merge { changes, ..Merge::default() }.compare(&folder, &store).unwrap();
+    let (mut steps, _) = Merge { changes, ..Merge::default() }.compare(&folder, &store).unwrap();
     fs::write(volume.path("a"), "theirs").unwrap();
-    make(&steps[0], &folder, &store).unwrap_err();
+    make(&mut steps[0], &folder, &store).unwrap_err();
     assert_eq!(volume.text("a").unwrap(), "theirs");
 }
 
@@ -187,4 +187,31 @@ fn a_private_file_with_an_invalid_owner_is_not_written() {
         assert!(error.to_string().contains("invalid owner"), "{error}");
         assert_eq!(volume.path("").read_dir().unwrap().count(), 0);
     }
+}
+
+#[test]
+fn a_database_with_writes_in_its_log_is_not_replaced_even_by_force() {
+    for (log, expected) in [("", "new"), ("rows", "old")] {
+        let volume = Volume::with(&[("db", "old"), ("db-wal", log)]);
+
+        volume.merge(&[Change { is_forced: true, ..change("db", Some("old"), Some("new")) }]);
+
+        assert_eq!(volume.text("db").unwrap(), expected);
+    }
+}
+
+#[test]
+fn the_store_keeps_more_of_recent_content_than_of_old() {
+    let folder = tempfile::tempdir().unwrap();
+    let now = std::time::SystemTime::now();
+    for (name, hours) in [("staged", 0), ("replaced", 1), ("old", 24)] {
+        let file = fs::File::create(folder.path().join(name)).unwrap();
+        file.set_len(2 * BYTES_MAX).unwrap();
+        file.set_modified(now - std::time::Duration::from_secs(hours * 3600)).unwrap();
+    }
+
+    Store::new(folder.path()).trim().unwrap();
+
+    let is_kept = ["staged", "replaced", "old"].map(|name| folder.path().join(name).exists());
+    assert_eq!(is_kept, [true, true, false]);
 }

@@ -6,9 +6,13 @@ use skep_control::origin::Author;
 use skep_deployer::references::container;
 use skep_objects::{labels::COMPOSE, task::state, update_phase::UpdatePhase};
 use skep_proto::{
-    skep::{CreateOneOffRequest, OneOffOptions, StartOneOffRequest, WaitOneOffRequest},
+    skep::{
+        CreateOneOffRequest, DeploymentRequest, OneOffOptions, StartOneOffRequest,
+        WaitOneOffRequest,
+    },
     swarmkit::{Service, TaskState, container_spec::PullOptions},
 };
+use skep_resources::image_updates::image_of;
 use tokio::time::sleep;
 
 use super::{
@@ -95,6 +99,31 @@ async fn a_deployer_runs_only_what_it_could_deploy() {
     let options = Some(OneOffOptions { env, ..Default::default() });
     assert!(refusal(CreateOneOffRequest { options, ..request(&world) }).await.contains("NVIDIA"));
     world.deployer.create_one_off(&ci, &request(&world)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_job_of_a_release_changes_no_service_and_passes_the_policy() {
+    let world = World::new().await;
+    world.succeed(&shop([service("shop_web", "app:1")])).await;
+    let (ci, before) = (deployer(&world).await, world.history());
+    let run = async |web, env: &[&str]| {
+        let env = env.iter().map(|entry| entry.to_string()).collect();
+        let options = Some(OneOffOptions { env, ..Default::default() });
+        let one_off = Some(CreateOneOffRequest { options, ..request(&world) });
+        let request = DeploymentRequest { one_off, ..shop([web]) };
+        world.deployer.create_one_off_of_release(&ci, request).await.map_err(|it| it.to_string())
+    };
+
+    let privileged = service("shop_web", "app:2")
+        .with_task(|task| container(task).unwrap().capability_add = vec!["CAP_NET_ADMIN".into()]);
+    assert!(run(privileged, &[]).await.unwrap_err().contains("NET_ADMIN is not allowed"));
+    let with_devices = run(service("shop_web", "app:2"), &["NVIDIA_VISIBLE_DEVICES=all"]).await;
+    assert!(with_devices.unwrap_err().contains("NVIDIA"));
+    run(service("shop_web", "app:2"), &[]).await.unwrap();
+
+    let image = |name| image_of(world.named::<Service>(name).unwrap().task_spec()).to_owned();
+    assert_eq!([image(JOB), image("shop_web")], ["app:2", "app:1"]);
+    assert_eq!(world.history(), before);
 }
 
 #[tokio::test(start_paused = true)]

@@ -58,11 +58,17 @@ impl Swarm {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_list_is_refused_and_not_stored() {
     let swarm = Swarm::with(database()).await;
-    let file = |number| VolumeFile { path: format!("{number:0>1000}"), ..Default::default() };
+    let file = |number: u32| {
+        let digest = skep_folder_copy::merge::digest(
+            skep_folder_copy::merge::Kind::File,
+            &number.to_le_bytes(),
+        );
+        VolumeFile { path: number.to_string(), digest: digest.into(), ..Default::default() }
+    };
     for (wanted, reason) in [
         (VolumeFiles { volume: "../data".into(), ..list("new") }, "not a valid name"),
         (VolumeFiles { volume: "missing".into(), ..list("new") }, "missing"),
-        (VolumeFiles { files: (0..800).map(file).collect(), ..list("new") }, "too many files"),
+        (VolumeFiles { files: (0..90_000).map(file).collect(), ..list("new") }, "too many files"),
     ] {
         assert_refused(merge(&swarm.volumes, wanted).await, reason);
         assert_eq!(swarm.lists(), []);

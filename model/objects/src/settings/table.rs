@@ -170,9 +170,9 @@ settings! {
 
     RESTORE_LAST_GOOD = "skep.restore-last-good", restore_last_good: bool = parse::boolean {
         help: "While an update is paused, start the last spec that ran well in a slot whose new \
-            task has failed",
+            task has failed. Without the label it does, unless a new image has run on the \
+            service's data",
         form: Switch,
-        default: "true",
     }
 
     PROGRESS_DEADLINE = "skep.progress-deadline", progress_deadline: Duration = parse::duration {

@@ -94,7 +94,7 @@ impl Binds<'_, '_> {
         let own =
             [folder_volume(self.stack.name, relative), file_volume(self.stack.name, relative)];
         let exists =
-            |own| self.context.volumes.contains(renamed.as_ref().map_or(own, |it| &it.volume));
+            |name| self.context.volumes.contains(renamed.as_ref().map_or(name, |it| &it.volume));
         let edit = self.stack.file_system.edit();
         let is_file_in =
             |edit: &crate::Edit| edit.bound_path(relative).is_some_and(|it| it.is_file);

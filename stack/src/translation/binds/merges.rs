@@ -281,8 +281,9 @@ impl Binds<'_, '_> {
             report.change(entry, format!("{shown} is {}", if *is_data { "data" } else { "code" }));
         }
 
-        let is_local =
-            |it: &VolumeFile| scan.files.get(&it.path).is_some_and(|own| own.digest == it.digest);
+        let is_local = |it: &VolumeFile| {
+            scan.files.get(&it.path).is_some_and(|local| local.digest == it.digest)
+        };
         let foreign = found.files.values().filter(|it| !merge.is_data(&it.path) && !is_local(it));
         merge.foreign = Some(foreign.map(|file| file.path.clone()).collect());
         let is_kept =

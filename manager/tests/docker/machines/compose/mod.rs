@@ -10,8 +10,10 @@ mod image;
 mod ipvs;
 mod later;
 mod migration;
+mod pipeline;
 mod ports;
 mod probes;
+mod releases;
 
 use std::{path::Path, thread};
 

@@ -51,7 +51,8 @@ impl History {
 
     /// `redeploy`: the kept files deploy nothing that an earlier command has left out.
     pub(super) async fn redeploy(&mut self) -> Result<(), Violation> {
-        if !self.model.is_in_order() {
+        // The files that a concurrent command has added count as a change of the release.
+        if !self.model.is_in_order() || !self.model.untracked_code.is_empty() {
             return Ok(());
         }
 

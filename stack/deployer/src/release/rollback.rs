@@ -50,17 +50,26 @@ impl<'h> Releases<'h> {
     /// deployment that `record` has returned to. So repeated undos go further back.
     fn good_before(&self, record: &Record) -> Option<&'h Record> {
         let releases = good_releases(record.content(self.tables)?);
-        let (number, is_found) = self.first_with_releases_of(&record.deployment);
-        let differs = |content: &StackContent| {
+        let (mut number, is_found) = self.first_with_releases_of(&record.deployment);
+        let differs = |other: &Record, content: &StackContent| {
             let earlier = good_releases(content);
+            let is_found = is_found || other.deployment.origin == FOUND_ORIGIN;
             // A record of changes by hand is no release of its own, if only the replicas differ.
             !(are_same(&earlier, &releases) || is_found && have_same_tasks(&earlier, &releases))
         };
-        self.good().find(|other| {
-            other.deployment.number < number
-                && other.deployment.content_digest != record.deployment.content_digest
-                && other.content(self.tables).is_none_or(differs)
-        })
+        for other in self.good() {
+            if other.deployment.number >= number {
+                continue;
+            }
+            if other.deployment.content_digest != record.deployment.content_digest
+                && other.content(self.tables).is_none_or(|content| differs(other, content))
+            {
+                return Some(other);
+            }
+            // A deployment that has changed nothing does not hide the undo before it.
+            number = self.first_with_releases_of(&other.deployment).0;
+        }
+        None
     }
 
     /// Follows undos to the deployment that they have returned to. Returns its number, and whether

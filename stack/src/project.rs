@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use crate::{
     Error, Note, Objects,
     kept::{Layout, Trace},
+    names::dns_label,
     objects,
     source::{FileSystem, Resolved, Variables},
     tree::{Map, Node, to_yaml},
@@ -38,6 +39,14 @@ impl Project {
     /// The active profiles that no service has.
     pub fn unused_profiles(&self) -> &[String] {
         &self.unused_profiles
+    }
+
+    /// Returns the names in the swarm of the services that a profile or a selection leaves out.
+    pub fn left_out(&self, stack: &str) -> Vec<String> {
+        let mut names =
+            Vec::from_iter(self.inactive_services.iter().map(|it| dns_label(stack, it)));
+        names.sort();
+        names
     }
 
     /// The name that the files give to the application.

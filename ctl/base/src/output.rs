@@ -104,6 +104,11 @@ impl Output {
         Output(Stream::Out)
     }
 
+    /// The output of work whose results are only messages, because another program has stdout.
+    pub fn stderr() -> Output {
+        Output(Stream::Err)
+    }
+
     /// Prints a line.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
         writeln!(self.0, "{}", text.as_ref())?;

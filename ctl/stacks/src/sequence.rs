@@ -103,7 +103,8 @@ impl Sequence {
         let lists = merges.iter().map(|merge| merge.wanted.clone()).collect();
         let mut kept = kept_files(files, ignored, lists);
         if let (Input::Compose(project, options), Some(record)) = (&input, &record) {
-            let partial = Partial { project, objects: &objects, record, running: &running };
+            let partial =
+                Partial { project, objects: &objects, record, running: &running, merges: &merges };
             partial
                 .release_unchanged(&session.connection, &options.stored_project, &mut kept)
                 .await?;
@@ -135,6 +136,15 @@ impl Sequence {
             ports::warn_of_ipv6(file, &running, obstacles.ipv6_hostnames);
             anonymous::check(&session.connection, &request).await?;
             let mut merges = Merges::check(&session.connection, merges).await?;
+            let deployed =
+                Vec::from_iter(file.services.iter().flat_map(|it| &it.spec).map(spec_name));
+            let others = merges.seen_by(&running, &deployed).join(", ");
+            if !others.is_empty() && !self.prune {
+                eprintln!(
+                    "Warning: {} will see the new files without a restart; 'skep up' restarts all",
+                    one_line(&others)
+                );
+            }
             if self.rollout.is_dry_run() {
                 merges.preview(session)?;
                 // After a restore, files change although no spec does.
@@ -206,6 +216,7 @@ impl Sequence {
             prune: self.prune,
             converts: self.convert,
             reused: files.reused_payloads(),
+            left_out: files.left_out(stack),
             ..DeploymentRequest::default()
         }
     }

@@ -58,6 +58,12 @@ pub(crate) fn require_output(scope: &Scope<'_>, task: &Task) -> Result<(), Refus
     Err(scope.principal.lacks(Administer, " for the output of another user's run"))
 }
 
+/// Whether the task is that of this user's `skep run`.
+pub(crate) fn is_own_run(scope: &Scope<'_>, task: &Task) -> bool {
+    let purpose = one_off::purpose_of_task(task);
+    purpose == Some(Purpose::Run) && may_read(scope, &task.service_id, purpose)
+}
+
 fn may_read(scope: &Scope<'_>, service_id: &str, purpose: Option<Purpose>) -> bool {
     // The revision 0 has the user who has created the job.
     let creation = || revision::get(scope.tables, service_id, 0).unreadable_as_absent();

@@ -285,7 +285,7 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     for user in users::of_volumes(tables, &run.names(), node_id) {
         if UpdatePhase::of(&user.service).has_failed() {
             warnings.insert(format!(
-                "the update of {} stays paused; afterwards, deploy it again or roll it back",
+                "the update of {} has failed, and its new image may start on the restored data; to prevent that, first roll it back",
                 user.name()
             ));
         }

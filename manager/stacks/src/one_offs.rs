@@ -28,11 +28,12 @@ use skep_proto::{
     role_constraint::as_written,
     roles::Permission,
     skep::{
-        CreateOneOffRequest, DeploymentRequest, StartOneOffRequest, WaitOneOffRequest,
+        CreateOneOffRequest, Deployment, DeploymentRequest, StartOneOffRequest, WaitOneOffRequest,
         deployment_request::Source,
     },
     swarmkit::{Service, ServiceSpec, Task, TaskState, container_spec::PullOptions},
 };
+use skep_resources::image_updates::image_of;
 use skep_store::{By, Tables, Tx};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -48,6 +49,8 @@ const MISSED_CHECKS_MAX: u32 = 7;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const KEY_LENGTH_MAX: usize = 16;
+/// Bounds the record of a deployment.
+const RUN_IMAGES_MAX: usize = 100;
 
 /// For each job by its ID, the checks since its lease was renewed.
 pub(crate) type Leases = Mutex<HashMap<String, u32>>;
@@ -88,6 +91,12 @@ impl Deployer {
         let mut writes = plan.writes.clone();
         writes.retain(|write| matches!(write, Write::CreateNetwork(_) | Write::CreatePayload(_)));
         self.write_for(author, &plan, &writes).await?;
+        if let Some(image) = change.new.as_ref().map(|spec| image_of(spec.task.as_deref())) {
+            self.store
+                .update(|tx| note_run(tx, &stack, image))
+                .await
+                .map_err(ControlError::from)?;
+        }
 
         let source = |tx: &Tx| {
             let live = tx.find_one::<Service>(By::Name(name.clone()));
@@ -211,6 +220,17 @@ impl Deployer {
         *leases = ids.iter().map(next).collect();
         ids.into_iter().filter(|id| leases[*id] >= MISSED_CHECKS_MAX).cloned().collect()
     }
+}
+
+/// Records when an image has first run, so that a failure names a backup from before that.
+fn note_run(tx: &mut Tx, stack: &str, image: &str) -> Result<(), ControlError> {
+    let all = skep_resources::list_readable::<Deployment>(tx, &[stack]);
+    let Some(mut last) = all.max_by_key(|deployment| deployment.number) else { return Ok(()) };
+    if last.run_images.len() < RUN_IMAGES_MAX && !last.run_images.contains_key(image) {
+        last.run_images.insert(image.to_owned(), tx.now().seconds);
+        skep_resources::save(tx, &last)?;
+    }
+    Ok(())
 }
 
 /// Returns the name of the service in a request's file. Its steps do not count.

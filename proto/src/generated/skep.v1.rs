@@ -2649,7 +2649,7 @@ pub struct VolumeFiles {
     /// Whether it holds code or configuration, so that a file which leaves the checkout leaves the volume too.
     #[prost(bool, tag = "4")]
     pub follows_removals: bool,
-    /// Whether it started empty, and no service could write to it since.
+    /// Whether it started empty or as code, and no service could write to it since.
     #[prost(bool, tag = "5")]
     pub is_unwritten: bool,
     /// Whether files were changed after the first copy.
@@ -6858,6 +6858,9 @@ pub struct DeploymentRequest {
     /// Only for CreateOneOffOfRelease. Its `service_id` is empty.
     #[prost(message, optional, tag = "14")]
     pub one_off: ::core::option::Option<CreateOneOffRequest>,
+    /// The names of the services that the project has, and that `file` leaves out on purpose.
+    #[prost(string, repeated, tag = "15")]
+    pub left_out: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
     pub source: ::core::option::Option<deployment_request::Source>,
 }
@@ -6962,6 +6965,9 @@ pub struct ProjectFiles {
     /// The keys of the services that do not have the release of these files, because 'skep up SERVICE' has left them out.
     #[prost(string, repeated, tag = "18")]
     pub held_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of the project's record, which a rollback to this deployment restores. The leader sets them. Empty if they are too large.
+    #[prost(message, repeated, tag = "19")]
+    pub inputs: ::prost::alloc::vec::Vec<ProjectInput>,
 }
 /// Where the data of a declared secret or config came from: a file, a variable, or else the Compose file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7203,6 +7209,15 @@ pub struct Deployment {
     /// The services whose sites have stopped answering with this content.
     #[prost(string, repeated, tag = "47")]
     pub broken_sites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in its request.
+    #[prost(string, repeated, tag = "48")]
+    pub left_out: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The images that `skep run` has started since this deployment and before their own, each with the Unix seconds of its first run.
+    #[prost(btree_map = "string, int64", tag = "49")]
+    pub run_images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
 }
 /// The rights by which a deployment runs. It is cancelled when they are revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

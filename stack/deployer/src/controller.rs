@@ -280,9 +280,10 @@ fn finish(
 ) -> Result<Vec<Write>, Refused> {
     if outcome.state == DeploymentState::Failed {
         deployment.warnings.extend(kept_after_failure(tables, &deployment));
-        for reversal in
-            shared_code::reversals(tables, &deployment.stack, files::Running::HasFailed)?
-        {
+        // An unreadable list of files must not keep the deployment from ending.
+        let reversals =
+            shared_code::reversals(tables, &deployment.stack, files::Running::HasFailed);
+        for reversal in reversals.unwrap_or_default() {
             let service = crate::swarm::name_of(&reversal.service);
             let warning = format!("service {service} goes back with the files that it shares");
             deployment.warnings.push(warning);

@@ -30,6 +30,9 @@ pub fn within_limit(mut files: ProjectFiles) -> ProjectFiles {
         files.volume_files.clear();
     }
     if is_too_large(&files) {
+        files.inputs.clear();
+    }
+    if is_too_large(&files) {
         files.hidden = None;
     }
     if is_too_large(&files) {

@@ -1,8 +1,8 @@
 //! Stores and removes the record that `skep up` keeps of a project.
 
 use prost::Message as _;
-use skep_proto::skep::{ProjectRecord, project_input::Source};
-use skep_resources::projects;
+use skep_proto::skep::{ProjectFiles, ProjectRecord, project_input::Source};
+use skep_resources::{ReadResult as _, projects};
 use skep_store::Tables;
 
 use crate::{Refused, Write};
@@ -35,6 +35,20 @@ pub(crate) fn write(
         )));
     }
     Ok(Some(Write::Resource(skep_resources::repair(tables, &record)?)))
+}
+
+/// Gives the record the inputs of the deployment that a rollback returns to. The next deployment is
+/// then compared with the values that run, and with those who have deployed them.
+pub(crate) fn restore_inputs(
+    tables: &Tables,
+    stack: &str,
+    target: Option<&ProjectFiles>,
+) -> Result<Option<Write>, Refused> {
+    let inputs = target.map(|files| files.inputs.clone()).filter(|inputs| !inputs.is_empty());
+    // An unreadable record must not prevent a rollback.
+    let stored = projects::record(tables, stack).unreadable_as_absent();
+    let Some((stored, inputs)) = stored.zip(inputs) else { return Ok(None) };
+    write(tables, stack, ProjectRecord { inputs, ..stored }, None)
 }
 
 /// Whether the client's check of the values in local files has the same result for both records.

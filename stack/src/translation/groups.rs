@@ -7,8 +7,9 @@ use std::{
 
 use skep_objects::{
     host_paths,
-    labels::{DATA_GROUP, STICKY},
+    labels::{self, DATA_GROUP, STICKY},
     sticky,
+    volumes::mounts,
 };
 use skep_proto::{
     local_data::{is_disposable, is_local_data},
@@ -69,6 +70,25 @@ pub fn assign(drafts: &mut [Draft], report: &mut Report) {
         } else if local.clone().next().is_some() && local.all(|mounted| is_system(&mounted.mount)) {
             // The leader would warn that it may lose data.
             draft.labels().insert(STICKY.into(), "false".into());
+        }
+    }
+}
+
+/// Keeps each service in the group of a running one that is `left_out` and shares data with it.
+pub fn join_left_out(drafts: &mut [Draft], left_out: &BTreeSet<String>, context: &Context) {
+    for other in left_out.iter().filter_map(|name| context.translated(name)) {
+        let Some(group) = labels::text(other, DATA_GROUP) else { continue };
+        let mut shared = Vec::from_iter(mounts(other.task.as_deref()).iter().filter_map(storage));
+        shared.retain(|storage| matches!(storage, Storage::Volume(_)));
+        for draft in drafts.iter_mut().filter(|draft| !is_spread(draft) && !has_opted_out(draft)) {
+            if draft
+                .mounts
+                .iter()
+                .filter_map(|it| storage(&it.mount))
+                .any(|it| shared.contains(&it))
+            {
+                draft.labels().entry(DATA_GROUP.into()).or_insert_with(|| group.to_owned());
+            }
         }
     }
 }

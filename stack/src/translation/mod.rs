@@ -257,8 +257,7 @@ impl ComposeProject {
 
     /// The names in the swarm of the services whose profiles are not active.
     pub fn inactive_services(&self) -> BTreeSet<String> {
-        let keys = self.project.inactive_services.iter();
-        keys.map(|key| self.service_name(key)).collect()
+        self.project.left_out(&self.name).into_iter().collect()
     }
 
     /// Builds the objects, or says all that prevents it.
@@ -340,6 +339,7 @@ impl ComposeProject {
         traefik::copy_labels(&mut drafts, context, report)?;
         ipvs::adapt(&mut drafts, objects, context, report)?;
         groups::keep_on_adopted_machine(&mut drafts, context);
+        groups::join_left_out(&mut drafts, &self.inactive_services(), context);
         groups::assign(&mut drafts, report);
         for draft in &mut drafts {
             let host_names = servers::host_names(draft, context);

@@ -62,11 +62,8 @@ async fn tracked(folder: &Path) -> Option<BTreeSet<PathBuf>> {
         // Git may list the files of a submodule that is not checked out.
         for entry in entries(&list_files(folder, "--stage").await?) {
             let path = entry.splitn(2, |byte| *byte == b'\t').nth(1).map(absolute);
-            paths.extend(
-                path.filter(|path| {
-                    entry.starts_with(SUBMODULE_MODE) && !path.join(".git").exists()
-                }),
-            );
+            let is_submodule = entry.starts_with(SUBMODULE_MODE);
+            paths.extend(path.filter(|path| is_submodule && !path.join(".git").exists()));
         }
     }
     // The project may be in a repository that has nothing to do with it.
@@ -78,8 +75,8 @@ async fn list_files(folder: &Path, option: &str) -> Option<Vec<u8>> {
     let mut git = Command::new("git");
     // The option would run a program of the repository's configuration.
     git.args(["-c", "core.fsmonitor=false", "ls-files", "-z", option, "--", ":/"]);
-    let output =
-        git.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true).output().await.ok()?;
+    git.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true);
+    let output = git.output().await.ok()?;
     output.status.success().then_some(output.stdout)
 }
 

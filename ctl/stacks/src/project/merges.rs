@@ -6,7 +6,10 @@
 //! Stock managers cannot do that. Their volumes get the files at once, and lose them
 //! again if the deployment fails before it has changed their services.
 
-use std::{collections::BTreeSet, iter::Peekable};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::Peekable,
+};
 
 use bytes::Bytes;
 use futures::stream;
@@ -17,6 +20,7 @@ use skep_ctl_base::{
 };
 use skep_deployer::{content::listed, history::Record};
 use skep_objects::{
+    autoscale::replicas,
     labels::FILES_DIGEST,
     one_off,
     volumes::{mounts, spec_name},
@@ -91,6 +95,30 @@ impl Merges {
         let all = self.checked.iter();
         all.filter(|(_, found)| !found.written.is_empty() || !found.removed.is_empty())
             .map(|(merge, _)| merge)
+    }
+
+    /// Returns the running services that see the files which change, apart from those that are
+    /// `deployed`.
+    pub fn seen_by<'s>(
+        &self,
+        running: &'s BTreeMap<String, ServiceSpec>,
+        deployed: &[&str],
+    ) -> Vec<&'s str> {
+        let is_changed = |name: &str| self.changing().any(|merge| merge.wanted.volume == name);
+        let seeing = running.iter().filter(|(name, spec)| {
+            let has_tasks = replicas(spec) != Some(0) && one_off::purpose(spec).is_none();
+            let sees = mounts(spec.task.as_deref()).iter().any(|mount| is_changed(&mount.source));
+            has_tasks && sees && !deployed.contains(&name.as_str())
+        });
+        seeing.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Keeps only the merges of new volumes, and those that write or remove a file.
+    pub fn only_needed(mut self) -> Merges {
+        self.checked.retain(|(merge, found)| {
+            merge.base == MergeBase::New || !found.written.is_empty() || !found.removed.is_empty()
+        });
+        self
     }
 
     /// Prints what would change.
@@ -206,6 +234,12 @@ fn without_conflict(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles
     if found.conflicts.iter().all(|path| merge.forced.contains(path)) {
         return Err(Failure::Invalid(one_line(&format!(
             "{paths} cannot be replaced in the volume {}, which has a database in use or no ordinary file there: stop its service with 'skep stop', or remove that with 'skep exec'",
+            found.volume
+        ))));
+    }
+    if found.conflicts.iter().all(|path| merge.wanted.files.iter().all(|file| file.path != *path)) {
+        return Err(Failure::Invalid(one_line(&format!(
+            "this checkout no longer has {paths}, which a container has changed in the volume {}: to keep that, add {keep}; to delete it, add {replace}",
             found.volume
         ))));
     }

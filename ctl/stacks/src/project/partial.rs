@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_deployer::files::in_effect;
+use skep_objects::volumes::mounts;
 use skep_proto::{
     skep::{ProjectFiles, ProjectRecord, project_input::Kind},
     swarmkit::ServiceSpec,
 };
-use skep_stack::{ComposeProject, Objects};
+use skep_resources::volume_files::changes;
+use skep_stack::{ComposeProject, FileMerge, Objects};
 
 use super::stored_project::StoredProject;
 use crate::stack::{deployments, kept};
@@ -18,6 +20,7 @@ pub struct Partial<'p> {
     pub project: &'p ComposeProject,
     pub objects: &'p Objects,
     pub record: &'p ProjectRecord,
+    pub merges: &'p [FileMerge],
     /// The services of the stack, by name.
     pub running: &'p BTreeMap<String, ServiceSpec>,
 }
@@ -44,7 +47,8 @@ impl Partial<'_> {
         // that it changes.
         let mut sharing = files.held_services.clone();
         let has_new_content = stored.record().is_none_or(|before| self.has_new_content(before));
-        sharing.retain(|key| has_new_content && self.shares_content(key));
+        sharing
+            .retain(|key| has_new_content && self.shares_content(key) || self.sees_new_code(key));
 
         self.project.release_unchanged(files, earlier, &stored.variables());
         sharing.retain(|key| !files.held_services.contains(key));
@@ -59,6 +63,17 @@ impl Partial<'_> {
             Vec::from_iter(inputs.map(|input| (input.name.clone(), input.digest)))
         };
         digests(before) != digests(self.record)
+    }
+
+    /// Whether the running service with this key mounts a volume whose files change.
+    fn sees_new_code(&self, key: &str) -> bool {
+        let spec = self.running.get(&self.project.service_name(key));
+        let mounts = mounts(spec.and_then(|spec| spec.task.as_deref()));
+        let mut lists = self.merges.iter().filter_map(|it| Some((it.base.list()?, &it.wanted)));
+        lists.any(|(old, new)| {
+            mounts.iter().any(|it| it.source == new.volume)
+                && !changes(&old.files, &new.files, &[]).is_empty()
+        })
     }
 
     /// Whether the running service with this key has a secret or config of this deployment.

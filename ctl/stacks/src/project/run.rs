@@ -4,7 +4,9 @@
 use skep_ctl_base::{
     console::is_captured,
     errors::{Failure, one_line},
+    output::Output,
     question,
+    resolve::named,
     session::Session,
 };
 use skep_ctl_services::container::{self, Origin};
@@ -12,15 +14,20 @@ use skep_objects::{
     labels::{self, COMPOSE},
     volumes::spec_name,
 };
-use skep_proto::{skep::ChangeAction, swarmkit::Service};
+use skep_proto::{
+    skep::{ChangeAction, deployment_request::Source},
+    swarmkit::Service,
+};
 use skep_stack::{
     ComposeProject, Search, Selection, Translation, load_project, project_name, service_name,
 };
 
-use super::{ComposeOptions, handover::Consent, in_place, merges::Merges, up::load_folder};
+use super::{
+    ComposeOptions, handover::Consent, in_place, merges::Merges, seed::seed, up::load_folder,
+};
 use crate::{
     sequence::{Login, Sequence},
-    stack::{RolloutOptions, deployments, kept, list::services},
+    stack::{RolloutOptions, backups, deployments, kept, list::services},
 };
 
 const HEADING: &str = "Release";
@@ -80,7 +87,7 @@ impl ReleaseOptions {
         mut search: Search,
         key: &str,
     ) -> Result<Option<Origin>, Failure> {
-        let Some(stack) = deployed_project(session, &search).await? else { return Ok(None) };
+        let Some(stack) = deployed_project(session, &search, key).await? else { return Ok(None) };
         // A full name must work also if the file cannot be read.
         if key.starts_with(&format!("{stack}_")) {
             return Ok(None);
@@ -88,8 +95,11 @@ impl ReleaseOptions {
 
         let ignored =
             kept::find(&session.connection, &stack, 0).await?.unwrap_or_default().ignored_fields;
-        let mut options =
-            ComposeOptions { overwrites: self.overwrite, ..ComposeOptions::ignoring(&ignored)? };
+        let mut options = ComposeOptions {
+            overwrites: self.overwrite,
+            is_for_run: true,
+            ..ComposeOptions::ignoring(&ignored)?
+        };
         let selection = Selection {
             services: vec![key.to_owned()],
             without_dependencies: true,
@@ -102,12 +112,14 @@ impl ReleaseOptions {
         }
 
         let found = async { self.translate(session, loaded?, options, key).await };
-        found.await.inspect_err(|_| {
-            let name = one_line(&service_name(&stack, key));
+        let (outcome, name) = (found.await, service_name(&stack, key));
+        if outcome.is_err() && named::<Service>(&session.connection, &name).await?.is_some() {
             eprintln!(
-                "Note: to use the deployed release in place of this folder's, run 'skep run {name}'"
+                "Note: 'skep run {}' uses the deployed release in place of this folder's",
+                one_line(&name)
             );
-        })
+        }
+        outcome
     }
 
     async fn translate(
@@ -124,24 +136,38 @@ impl ReleaseOptions {
             Sequence { build: !self.no_build, login: Login::IfNeeded, ..Sequence::new(rollout) };
         let mut context = options.check(session, &project).await?;
         options.build(&sequence, &session.connection, &mut project, &mut context).await?;
+        let running = context.running.clone();
         let Translation { mut objects, merges, .. } =
             options.translate(&sequence, session, &project, context).await?;
 
-        // The service's own tasks would see these files too, and that is a deployment.
-        let (connection, name) = (&session.connection, project.service_name(key));
-        if !objects.seeds.is_empty()
-            || Merges::check(connection, merges).await?.changing().next().is_some()
-        {
+        // New files for a service that serves visitors would be a deployment.
+        let (connection, name) = (&session.connection.clone(), project.service_name(key));
+        let mut merges = Merges::check(connection, merges).await?.only_needed();
+        let seeing = merges.seen_by(&running, &[]).join(", ");
+        if !seeing.is_empty() {
             return Err(Failure::Invalid(one_line(&format!(
-                "this folder has files that the volumes of {key} have not got: run 'skep up {key}' first, or make the command a pre_start step"
+                "this folder has changed files in a volume that {seeing} uses: run 'skep up' first, or make the command a pre_start step"
             ))));
         }
 
         sequence.add_logins(connection, &mut objects).await?;
+        let seeds = std::mem::take(&mut objects.seeds);
         let spec =
             objects.services.iter().map(|it| it.spec.clone()).find(|it| spec_name(it) == name);
         let request = sequence.request(project.name(), project.files(), objects);
         let plan = deployments::plan(connection, &request).await?;
+        if !self.yes {
+            plan.older_images.iter().try_for_each(|warning| question::confirm_warning(warning))?;
+        }
+
+        // Standard output belongs to the command.
+        let session = &mut Session { connection: connection.clone(), output: Output::stderr() };
+        backups::save_before_new_images(session, &request, &sequence.rollout).await?;
+        merges.send(session, false).await?;
+        if let Some(Source::File(file)) = &request.source {
+            seed(session, project.name(), &seeds, file).await?;
+        }
+
         match plan.services.iter().find(|change| change.name == name).map(|change| change.action())
         {
             Some(ChangeAction::Keep) => return Ok(None),
@@ -151,15 +177,16 @@ impl ReleaseOptions {
                 one_line(&name)
             ),
         }
-        if !self.yes {
-            plan.older_images.iter().try_for_each(|warning| question::confirm_warning(warning))?;
-        }
         Ok(Some(Origin { service: Service { spec, ..Service::default() }, release: Some(request) }))
     }
 }
 
 /// Returns the name of the project that the search finds, if `skep up` has deployed it.
-async fn deployed_project(session: &Session, search: &Search) -> Result<Option<String>, Failure> {
+async fn deployed_project(
+    session: &Session,
+    search: &Search,
+    key: &str,
+) -> Result<Option<String>, Failure> {
     // With -p, the file in this folder may be that of another project.
     let is_named = !search.source.files.is_empty() || search.source.folder.is_some();
     let of_file =
@@ -168,6 +195,16 @@ async fn deployed_project(session: &Session, search: &Search) -> Result<Option<S
     let stack = search.name.clone().unwrap_or(of_file.clone());
 
     let running = services(&session.connection, &stack).await?;
+    let has_service = || load_project(search).is_ok_and(|project| project.has_service(key));
+    if running.is_empty()
+        && has_service()
+        && named::<Service>(&session.connection, key).await?.is_none()
+    {
+        return Err(Failure::Invalid(one_line(&format!(
+            "project {stack} is not deployed; run 'skep up' first"
+        ))));
+    }
+
     let is_project = running
         .iter()
         .flat_map(|service| &service.spec)

@@ -53,6 +53,8 @@ pub struct ComposeOptions {
     pub renamed: Vec<PathBuf>,
     /// Whether the values and files of this checkout replace others without a question.
     pub overwrites: bool,
+    /// Whether the translation is only for the task of `skep run`.
+    pub is_for_run: bool,
     pub pull: Option<PullPolicy>,
     pub stored_project: StoredProject,
     /// The ID of the project's folder, if the project is named after it.
@@ -279,7 +281,9 @@ impl ComposeOptions {
     /// Names the values and files that change, and asks about those of other origins.
     fn confirm_inputs(&self, translation: &Translation, is_dry_run: bool) -> Result<(), Failure> {
         if !translation.changed_inputs.is_empty() {
-            eprintln!("Note: this deployment {}", one_line(&translation.changed_inputs));
+            let subject =
+                if self.is_for_run { "for this run, the folder" } else { "this deployment" };
+            eprintln!("Note: {subject} {}", one_line(&translation.changed_inputs));
         }
         if self.overwrites || translation.unconfirmed.is_empty() {
             return Ok(());
@@ -288,7 +292,11 @@ impl ComposeOptions {
         if is_dry_run {
             return Ok(());
         }
-        question::confirm("Deploy the values and files that are here?", "nothing was changed")
+        let verb = if self.is_for_run { "Use" } else { "Deploy" };
+        question::confirm(
+            &format!("{verb} the values and files that are here?"),
+            "nothing was changed",
+        )
     }
 
     /// Names the stored variables that a file has hidden.

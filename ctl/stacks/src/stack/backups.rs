@@ -65,11 +65,17 @@ pub async fn save_before_new_images(
 fn has_new_image(request: &DeploymentRequest, running: &[Service]) -> bool {
     let Some(Source::File(file)) = &request.source else { return false };
     file.services.iter().flat_map(|service| &service.spec).any(|spec| {
-        let live = running.iter().find(|live| live.name() == spec_name(spec));
-        let (old, new) =
-            (live.map(|live| image_of(live.task_spec())), image_of(spec.task.as_deref()));
         // A tag without a digest keeps the digest that runs.
-        old.is_some_and(|old| old != new && old.split('@').next() != Some(new))
+        let wanted = image_of(spec.task.as_deref());
+        let has_it = |service: &Service| {
+            let image = image_of(service.task_spec());
+            image == wanted || image.split('@').next() == Some(wanted)
+        };
+        match running.iter().find(|live| live.name() == spec_name(spec)) {
+            Some(live) => !has_it(live),
+            // A new service, such as a tool for migrations, may work on the data of the others.
+            None => !running.is_empty() && !running.iter().any(has_it),
+        }
     })
 }
 

@@ -89,7 +89,9 @@ impl Redeploy {
                         let advice = "run 'skep up --remove-orphans' in the project's folder";
                         return Err(Failure::Invalid(one_line(&format!("{text}; {advice}"))));
                     }
-                    eprintln!("Note: {}; it stays as it is", one_line(&text));
+                    let advice = "It stays as it is, and gets no new value of 'skep env' before \
+                                  the next 'skep up'";
+                    eprintln!("Warning: {}. {advice}", one_line(&text));
                 }
                 if prune {
                     orphans::check(&session.connection, &project, "--prune").await?;

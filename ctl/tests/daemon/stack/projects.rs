@@ -160,7 +160,7 @@ services:
         "KEY=test skep up -q web && sed -i s/web:2/web:3/ compose.yaml && KEY=test skep up -q web",
     );
     let said = succeeds(&daemon, "rm site.conf proxy.env && skep stack redeploy -q shop");
-    assert!(said.contains("has left out db,") && !said.contains("Warning"), "{said}");
+    assert!(said.contains("has left out db,") && said.lines().count() == 1, "{said}");
     assert_eq!(specs(), before);
     assert!(fails(&daemon, "skep stack redeploy -q --prune shop").contains("has left out db"));
 
@@ -225,6 +225,33 @@ fn stored_variables_replace_the_env_file_and_a_clone_without_either_is_refused()
     assert!(fails(&daemon, "skep env rm PASSWORD").contains("no stored variable"));
     succeeds(&daemon, "skep env set -p blog KEY=b && skep stack deploy -q -c compose.yaml blog");
     assert!(succeeds(&daemon, &env.replace("shop", "blog")).contains("KEY=b"));
+}
+
+#[test]
+fn after_a_rollback_a_value_belongs_to_whoever_has_deployed_it_before() {
+    let daemon = Daemon::with_workers(1);
+    let web = "{image: 'app:1', environment: [KEY], scale: 0}";
+    daemon.write("compose.yaml", &format!("{{name: shop, services: {{web: {web}}}}}"));
+    let colleague = "echo KEY=test > .env && USER=colleague skep up -q";
+    succeeds(&daemon, "echo KEY=live > .env && CI=true skep up -q");
+    succeeds(&daemon, &format!("{colleague} --overwrite && skep stack rollback -q shop"));
+
+    assert!(fails(&daemon, colleague).contains("what a pipeline has deployed: KEY"));
+    succeeds(&daemon, "echo KEY=rotated > .env && CI=true skep up -q");
+}
+
+#[test]
+fn one_service_is_deployed_beside_those_that_share_its_volume() {
+    let daemon = daemon();
+    assert!(
+        text(&daemon.run("skep run web true")).contains("is not deployed; run 'skep up' first")
+    );
+    succeeds(&daemon, "skep up -q web && skep up -q worker");
+    assert_eq!(succeeds(&daemon, NODES).lines().count(), 1);
+
+    succeeds(&daemon, "skep up -q");
+
+    assert_eq!(succeeds(&daemon, "skep up -q worker"), "");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use skep_objects::{backups::BackupPolicy, labels::API_ROLE, quote::bare};
 use skep_proto::{
-    roles::Permission::Administer,
+    roles::Permission::{Administer, Deploy},
     skep::ContainerOperation,
     swarmkit::{Annotations, Service, ServiceSpec, Task},
 };
@@ -44,7 +44,13 @@ pub fn stays_in_stack(tables: &Tables, task: &Task) -> bool {
 fn call(scope: &Scope<'_>, task: &Task, operation: ContainerOperation) -> Result<(), Refusal> {
     use ContainerOperation::*;
     let stack = stack_of_task(task);
-    scope.require_for(operation.permission(), Kind::Task, stack)?;
+    // With piped input, the command of `skep run` is an exec. Its user has chosen it anyway.
+    let is_command_of_run = matches!(operation, CreateExec | StartExec | InspectExec)
+        && one_offs::is_own_run(scope, task)
+        && scope.may(Deploy, stack);
+    if !is_command_of_run {
+        scope.require_for(operation.permission(), Kind::Task, stack)?;
+    }
     match operation {
         State | Stats => return Ok(()),
         Logs => return one_offs::require_output(scope, task),

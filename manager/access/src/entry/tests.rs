@@ -187,3 +187,19 @@ async fn the_output_of_a_run_is_only_for_its_user() {
         assert_eq!(SubscribeLogsMessage { messages }.filter(&scope), Ok(is_shown));
     }
 }
+
+#[tokio::test]
+async fn a_deployer_runs_commands_only_in_the_task_of_its_own_run() {
+    let of_run = Some((skep_objects::labels::RUN, "shop_web"));
+    for (label, name, is_allowed) in
+        [(of_run, "ci", true), (of_run, "other", false), (None, "ci", false)]
+    {
+        let (store, _) = swarm(spec(false, label), spec(false, label), "ci").await;
+        let principal =
+            Principal { grants: vec![Grant::new(Role::Deployer, "shop")], ..user(name) };
+        let scope = Scope { tables: &store.view(), principal: &principal };
+
+        assert_eq!(call_passes(&scope, ContainerOperation::CreateExec), is_allowed, "{name}");
+        assert!(!call_passes(&scope, ContainerOperation::Forward));
+    }
+}

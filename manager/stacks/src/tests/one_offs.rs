@@ -105,7 +105,7 @@ async fn a_deployer_runs_only_what_it_could_deploy() {
 async fn the_job_of_a_release_changes_no_service_and_passes_the_policy() {
     let world = World::new().await;
     world.succeed(&shop([service("shop_web", "app:1")])).await;
-    let (ci, before) = (deployer(&world).await, world.history());
+    let ci = deployer(&world).await;
     let run = async |web, env: &[&str]| {
         let env = env.iter().map(|entry| entry.to_string()).collect();
         let options = Some(OneOffOptions { env, ..Default::default() });
@@ -123,7 +123,7 @@ async fn the_job_of_a_release_changes_no_service_and_passes_the_policy() {
 
     let image = |name| image_of(world.named::<Service>(name).unwrap().task_spec()).to_owned();
     assert_eq!([image(JOB), image("shop_web")], ["app:2", "app:1"]);
-    assert_eq!(world.history(), before);
+    assert_eq!(world.history().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

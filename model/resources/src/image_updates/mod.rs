@@ -133,15 +133,17 @@ pub fn restores(backups: &[SavedVolume]) -> Vec<Vec<&str>> {
     commands
 }
 
-/// Returns the last known backup of each volume of a service that had begun by this time.
-pub fn backups_before(tables: &Tables, service: &Service, time: i64) -> Vec<SavedVolume> {
+/// Returns the last known backup of each volume of these services that had begun by this time.
+pub fn backups_before(tables: &Tables, services: &[&Service], time: i64) -> Vec<SavedVolume> {
     let of_runs = backups::runs(tables).into_iter().filter(|run| run.kind() == RunKind::Volumes);
     let of_runs = of_runs.flat_map(|run| run.volumes).filter_map(|volume| volume.backup);
     let last_ones = backups::statuses(tables).into_iter().filter_map(|status| status.last);
-    let mut all = Vec::from_iter(of_runs.chain(last_ones).filter(|backup| {
+    let is_of = |service: &Service, backup: &Backup| {
         let is_mounted = mounts(service.task_spec()).iter().any(|it| it.source == backup.volume);
-        backup.created_at <= time && (is_mounted || backup.service_name == names::service(service))
-    }));
+        is_mounted || backup.service_name == names::service(service)
+    };
+    let mut all = Vec::from_iter(of_runs.chain(last_ones));
+    all.retain(|backup| backup.created_at <= time && services.iter().any(|it| is_of(it, backup)));
 
     all.sort_by_key(|backup| (backup.volume.clone(), Reverse(backup.created_at)));
     all.dedup_by(|older, newer| older.volume == newer.volume);

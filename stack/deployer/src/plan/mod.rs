@@ -11,6 +11,7 @@ pub(crate) mod queue;
 mod replacements;
 mod restarts;
 mod reuse;
+mod source;
 mod versions;
 mod warnings;
 pub(crate) mod writers;
@@ -29,9 +30,9 @@ use skep_objects::{
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
-        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, FileChange, NetworkChange,
-        ProjectFiles, RegistryCredentials, ServiceChange, SpecChange, StackContent, StackFile,
-        StackService, Submitter, deployment_request::Source,
+        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, NetworkChange,
+        RegistryCredentials, ServiceChange, SpecChange, StackService, Submitter,
+        deployment_request::Source,
     },
     swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
@@ -40,7 +41,8 @@ use skep_store::Tables;
 
 use self::{
     check::check,
-    versions::{Planner, Stored, Version},
+    source::{from_file, from_history, or_of_older_client},
+    versions::{Planner, Version},
 };
 use crate::{
     Refused, Swarm, Write,
@@ -49,9 +51,8 @@ use crate::{
     content::{name, start_order},
     files,
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
-    names::STACK_LABEL,
     payload::{Kind, Payload},
-    references::{Lookup, Target, by_id, rename},
+    references::{Lookup, Target, by_id},
     release::{self, Releases},
     steps::{self, Steps},
     swarm::name_of,
@@ -177,6 +178,7 @@ fn plan_as(
         file_changes,
         seen_project,
         one_off: _,
+        left_out,
     } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -196,6 +198,7 @@ fn plan_as(
         author: author.name,
         is_restricted: author.is_restricted,
         submitter,
+        left_out,
         ..Deployment::default()
     };
     let mut left_in_target = Vec::new();
@@ -254,7 +257,7 @@ fn plan_as(
     writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
     if !prune {
         let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
-        writers::check_left(tables, specs, &others)?;
+        writers::check_left(tables, &deployment, specs, &others)?;
     }
     changes.warnings.extend(warnings::warnings(swarm, &stack, &changes.services));
     let removal = |service: &Arc<Service>| ServiceChange {
@@ -293,7 +296,10 @@ fn plan_as(
         has_replaced_volume: release::files::has_replaced_volume(tables, &deployment)?,
     };
 
-    if let Some(record) = project.filter(|_| changes.rollback_to == 0) {
+    if changes.rollback_to != 0 {
+        writes.extend(crate::project::restore_inputs(tables, &stack, files.as_ref())?);
+    } else if let Some(record) = project {
+        files.iter_mut().for_each(|files| files.inputs.clone_from(&record.inputs));
         writes.extend(crate::project::write(tables, &stack, record, seen_project.as_ref())?);
     }
     writes.extend(queue::queue(
@@ -316,87 +322,6 @@ fn plan_as(
 /// How the services of a plan get their next specs.
 pub fn spec_change(plan: &DeploymentPlan) -> SpecChange {
     if plan.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert }
-}
-
-/// The content of a file, whose services refer to the present versions of its secrets and configs.
-fn from_file(
-    planner: Planner,
-    tables: &Tables,
-    stack: &str,
-    file: StackFile,
-    rng: &mut dyn RngCore,
-) -> Result<(StackContent, Vec<Version>), Refused> {
-    let StackFile { networks, mut services, secrets, configs } = file;
-    let stored = Stored::read(tables, planner);
-    let payloads =
-        secrets.into_iter().map(Payload::from).chain(configs.into_iter().map(Payload::from));
-    let mut versions = Vec::new();
-    let mut seen: HashMap<(Kind, String), Payload> = HashMap::new();
-    for payload in payloads {
-        // Two keys of a file can have one `name`.
-        match seen.insert((payload.kind, payload.name.to_lowercase()), payload.clone()) {
-            None => versions.push(stored.version(stack, payload, rng)),
-            Some(other) if other == payload => {}
-            Some(_) => {
-                let (noun, name) = (payload.kind.noun(), payload.name);
-                return Err(Refused(format!(
-                    "two different {noun}s have the name {name}; rename one of them"
-                )));
-            }
-        }
-    }
-    let of_kind = |kind: Kind| versions.iter().filter(move |version| version.payload.kind == kind);
-    let renamed =
-        |kind| of_kind(kind).map(|v| (v.file_name.clone(), v.payload.name.clone())).collect();
-    let (secrets, configs) = (renamed(Kind::Secret), renamed(Kind::Config));
-    for service in &mut services {
-        // The rest of a release is not checked, so it must not come from a client.
-        let StackService { spec, after, .. } = std::mem::take(service);
-        *service = StackService { spec, after, ..StackService::default() };
-        let spec = service.spec.get_or_insert_default();
-        spec.annotations
-            .get_or_insert_default()
-            .labels
-            .insert(STACK_LABEL.to_owned(), stack.to_owned());
-        rename(spec, &secrets, &configs);
-        skep_resources::swarm_images::pin(tables, spec);
-    }
-    let names = |kind| of_kind(kind).map(|version| version.payload.name.clone()).collect();
-    let (secrets, configs) = (names(Kind::Secret), names(Kind::Config));
-    Ok((StackContent { networks, services, secrets, configs }, versions))
-}
-
-/// A client before 0.7 has changed the files itself, and lists them with its Compose files.
-fn or_of_older_client(changes: Vec<FileChange>, files: Option<&ProjectFiles>) -> Vec<FileChange> {
-    if !changes.is_empty() {
-        return changes;
-    }
-    let lists = files.into_iter().flat_map(|files| &files.volume_files);
-    lists.map(|list| FileChange { wanted: Some(list.clone()), ..FileChange::default() }).collect()
-}
-
-/// The deployment that a rollback returns to, and its content.
-fn from_history<'h>(
-    tables: &'h Tables,
-    stack: &'h str,
-    history: &'h History,
-    number: u64,
-) -> Result<(&'h Deployment, StackContent), Refused> {
-    let mut record = history.find(stack, number)?;
-    if number == 0 {
-        record = Releases::new(tables, stack, history).undo_target().ok_or_else(|| {
-            Refused(format!(
-                "stack {stack} has no earlier deployment that worked and was different; see 'skep stack history {stack}'"
-            ))
-        })?;
-    }
-    let number = record.deployment.number;
-    let damaged = || {
-        Refused(format!(
-            "deployment {number} of stack {stack} is damaged; choose another one with --to"
-        ))
-    };
-    Ok((&record.deployment, record.content(tables).ok_or_else(damaged)?.clone()))
 }
 
 /// The writes for networks, secrets and configs.

@@ -97,6 +97,7 @@ pub fn queue(
             if !options.changes_services {
                 new.deployment.author.clone_from(&last.deployment.author);
             }
+            new.deployment.run_images.clone_from(&last.deployment.run_images);
             new.deployment.broken_sites.clone_from(&last.deployment.broken_sites);
             new.deployment =
                 Deployment { number, created_at, has_worked, has_copy, ..new.deployment };

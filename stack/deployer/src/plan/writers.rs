@@ -6,20 +6,24 @@ use std::sync::Arc;
 use skep_objects::host_paths::removal_option;
 use skep_objects::writers::{OtherWriter, Writers};
 use skep_proto::{
-    skep::StackService,
+    skep::{Deployment, StackService},
     swarmkit::{Service, ServiceSpec},
 };
 use skep_store::Tables;
 
-use crate::{Refused, content::name, steps::is_step};
+use crate::{Refused, content::name, steps::is_step, swarm::name_of};
 
 /// Checks the `specs` of a file against the services of the stack that are `left` as they are.
 pub fn check_left<'s>(
     tables: &Tables,
+    deployment: &Deployment,
     specs: impl IntoIterator<Item = &'s ServiceSpec>,
     left: &[Arc<Service>],
 ) -> Result<(), Refused> {
-    let writers = Writers::of_services(tables, left.iter().map(|service| &**service));
+    // The project's file still has those that the user has left out.
+    let is_orphan =
+        |service: &&Service| !deployment.left_out.iter().any(|it| it == name_of(*service));
+    let writers = Writers::of_services(tables, left.iter().map(|it| &**it).filter(is_orphan));
     for spec in specs {
         if let Some(OtherWriter { service, volume }) = writers.first_beside(spec) {
             return Err(Refused(format!(

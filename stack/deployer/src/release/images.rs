@@ -1,11 +1,12 @@
 //! Which image a release has, and whether that is older than the data of its service.
 
 use skep_objects::{
-    auto_update::has_data, labels, swarm_images::has_registry, update_phase::UpdatePhase,
+    auto_update::has_data, containers::tasks_of, labels, swarm_images::has_registry, task::state,
+    update_phase::UpdatePhase,
 };
 use skep_proto::{
     skep::{Deployment, DeploymentState, SavedVolume, StackService},
-    swarmkit::{Service, ServiceSpec},
+    swarmkit::{Service, ServiceSpec, TaskState},
 };
 use skep_resources::image_updates::{
     backups_before, has_run, image_of, may_have_migrated, restores, shown, updates,
@@ -17,10 +18,10 @@ use super::Releases;
 use crate::{
     Refused, Swarm,
     content::name,
-    history::IMAGE_ORIGIN,
+    history::{History, IMAGE_ORIGIN},
     names::IMAGE_LABEL,
     steps::{self, is_step},
-    swarm::{lasting_services, name_of},
+    swarm::{lasting_services, name_of, of_stack},
 };
 
 fn image(spec: Option<&ServiceSpec>) -> &str {
@@ -188,12 +189,26 @@ impl Releases<'_> {
             return None;
         }
 
-        // The data has been the older image's until the first deployment of the current one.
-        let first = recorded.iter().rfind(|it| image(it.release.spec.as_ref()) == current);
-        let time = first.and_then(|it| it.deployment.created_at).unwrap_or_default().seconds;
         let backups = update.map(|update| update.backups).filter(|all| !all.is_empty());
-        let backups = backups.unwrap_or_else(|| backups_before(self.tables, live, time));
+        let time = self.first_use(current);
+        let backups = backups.unwrap_or_else(|| backups_before(self.tables, &[live], time));
         Some(older_image_warning(service, wanted, current, &backups))
+    }
+
+    /// Returns the Unix seconds from which an image may have changed data: those of the first of
+    /// the last deployments that have it, or of an earlier `skep run`.
+    fn first_use(&self, wanted: &str) -> i64 {
+        let mut time = i64::MAX;
+        for record in &self.history.records {
+            time = record.deployment.run_images.get(wanted).map_or(time, |run| time.min(*run));
+            let mut releases = record.content(self.tables).into_iter().flat_map(|it| &it.services);
+            if releases.any(|release| image(release.spec.as_ref()) == wanted) {
+                time = time.min(record.deployment.created_at.unwrap_or_default().seconds);
+            } else if record.deployment.has_worked {
+                break;
+            }
+        }
+        time
     }
 
     /// Whether the history has the image `one` before `other`.
@@ -206,28 +221,50 @@ impl Releases<'_> {
     }
 }
 
-/// Returns a warning for each service of a failed deployment that stays on its new image.
+/// Returns a warning for each service of a failed deployment that stays on its new image, and for
+/// each step that has failed after a backup.
 pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<String> {
     // An automatic update reports that itself, with its backups.
-    if deployment.origin == IMAGE_ORIGIN {
-        return Vec::new();
+    let stack = &deployment.stack;
+    let history = History::read(tables, stack).ok().filter(|_| deployment.origin != IMAGE_ORIGIN);
+    let Some(history) = history else { return Vec::new() };
+    let releases = Releases::new(tables, stack, &history);
+    let services = Vec::from_iter(lasting_services(tables, stack).into_iter().map(|it| &**it));
+
+    let mut warnings = Vec::new();
+    for service in &services {
+        let image = image(service.spec.as_ref());
+        if UpdatePhase::of(service).has_failed() && may_have_migrated(tables, service) {
+            warnings.push(format!(
+                "service {} keeps the image {}, which has run on its data and may have migrated \
+                 it; deploy a fix, or return to the older image with 'skep stack rollback {stack}'; {}",
+                name_of(*service),
+                shown(image),
+                way_to_old_data(&backups_before(tables, &[service], releases.first_use(image)))
+            ));
+        }
     }
-    let mut services = lasting_services(tables, &deployment.stack);
-    services.retain(|service| {
-        UpdatePhase::of(service).has_failed() && may_have_migrated(tables, service)
-    });
-    let began_at = deployment.created_at.unwrap_or_default().seconds;
-    let warning = |service: &Service| {
-        format!(
-            "service {} keeps the image {}, which has run on its data and may have migrated it; \
-             deploy a fix, or return to the older image with 'skep stack rollback {}'; {}",
-            name_of(service),
-            shown(image(service.spec.as_ref())),
-            deployment.stack,
-            way_to_old_data(&backups_before(tables, service, began_at))
-        )
-    };
-    services.into_iter().map(|service| warning(service)).collect()
+
+    // A step may migrate any database of its stack.
+    let has_failed =
+        |step: &Service| tasks_of(tables, step).any(|it| state(it) == TaskState::Failed as i32);
+    for step in of_stack::<Service>(tables, stack) {
+        let (spec, step) = (step.spec.as_ref(), &**step);
+        if !spec.is_some_and(is_step) || !has_failed(step) {
+            continue;
+        }
+        let owner =
+            services.iter().find(|it| Some(name_of(**it)) == spec.and_then(steps::service_of));
+        let has_new_image = owner.is_some_and(|owner| image(owner.spec.as_ref()) != image(spec));
+        let backups = backups_before(tables, &services, releases.first_use(image(spec)));
+        if has_new_image && !backups.is_empty() {
+            let (name, restores) = (name_of(step), restore_commands(&backups));
+            warnings.push(format!(
+                "step {name} may have changed data; {restores} brings back the data from before"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Says that a service's data gets the image `older` after `current`. The `backups` are from
@@ -253,6 +290,14 @@ fn way_to_old_data(backups: &[SavedVolume]) -> String {
         return "no backup is known from before that change, and 'skep backup ls' lists all"
             .to_owned();
     }
+    // A restore starts the service, and the newer image would change the data again.
+    format!(
+        "after the rollback, also if that fails on the data, {} brings back the data from before",
+        restore_commands(backups)
+    )
+}
+
+fn restore_commands(backups: &[SavedVolume]) -> String {
     let commands = restores(backups).into_iter().map(|words| format!("'skep {}'", words.join(" ")));
-    format!("{} brings back the data from before", Vec::from_iter(commands).join(" and "))
+    Vec::from_iter(commands).join(" and ")
 }

@@ -6,7 +6,7 @@ use skep_objects::{
 };
 use skep_proto::{
     role_constraint::as_written,
-    skep::DeploymentState,
+    skep::{DeploymentState, VolumeFiles},
     swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::{image_updates::image_of, volume_files};
@@ -34,6 +34,10 @@ pub struct Reversal {
 
 /// Returns the services that must go back, if the last deployment of the stack has failed.
 pub fn reversals(tables: &Tables, stack: &str, running: Running) -> Result<Vec<Reversal>, Refused> {
+    if skep_resources::keys::<VolumeFiles>(tables, &[stack]).next().is_none() {
+        return Ok(Vec::new());
+    }
+
     let history = History::read(tables, stack)?;
     let has_failed = |state| {
         state == DeploymentState::Failed

@@ -33,11 +33,10 @@ impl Choices {
         let mut choices = Choices(Vec::new());
         for (option, path) in given.flat_map(|(option, all)| all.iter().map(move |it| (option, it)))
         {
-            let is_mounted = |path: &PathBuf| {
-                let mut above =
-                    path.ancestors().take(if option == "seed" { 1 } else { usize::MAX });
-                above.any(|path| sources.contains_key(path))
-            };
+            // Only a whole mount can be seeded.
+            let levels = if option == "seed" { 1 } else { usize::MAX };
+            let is_mounted =
+                |it: &PathBuf| it.ancestors().take(levels).any(|it| sources.contains_key(it));
             let bases = [&project.folder, &project.working_folder];
             match bases.map(|base| cleaned(&base.join(path))).into_iter().find(is_mounted) {
                 Some(path) => choices.0.push((option, path)),
@@ -51,9 +50,8 @@ impl Choices {
             }
         }
 
-        for (options, one, other) in
-            [("--keep or --replace", kept, replaced), ("--code or --data", code, data)]
-        {
+        let opposed = [("--keep or --replace", kept, replaced), ("--code or --data", code, data)];
+        for (options, one, other) in opposed {
             for path in one.iter().filter(|path| other.contains(path)) {
                 report.fail_project(format!("choose {options} for {}", path.display()));
             }

@@ -67,10 +67,9 @@ pub fn compare(current: &VolumeFiles, scan: &Scan, request: &Request) -> Compari
         let root = roots.iter().find(|(root, _)| is_below(&old.path, root));
         // A path that cannot be read is not absent, and unlisted content is never deleted.
         let is_unknown = is_unlisted(old) || scan.unknown.keys().any(|it| is_below(&old.path, it));
+        let is_placeholder = new.is_some_and(|new| comparer.is_placeholder(old, new));
         match (root, new) {
-            (Some(_), Some(new)) if !comparer.is_placeholder(old, new) => {
-                comparer.present(Some(old), new)
-            }
+            (Some(_), Some(new)) if !is_placeholder => comparer.present(Some(old), new),
             (Some((_, is_filled)), _) if !is_unknown => comparer.absent(old, new, *is_filled),
             // The checkout also says nothing about a path that the project no longer mounts.
             _ => comparer.keep(old.clone()),
@@ -140,18 +139,17 @@ impl Comparer<'_> {
     fn present(&mut self, old: Option<&VolumeFile>, new: &VolumeFile) {
         // Without Git, the checkout cannot tell that Git has stopped tracking a file.
         let stays_in_git = !self.request.has_git && old.is_some_and(|old| old.checkout == IN_GIT);
-        let new = &VolumeFile {
-            checkout: if stays_in_git { IN_GIT } else { new.checkout },
-            ..new.clone()
-        };
+        let checkout = if stays_in_git { IN_GIT } else { new.checkout };
+        let new = &VolumeFile { checkout, ..new.clone() };
         let nothing = VolumeFile { path: new.path.clone(), ..VolumeFile::default() };
         let old = old.unwrap_or(&nothing);
         let (path, is_data) = (new.path.clone(), is_data(self.current, &new.path));
         let is_file = matches!(new.kind(), Kind::File | Kind::Link);
+        let is_code = is_file && !is_data;
         // After a restore, the list does not say what the volume has.
-        let is_restored_code = is_file && !is_data && self.current.is_replaced;
-        let may_differ = !is_unchanged(old, new) || is_restored_code;
+        let may_differ = !is_unchanged(old, new) || is_code && self.current.is_replaced;
         let is_declined = !old.declined_digest.is_empty();
+        let is_new_mount = old.digest.is_empty() && self.current.paths.contains_key(&path);
         let (side, is_exact) = (self.request.choice)(&path);
         match side {
             // `--replace` always writes a file that it names. In a folder, it writes the files that
@@ -163,21 +161,14 @@ impl Comparer<'_> {
                 self.keep(VolumeFile { rewrites, ..new.clone() });
             }
             // A mount needs its folder also within data, and a folder replaces its unlisted entry.
-            _ if !is_file
-                && (is_unlisted(old)
-                    || old.digest.is_empty() && self.current.paths.contains_key(&path)) =>
-            {
-                self.keep(new.clone())
-            }
+            _ if !is_file && (is_new_mount || is_unlisted(old)) => self.keep(new.clone()),
             // `--keep` records what the checkout has, so that the option is needed only once.
             Some(Side::Swarm) if may_differ => {
-                self.result.declined.extend((is_file && !is_data).then_some(path));
+                self.result.declined.extend(is_code.then_some(path));
                 self.keep(VolumeFile { declined_digest: new.digest.clone(), ..old.clone() });
             }
             _ if is_unchanged(old, new) => {
-                self.result
-                    .still_declined
-                    .extend((is_declined && is_file && !is_data).then_some(path));
+                self.result.still_declined.extend((is_declined && is_code).then_some(path));
                 // The files of a seed stay nobody's, although a checkout still has them.
                 let is_seeded = !self.current.follows_removals && new.checkout != IN_GIT;
                 let checkout = if is_data || is_seeded { old.checkout } else { new.checkout };
@@ -203,6 +194,8 @@ impl Comparer<'_> {
     fn absent(&mut self, old: &VolumeFile, placeholder: Option<&VolumeFile>, is_filled: bool) {
         let (path, is_data) = (old.path.clone(), is_data(self.current, &old.path));
         let (side, is_exact) = (self.request.choice)(&path);
+        let is_folder = old.kind() == Kind::Folder;
+        let optional = || VolumeFile { may_be_missing: true, ..old.clone() };
         // A fresh clone has no content in a folder that a build fills, or in a submodule.
         let is_absent = !is_filled || (self.request.lacks_submodule_of)(&path);
         match side {
@@ -212,14 +205,10 @@ impl Comparer<'_> {
             Some(Side::Checkout) if is_exact || !is_data => self.result.forced.push(path),
             // An earlier `--keep` may have accepted checkouts without it.
             _ if is_data || old.may_be_missing => return self.keep(old.clone()),
-            Some(Side::Swarm) => {
-                return self.keep(VolumeFile { may_be_missing: true, ..old.clone() });
-            }
-            _ if old.kind() == Kind::Folder && is_absent => return self.keep(old.clone()),
+            Some(Side::Swarm) => return self.keep(optional()),
+            _ if is_folder && is_absent => return self.keep(old.clone()),
             _ if is_absent => self.result.missing.push(path),
-            _ if old.kind() != Kind::Folder && self.is_of_other_origin(old) => {
-                self.result.of_others.push(path)
-            }
+            _ if !is_folder && self.is_of_other_origin(old) => self.result.of_others.push(path),
             _ => {}
         }
         placeholder.into_iter().for_each(|empty_file| self.keep(empty_file.clone()));

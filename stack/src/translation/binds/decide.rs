@@ -128,7 +128,7 @@ impl Binds<'_, '_> {
             _ if is_new && fits && content.files.is_empty() => return Ok(Decision::Empty(content)),
             _ if is_database => return Ok(refuse("is a database".into())),
             Purpose::Data(name) => {
-                return Ok(refuse(format!("has data, such as {name}, and no :ro")));
+                return Ok(refuse(format!("has data, such as {name}, and is writable")));
             }
             Purpose::Written if is_new && fits => Start::Written,
             Purpose::Read if needs_volume && self.can_have_volume(source, &content) => Start::Code,

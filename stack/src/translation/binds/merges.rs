@@ -218,12 +218,14 @@ impl Binds<'_, '_> {
         let skipped = Vec::from_iter(elsewhere.map(|it| it.absolute.clone()).chain(hidden));
 
         let mut scan = Scan::default();
+        for path in merge.wanted.paths.keys() {
+            self.scan(merge, path, &skipped, &mut scan);
+        }
+        // What is too large to be code in a seed is data.
         let is_seed = merge.base.list().is_none() && !merge.wanted.follows_removals;
-        for path in Vec::from_iter(merge.wanted.paths.keys().cloned()) {
-            self.scan(merge, &path, &skipped, &mut scan);
-            // A seed that is too large to be code is data.
-            if is_seed && matches!(scan.unknown.get(&path), Some(Unknown::TooLarge)) {
-                merge.set_kind(path, true, false);
+        for (path, why) in &scan.unknown {
+            if is_seed && matches!(why, Unknown::TooLarge | Unknown::LargeFile) {
+                merge.set_kind(path.clone(), true, false);
             }
         }
 

@@ -2,13 +2,19 @@
 
 use std::os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::{collections::BTreeMap, fs::Metadata, io};
+use std::{
+    collections::BTreeMap,
+    fs::Metadata,
+    io,
+    io::ErrorKind::{FileTooLarge, InvalidFilename},
+};
 
 use skep_folder_copy::merge::{self, BYTES_MAX, STAGED_BYTES_MAX, digest};
 use skep_proto::skep::{VolumeFile, volume_file::Kind};
 use skep_resources::volume_files::FILES_MAX;
 use walkdir::WalkDir;
 
+use self::Unknown::LargeFile;
 use super::content::{read_start, walk};
 use super::{Binds, FileMerge, guess};
 
@@ -16,6 +22,8 @@ use super::{Binds, FileMerge, guess};
 const CODE_LIMIT: (usize, u64) = (FILES_MAX, STAGED_BYTES_MAX);
 /// Data is listed only to say which of its changes are not deployed, which is not worth more.
 const DATA_LIMIT: (usize, u64) = (5_000, BYTES_MAX);
+
+const ADVICE: &str = "put it into an image, name what is data with --data PATH";
 
 /// What a checkout has, by the paths in the volume.
 #[derive(Default)]
@@ -29,11 +37,10 @@ pub struct Scan {
 pub enum Unknown {
     #[error("cannot be read ({0}): run the command as a user who can read it")]
     Unreadable(#[from] io::Error),
-    #[error(
-        "has more than {FILES_MAX} files or {} GiB, or a file above {} MiB: put it into an image, \
-         name the data in it with --data PATH", STAGED_BYTES_MAX >> 30, BYTES_MAX >> 20
-    )]
+    #[error("has more than {FILES_MAX} files or {} GiB: {ADVICE}", STAGED_BYTES_MAX >> 30)]
     TooLarge,
+    #[error("has more than {} MiB: {ADVICE}", BYTES_MAX >> 20)]
+    LargeFile,
     #[error("is a database, which is not merged: replace the volume with 'skep volume import'")]
     Database,
 }
@@ -78,7 +85,8 @@ impl Binds<'_, '_> {
             let path = in_volume(&absolute);
             match readable.and_then(|()| self.entry(&path, &absolute, merge.is_root(&path))) {
                 Ok(file) => scan.files.extend(file.map(|file| (path, file))),
-                Err(error) => _ = scan.unknown.insert(path, error.into()),
+                Err(why) if why.kind() == FileTooLarge => _ = scan.unknown.insert(path, LargeFile),
+                Err(why) => _ = scan.unknown.insert(path, why.into()),
             }
         }
     }
@@ -87,7 +95,7 @@ impl Binds<'_, '_> {
     fn entry(&self, path: &str, absolute: &Path, is_root: bool) -> io::Result<Option<VolumeFile>> {
         let (found, data) = read(absolute, is_root)?;
         let (kind, digest) = match found.file_type() {
-            _ if absolute.to_str().is_none() => return Err(io::ErrorKind::InvalidFilename.into()),
+            _ if absolute.to_str().is_none() => return Err(InvalidFilename.into()),
             it if it.is_symlink() => (Kind::Link, digest(merge::Kind::Link, &data)),
             it if it.is_file() => (Kind::File, digest(merge::Kind::File, &data)),
             it if it.is_dir() && !path.is_empty() => {
@@ -110,9 +118,8 @@ fn list(all: WalkDir, limit: (usize, u64), wanted: impl FnMut(&Path) -> bool) ->
     let (mut listing, mut bytes) = (Listing::new(), 0);
     for entry in walk(all, wanted) {
         let found = entry.as_ref().ok().and_then(|it| it.metadata().ok());
-        let size = found.filter(Metadata::is_file).map_or(0, |it| it.len());
-        bytes += size;
-        if listing.len() > limit.0 || bytes > limit.1 || size > BYTES_MAX {
+        bytes += found.filter(Metadata::is_file).map_or(0, |it| it.len());
+        if listing.len() > limit.0 || bytes > limit.1 {
             return None;
         }
         listing.push(match entry {
@@ -128,7 +135,7 @@ pub fn read(path: &Path, is_root: bool) -> io::Result<(Metadata, Vec<u8>)> {
     let found = if is_root { path.metadata()? } else { path.symlink_metadata()? };
     let data = match found.file_type() {
         it if it.is_symlink() => path.read_link()?.into_os_string().into_vec(),
-        it if it.is_file() && found.len() > BYTES_MAX => Err(io::ErrorKind::FileTooLarge)?,
+        it if it.is_file() && found.len() > BYTES_MAX => Err(FileTooLarge)?,
         it if it.is_file() => read_start(path, BYTES_MAX)?,
         _ => Vec::new(),
     };

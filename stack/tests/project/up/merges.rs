@@ -93,15 +93,18 @@ fn code_above_the_limit_is_refused_and_each_advice_helps() {
     add_files(&many, FILES_MAX);
     add_large_file(&large, "d/vendor/video.mp4", BYTES_MAX + 1);
 
-    for files in [many, large] {
-        assert_lines(&files.refusals(&deployed), &["above 128 MiB: put it into an image"]);
+    for (files, cause, data) in [
+        (many, "./d has more than 30000 files", "./d is data"),
+        (large, "./d/vendor/video.mp4 has more than 128 MiB", "video.mp4 is data"),
+    ] {
+        assert_lines(&files.refusals(&deployed), &[cause]);
         for context in [
             Context { data: vec!["d/vendor".into()], ..deployed.clone() },
             Context { kept: vec!["d".into()], ..deployed.clone() },
         ] {
             assert_eq!(paths(&files.up_with(&context).lists[0])[0], "main.js");
         }
-        assert_lines(&files.up_with(&seeded()).notes, &["./d is data"]);
+        assert_lines(&files.up_with(&seeded()).notes, &[data]);
     }
 }
 

@@ -300,7 +300,9 @@ impl Needs {
 
     pub fn check(&self) -> Result<(), Failure> {
         for (folder, needed) in self.0.values() {
-            let free = room(folder).map_or(u64::MAX, |room| room.bytes);
+            let unknown =
+                |why| refusal(format!("cannot read the free space in {}: {why}", folder.display()));
+            let free = room(folder).map_err(unknown)?.bytes;
             if *needed > free {
                 return Err(refusal(format!(
                     "the copies of the data need {} on the disk of {}, which has room for {}; make room there, and try again",

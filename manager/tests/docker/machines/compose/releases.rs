@@ -113,7 +113,9 @@ async fn a_run_gets_the_new_secret_and_changes_no_service() {
     form_swarm(&machines);
     save(
         machine,
-        "services: {web: {<<: *all, secrets: [key], volumes: [./app:/app, 'data:/data']}}
+        "services:
+  web: {<<: *all, secrets: [key], volumes: [./app:/app, 'data:/data']}
+  tool: {<<: *all, profiles: [tools], volumes: [./scripts:/scripts, 'data:/data']}
 secrets: {key: {file: key}}
 volumes: {data: }",
     );
@@ -123,18 +125,27 @@ volumes: {data: }",
 
     let shown = "skep exec shop_web cat /run/secrets/key /data/rows";
     assert_eq!(machine.sh(shown), "old\nnew\nrow");
-    machine.refuses("cd shop && echo new > app/main && skep run web true", 125, "'skep up web'");
+    machine.refuses("cd shop && echo new > app/main && skep run web true", 125, "'skep up' first");
     assert_eq!(machine.sh("skep exec shop_web cat /app/main"), "old");
     machine.sh(&format!("{UP} web && skep run web true"));
     assert_eq!(machine.sh(shown), "new\nnew\nrow");
+
+    // No service has the files of the tool, so they follow the folder.
+    for text in ["one", "two"] {
+        let run = "skep run tool cat /scripts/a /data/rows 2> said";
+        let line =
+            format!("cd shop && mkdir -p scripts && echo {text} > scripts/a && {run} || cat said");
+        assert_eq!(machine.sh(&line), format!("{text}\nnew\nrow"));
+    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_image_gets_a_backup_first_and_its_failure_names_the_way_back() {
+/// Deploys a wiki with data and a repository, and tags the image `127.0.0.1:1/wiki:2`. Then it
+/// saves the project with these further fields.
+async fn wiki_before_an_upgrade(fields: &str) -> Option<Vec<Machine>> {
     if skipped(missing_programs("backups", &["restic"])) {
-        return;
+        return None;
     }
-    let Some(machines) = Machine::start(1).await else { return };
+    let machines = Machine::start(1).await?;
     let machine = &machines[0];
     form_swarm(&machines);
     machine.sh("echo secret > password; skep backup repository add --password-file password /var/lib/backups");
@@ -143,27 +154,48 @@ async fn a_new_image_gets_a_backup_first_and_its_failure_names_the_way_back() {
             "services: {{wiki: {{<<: *all, volumes: ['data:/data'], {fields}}}}}\nvolumes: {{data: }}"
         )
     };
-    save(machine, &project(""));
+    save(machine, &project(String::new()));
     machine.sh(UP);
     machine.sh("skep exec shop_wiki sh -c 'echo pages > /data/rows'");
-    machine.sh(&format!("env -u DOCKER_HOST docker tag {IMAGE} 127.0.0.1:1/wiki:2"));
 
-    save(
-        machine,
-        &project(
-            "image: '127.0.0.1:1/wiki:2', command: [sh, -c, 'echo half > /data/rows; exit 1']",
-        ),
-    );
+    machine.sh(&format!("env -u DOCKER_HOST docker tag {IMAGE} 127.0.0.1:1/wiki:2"));
+    save(machine, &project(format!("image: '127.0.0.1:1/wiki:2', {fields}")));
+    Some(machines)
+}
+
+/// Returns the first command in quotes that begins with these words.
+#[track_caller]
+fn advised<'s>(said: &'s str, words: &str) -> &'s str {
+    said.split('\'').find(|part| part.starts_with(words)).unwrap_or_else(|| panic!("{said}"))
+}
+
+const MIGRATION: &str = "command: [sh, -c, 'echo half > /data/rows; exit 1']";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_image_names_the_backup_from_before_its_first_run() {
+    let Some(machines) = wiki_before_an_upgrade(MIGRATION).await else { return };
+    let machine = &machines[0];
+    machine.refuses("cd shop && skep run wiki", 1, "backed up as");
+
     let (code, said) = machine.try_sh(UP);
 
     assert!(code == 3 && said.contains("backed up as"), "{said}");
-    let advised = said.split('\'').filter(|part| {
-        part.starts_with("skep stack rollback") || part.starts_with("skep volume restore")
-    });
-    let advised = Vec::from_iter(advised);
-    let restore =
-        advised.iter().find(|it| it.contains("restore")).unwrap_or_else(|| panic!("{said}"));
-    machine.refuses(advised[0], 1, restore);
-    machine.sh(&format!("{} --yes --quiet && {restore} --yes --quiet", advised[0]));
+    let (rollback, restore) =
+        (advised(&said, "skep stack rollback"), advised(&said, "skep volume restore"));
+    machine.refuses(rollback, 1, restore);
+    machine.sh(&format!("{rollback} --yes --quiet && {restore} --yes --quiet"));
+    machine.sh_until("skep exec shop_wiki cat /data/rows", "pages");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_fails_twice_names_the_backup_from_before_its_first_attempt() {
+    let fields = format!("pre_start: [{{{MIGRATION}}}]");
+    let Some(machines) = wiki_before_an_upgrade(&fields).await else { return };
+    let machine = &machines[0];
+    machine.refuses(UP, 3, "may have changed data");
+
+    let (_, said) = machine.try_sh(UP);
+
+    machine.sh(&format!("{} --yes --quiet", advised(&said, "skep volume restore")));
     machine.sh_until("skep exec shop_wiki cat /data/rows", "pages");
 }

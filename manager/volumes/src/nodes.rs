@@ -28,8 +28,8 @@ use crate::{
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Enough for a synced write on a busy disk.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(15);
-/// Bounds the labels of a volume.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// The outcome of a merge names each file that it changes.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 /// The input or the answer of a command. It ends with an error if it is incomplete.
 pub type Data = BoxStream<'static, std::result::Result<Bytes, Status>>;

@@ -6893,6 +6893,9 @@ pub struct FileChange {
     /// Whether that holds for all paths, because the client has no checkout.
     #[prost(bool, tag = "5")]
     pub keeps_all: bool,
+    /// Only in a stored deployment, if the paths are many: a FileChange with `forced`, `removed` and `foreign`, compressed with LZ4.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub packed_paths: ::prost::bytes::Bytes,
 }
 /// Secrets and configs that keep the data which they had in an earlier deployment.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

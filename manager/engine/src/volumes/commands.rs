@@ -93,7 +93,15 @@ impl Volumes {
                 .await
             }
             Action::Merge => {
-                output.send_data(self.merge(name, input).await?.encode_to_vec().into()).await;
+                // The outcome names each changed file, which may be too much for one frame.
+                for part in self
+                    .merge(name, input)
+                    .await?
+                    .encode_to_vec()
+                    .chunks(super::streams::FRAME_BYTES)
+                {
+                    output.send_data(part.to_vec().into()).await;
+                }
                 Ok(())
             }
             Action::Pack => self.pack(name, id, output).await,

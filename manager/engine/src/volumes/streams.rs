@@ -9,7 +9,7 @@ use skep_proto::skep::container_frame::Kind;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-const FRAME_BYTES: usize = 256 << 10;
+pub(super) const FRAME_BYTES: usize = 256 << 10;
 /// Frames that wait between the disk and the network, so that both stay busy.
 const QUEUED_FRAMES: usize = 16;
 

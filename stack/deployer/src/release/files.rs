@@ -23,7 +23,10 @@ use skep_resources::{
 };
 use skep_store::{By, Tables};
 
-use super::with_last_good;
+use super::{
+    packed_paths::{pack, unpacked},
+    with_last_good,
+};
 use crate::{
     Refused,
     content::name,
@@ -80,7 +83,7 @@ pub fn steps(
         } else {
             of_release(VolumeFiles { stack: deployment.stack.clone(), ..asked.clone() }, files)
         };
-        steps.push(Step { wanted, forced: change.forced.clone() });
+        steps.push(Step { wanted, forced: unpacked(change).forced });
     }
     Ok(steps)
 }
@@ -221,6 +224,7 @@ pub fn earlier(
 
 /// Moves the files of a request into the releases that mount their volumes.
 pub(crate) fn attach(changes: &mut [FileChange], services: &mut [StackService]) {
+    changes.iter_mut().for_each(pack);
     for wanted in changes.iter_mut().filter_map(|change| change.wanted.as_mut()) {
         let files = std::mem::take(&mut wanted.files);
         for release in services.iter_mut().filter(|release| is_user(release, &wanted.volume)) {
@@ -259,7 +263,7 @@ pub(super) fn keep_foreign(
         let mut changes = deployment.file_changes.iter();
         let change =
             changes.find(|change| change.wanted.iter().any(|it| it.volume == stored.volume));
-        let Some(change) = change else { continue };
+        let Some(change) = &change.map(unpacked) else { continue };
         let lists = services.iter_mut().flat_map(|release| &mut release.volume_files);
         for list in lists.filter(|list| list.volume == stored.volume) {
             list.files = with_foreign(change, &stored, std::mem::take(&mut list.files));

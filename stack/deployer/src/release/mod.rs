@@ -16,6 +16,7 @@
 mod carry_over;
 pub mod files;
 mod images;
+mod packed_paths;
 mod rollback;
 pub mod shared_code;
 pub mod stop;

@@ -98,6 +98,7 @@ impl FileMerge {
             removed: before.filter(|path| !wanted.contains(path)).cloned().collect(),
             foreign: self.foreign.iter().flatten().cloned().collect(),
             keeps_all: self.foreign.is_none(),
+            ..FileChange::default()
         }
     }
 
@@ -299,10 +300,12 @@ impl Binds<'_, '_> {
 /// Listing them must neither warn nor restart a service.
 fn complete_older_list(merge: &FileMerge, found: &mut Comparison) {
     let unlisted = merge.wanted.files.iter().filter(|file| is_unlisted(file));
-    let folders = Vec::from_iter(unlisted.map(|it| Path::new(&it.path)));
-    let is_inside =
-        |path: &str| Path::new(path).ancestors().skip(1).any(|it| folders.contains(&it));
-    found.files.values_mut().for_each(|file| file.is_unlabelled |= is_inside(&file.path));
+    let unlisted = Vec::from_iter(unlisted.map(|it| Path::new(&it.path)));
+    let is_inside = |path: &str| Path::new(path).ancestors().any(|it| unlisted.contains(&it));
+    let forced = BTreeSet::from_iter(&found.forced);
+    for file in found.files.values_mut().filter(|file| !forced.contains(&file.path)) {
+        file.is_unlabelled |= is_inside(&file.path);
+    }
 
     // The checkout probably has the seed, which is older than the data.
     let is_seed = |file: &mut VolumeFile| merge.base == MergeBase::Unknown || is_inside(&file.path);

@@ -136,17 +136,16 @@ fn a_database_among_code_is_deployed_only_if_git_tracks_it_or_it_is_declared() {
 }
 
 #[test]
-fn a_large_folder_in_a_list_of_0_7_restarts_nothing() {
+fn a_large_folder_or_file_in_a_list_of_0_7_restarts_nothing() {
     for (context, is_code) in [(first(), true), (seeded(), false)] {
         let mut up = project(MOUNT, &[("d/main.js", "a")]).up_with(&context);
-        let (path, kind) = ("vendor".into(), Kind::Large.into());
-        up.lists[0].files.push(VolumeFile {
-            path,
-            kind,
-            digest: "tree".into(),
-            ..Default::default()
-        });
-        let files = project(MOUNT, &[("d/main.js", "a"), ("d/vendor/a.js", "a")]);
+        let (kind, digest) = (Kind::Large.into(), "of size and time".into());
+        let large = VolumeFile { kind, digest, ..Default::default() };
+        let entries =
+            ["server.jar", "vendor"].map(|it| VolumeFile { path: it.into(), ..large.clone() });
+        up.lists[0].files.extend(entries);
+        let files =
+            project(MOUNT, &[("d/main.js", "a"), ("d/server.jar", "a"), ("d/vendor/a.js", "a")]);
 
         let upgraded = files.up_with(&after(&up));
         let again = files.up_with(&after(&upgraded));

@@ -34,13 +34,14 @@ async fn a_large_folder_of_code_is_replaced_whole_and_returns_in_a_rollback() {
     let machine = &machines[0];
     form_swarm(&machines);
     save(machine, "services: {web: {<<: *all, volumes: ['./app:/app:ro']}}");
-    // The list of so many files is stored compressed, and so much content is sent in batches.
+    // The lists of so many files and removals are stored compressed, and so much content is sent
+    // in batches.
     let build = |first: u32| {
         machine.sh(&format!(
             "rm -rf shop/app && mkdir -p shop/app/node_modules/a-package-with-a-long-name/dist && cd shop/app
              for jar in a b; do head -c 20M /dev/urandom > $jar.jar; done
              seq {first} {} | split -l 1 -a 5 --numeric-suffixes={first} - $(echo node_modules/*/dist)/chunk-",
-            first + 9000
+            first + 12_000
         ));
         machine.sh("cd shop/app && find . -type f | sort | xargs md5sum | md5sum")
     };
@@ -54,7 +55,7 @@ async fn a_large_folder_of_code_is_replaced_whole_and_returns_in_a_rollback() {
     machine.sh(UP);
     assert_eq!(deployed(), first);
 
-    let second = build(1000);
+    let second = build(10_000);
     machine.sh(UP);
     assert_eq!(deployed(), second);
     assert_eq!(machine.sh(UP), "");

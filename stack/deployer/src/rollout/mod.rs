@@ -100,7 +100,7 @@ impl Rollout {
         order::add_port_moves(&mut items, &checked.port_moves);
         let others: Vec<Arc<Service>> = checked.others.into_iter().cloned().collect();
         if !deployment.prune {
-            check_left(swarm.tables, &deployment, items.iter().map(|item| &item.spec), &others)?;
+            check_left(swarm.tables, deployment, items.iter().map(|item| &item.spec), &others)?;
         }
         let mut pruned = if deployment.prune { others } else { Vec::new() };
         pruned.extend(checked.old_steps.into_iter().cloned());

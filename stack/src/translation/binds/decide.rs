@@ -12,7 +12,6 @@ use super::{
     sources::{Bind, Source, payload_targets, within},
     volumes::Start,
 };
-use crate::names::{file_volume, folder_volume};
 
 /// The first version of Docker Engine that mounts a single file of a volume.
 const SUBPATHS_SINCE: u32 = 26;
@@ -91,8 +90,7 @@ impl Binds<'_, '_> {
     /// Returns whether the volume that a path keeps is that of a file; `None` if it keeps none.
     fn existing_volume(&self, source: &Source, is_seeded: bool) -> Option<bool> {
         let Source { absolute, relative, renamed, .. } = source;
-        let own =
-            [folder_volume(self.stack.name, relative), file_volume(self.stack.name, relative)];
+        let own = self.own_volumes(relative);
         let exists =
             |name| self.context.volumes.contains(renamed.as_ref().map_or(name, |it| &it.volume));
         let edit = self.stack.file_system.edit();

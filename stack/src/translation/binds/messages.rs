@@ -32,7 +32,7 @@ impl Binds<'_, '_> {
                     if !matches!(start, Some(Start::Existing | Start::Seed)) =>
                 {
                     let kept =
-                        format!("the swarm keeps newer data of this path; {restore}. Otherwise: ");
+                        format!("the swarm keeps data that may be newer; {restore}. Otherwise: ");
                     report.refuse(&bind.entry, if was_removed { kept + why } else { why.clone() });
                 }
                 (_, Some(it)) if it.start == Start::Existing => {
@@ -89,12 +89,9 @@ impl Binds<'_, '_> {
 
         match left.map(|left| format!("without the data in {left} on the node")) {
             Some(left) if is_empty && before.is_some_and(|old| !old.is_read_only) => {
-                let advice =
-                    format!("to keep using it, or add {}", shell_option("replace", &shown));
-                report.refuse(
-                    entry,
-                    format!("{shown} would start empty, {left}: write that path {advice}"),
-                );
+                let replace = shell_option("replace", &shown);
+                let advice = format!("write that path to keep using it, or add {replace}");
+                report.refuse(entry, format!("{shown} would start empty, {left}: {advice}"));
             }
             _ if place.start == Start::Seed => {
                 report.change(entry, what("with a copy of its files"))

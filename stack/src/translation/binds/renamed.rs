@@ -24,11 +24,11 @@ impl<'b> Binds<'b, '_> {
             // replaced anyway, so its volume follows with what containers have written there.
             let (can_follow, is_replaced) =
                 (self.is_unused(old, drafts), self.choices.replaces(&path));
-            let is_code = !is_replaced && path.is_dir() && self.had_only_code(bind, old);
+            let is_code = !is_replaced && self.had_only_code(&path, bind, old);
             if can_follow && (is_code || self.choices.has("renamed", &path)) {
                 let place = Place { volume: old.source.clone(), subpath: old.subpath.clone() };
                 self.sources.entry(path).or_default().renamed = Some(place);
-            } else if !is_replaced {
+            } else if !is_replaced && self.may_have_data(old) {
                 report.refuse(&bind.entry, refusal(&source.shown(), old, can_follow));
                 is_safe = false;
             }
@@ -73,14 +73,15 @@ impl<'b> Binds<'b, '_> {
         }
     }
 
-    fn own_volumes(&self, relative: &Path) -> [String; 2] {
+    /// Returns the names of the volumes that a path has as a folder, and as a file.
+    pub fn own_volumes(&self, relative: &Path) -> [String; 2] {
         [folder_volume(self.stack.name, relative), file_volume(self.stack.name, relative)]
     }
 
     /// Returns the data that this mount probably stood for, and would not get.
     fn left_behind(&self, source: &Source, bind: &Bind, all: &[Draft]) -> Option<&'b EarlierMount> {
         let (earlier, service) = (self.earlier, &bind.service_name);
-        let is_other_data = |old: &&EarlierMount| self.has_data(old) && !self.is_own(source, old);
+        let is_other_data = |old: &&EarlierMount| self.exists(old) && !self.is_own(source, old);
         if let Some(old) = earlier.at(service, &bind.target) {
             return Some(old).filter(is_other_data);
         }
@@ -98,19 +99,27 @@ impl<'b> Binds<'b, '_> {
         others.filter(is_other_data).find(|old| is_new && self.is_unused(old, all) && is_free(*old))
     }
 
-    /// Whether the mount showed the volume of a path, and containers may have written to it. A
-    /// service that only reads may have written before, or read what another has written.
-    fn has_data(&self, old: &EarlierMount) -> bool {
-        let was_written = self.context.files_of(&old.source).is_some_and(|list| !list.is_unwritten);
-        let exists = self.context.volumes.contains(&old.source);
-        exists && is_path_volume(self.stack.name, &old.source) && (!old.is_read_only || was_written)
+    /// Whether the mount showed the volume of a path, which has got code or may have data.
+    fn exists(&self, old: &EarlierMount) -> bool {
+        let has_code = self.context.files_of(&old.source).is_some_and(|it| it.follows_removals);
+        let is_of_path = is_path_volume(self.stack.name, &old.source);
+        is_of_path
+            && self.context.volumes.contains(&old.source)
+            && (has_code || self.may_have_data(old))
     }
 
-    /// Whether a mount takes the place of a folder that had only code.
-    fn had_only_code(&self, bind: &Bind, old: &EarlierMount) -> bool {
+    /// A service that only reads may have written before, or read what another has written.
+    fn may_have_data(&self, old: &EarlierMount) -> bool {
+        !old.is_read_only || self.context.files_of(&old.source).is_some_and(|it| !it.is_unwritten)
+    }
+
+    /// Whether a mount takes the place of a folder that had only code, or of a read-only file.
+    fn had_only_code(&self, path: &Path, bind: &Bind, old: &EarlierMount) -> bool {
         let Some(list) = self.context.files_of(&old.source) else { return false };
-        let is_code = list.paths.contains_key("") && list.paths.values().all(|path| !path.is_data);
-        is_code && is_at(old, bind) && old.subpath.is_empty()
+        let is_code = list.paths.values().all(|path| !path.is_data);
+        let is_file = path.is_file() && list.is_unwritten;
+        let is_like_it = if old.subpath.is_empty() { path.is_dir() } else { is_file };
+        is_code && is_like_it && is_at(old, bind) && list.paths.contains_key(&old.subpath)
     }
 
     /// Whether no service of the file still has the data of this mount.

@@ -80,9 +80,16 @@ fn a_file_that_outgrows_a_config_gets_a_volume_and_may_be_renamed() {
     let large = small.up_with(&deployed);
     assert_eq!(large.mounts("web"), ["/app.jar volume shop_app-1-jar app-1.jar ro"]);
 
-    let next = project("./app-2.jar:/app.jar:ro", &[]);
-    add_large_file(&next, "app-2.jar", 20 << 20);
-    assert_lines(&next.up_with(&after(&large)).mounts("web"), &["app-2.jar ro"]);
+    // Each version would otherwise leave a volume behind.
+    let mut deployed = after(&large);
+    for name in ["app-2.jar", "app-3.jar", "app-1.jar"] {
+        let next = project(&format!("./{name}:/app.jar:ro"), &[(name, name)]);
+        let up = next.up_with(&deployed);
+        assert_eq!(up.mounts("web"), large.mounts("web"));
+        assert_lines(&up.warnings, &[]);
+        assert_eq!(merge(&next, &deployed).read("app-1.jar").unwrap(), name.as_bytes());
+        deployed = after(&up);
+    }
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Binds<'_, '_> {
             scan.unknown.extend(is_database.then(|| (in_volume(it), Unknown::Database)));
             is_database
         };
-        if is_database(&top) || !top.exists() {
+        if is_database(&top) || top.try_exists().is_ok_and(|exists| !exists) {
             return;
         }
 

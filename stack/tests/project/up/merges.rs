@@ -200,6 +200,17 @@ fn code_gets_files_of_any_type_and_loses_those_that_a_build_has_dropped() {
 }
 
 #[test]
+fn code_that_cannot_be_looked_up_does_not_count_as_deleted() {
+    let readable = project(MOUNT, &[("d/index.html", "1"), ("d/lib/a.js", "1")]);
+    let up = readable.up_with(&first());
+    let unreadable = project(MOUNT, &[]);
+    // Unlike a mode, a loop of links also stops root.
+    symlink("d", unreadable.path("d")).unwrap();
+
+    assert_lines(&unreadable.refusals(&after(&up)), &["cannot be read"]);
+}
+
+#[test]
 fn a_file_within_data_follows_git_unless_the_user_has_declared_the_data() {
     let empty = project("./d:/data", &[]);
     let next = project("./d:/data", &[("d/prices.json", "1"), ("d/test.json", "1")]);

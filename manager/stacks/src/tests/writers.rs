@@ -292,3 +292,23 @@ async fn the_plan_of_a_rollback_has_the_spec_that_is_stored() {
     assert_eq!(plan.services[0].new, stored.spec);
     assert!(skep_objects::labels::has(&stored, STICKY));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_backup_is_advised_that_may_be_newer_than_an_image_which_was_set_by_hand() {
+    use skep_proto::skep::{Backup, BackupStatus, backup_run::Kind};
+
+    let world = World::new().await;
+    world.succeed(&shop([writer("db", "db:1")])).await;
+    let mut db = Service::clone(&world.named::<Service>("db").unwrap());
+    db.spec.as_mut().unwrap().container_mut().unwrap().image = "db:2".into();
+    world.store.update(|tx| tx.update(db)).await.unwrap();
+    pass(60).await;
+    let last = Some(Backup { id: "later".into(), volume: "data".into(), ..Default::default() });
+    let kind = Kind::Volumes.into();
+    let status = BackupStatus { kind, volume: "data".into(), last, ..Default::default() };
+    world.store.update(|tx| skep_resources::save(tx, &status)).await.unwrap();
+
+    let found = warnings(&world, shop([writer("db", "db:1")])).await.concat();
+
+    assert!(found.contains("no backup is known from before that change"), "{found}");
+}

@@ -190,25 +190,26 @@ impl Releases<'_> {
         }
 
         let backups = update.map(|update| update.backups).filter(|all| !all.is_empty());
-        let time = self.first_use(current);
-        let backups = backups.unwrap_or_else(|| backups_before(self.tables, &[live], time));
+        let backups = backups.unwrap_or_else(|| self.backups_before_image(&[live], current));
         Some(older_image_warning(service, wanted, current, &backups))
     }
 
-    /// Returns the Unix seconds from which an image may have changed data: those of the first of
-    /// the last deployments that have it, or of an earlier `skep run`.
-    fn first_use(&self, wanted: &str) -> i64 {
-        let mut time = i64::MAX;
+    /// Returns the backups of these services from before an image may have changed data: before
+    /// the first of the last deployments that have it, and before an earlier `skep run`. An image
+    /// that was set by hand has no such time, so any backup may be too new.
+    fn backups_before_image(&self, services: &[&Service], wanted: &str) -> Vec<SavedVolume> {
+        let mut uses = Vec::new();
         for record in &self.history.records {
-            time = record.deployment.run_images.get(wanted).map_or(time, |run| time.min(*run));
+            uses.extend(record.deployment.run_images.get(wanted));
             let mut releases = record.content(self.tables).into_iter().flat_map(|it| &it.services);
             if releases.any(|release| image(release.spec.as_ref()) == wanted) {
-                time = time.min(record.deployment.created_at.unwrap_or_default().seconds);
+                uses.push(record.deployment.created_at.unwrap_or_default().seconds);
             } else if record.deployment.has_worked {
                 break;
             }
         }
-        time
+        let first_use = uses.into_iter().min();
+        first_use.map(|time| backups_before(self.tables, services, time)).unwrap_or_default()
     }
 
     /// Whether the history has the image `one` before `other`.
@@ -240,7 +241,7 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
                  it; deploy a fix, or return to the older image with 'skep stack rollback {stack}'; {}",
                 name_of(*service),
                 shown(image),
-                way_to_old_data(&backups_before(tables, &[service], releases.first_use(image)))
+                way_to_old_data(&releases.backups_before_image(&[service], image))
             ));
         }
     }
@@ -256,7 +257,7 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
         let owner =
             services.iter().find(|it| Some(name_of(**it)) == spec.and_then(steps::service_of));
         let has_new_image = owner.is_some_and(|owner| image(owner.spec.as_ref()) != image(spec));
-        let backups = backups_before(tables, &services, releases.first_use(image(spec)));
+        let backups = releases.backups_before_image(&services, image(spec));
         if has_new_image && !backups.is_empty() {
             let (name, restores) = (name_of(step), restore_commands(&backups));
             warnings.push(format!(

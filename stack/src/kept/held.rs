@@ -86,7 +86,7 @@ fn join(files: &mut ProjectFiles, earlier: &ProjectFiles) {
         for (name, value) in
             variables.values.iter().filter(|(name, _)| !files.variables.contains(name))
         {
-            values.insert(name.clone(), value.clone());
+            values.entry(name.clone()).or_insert_with(|| value.clone());
         }
     }
 }

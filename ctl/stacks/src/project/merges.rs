@@ -231,13 +231,14 @@ fn without_conflict(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles
     }
     let [(paths, keep), (_, replace)] =
         ["keep", "replace"].map(|option| merge.describe(&found.conflicts, option));
-    if found.conflicts.iter().all(|path| merge.forced.contains(path)) {
+    let conflicts = BTreeSet::from_iter(&found.conflicts);
+    if conflicts.is_subset(&BTreeSet::from_iter(&merge.forced)) {
         return Err(Failure::Invalid(one_line(&format!(
-            "{paths} cannot be replaced in the volume {}, which has a database in use or no ordinary file there: stop its service with 'skep stop', or remove that with 'skep exec'",
+            "{paths} cannot be replaced in the volume {}. If that is a database in use, first stop its service with 'skep stop'. If the volume has no ordinary file there, move that away with 'skep exec'",
             found.volume
         ))));
     }
-    if found.conflicts.iter().all(|path| merge.wanted.files.iter().all(|file| file.path != *path)) {
+    if merge.wanted.files.iter().all(|file| !conflicts.contains(&file.path)) {
         return Err(Failure::Invalid(one_line(&format!(
             "this checkout no longer has {paths}, which a container has changed in the volume {}: to keep that, add {keep}; to delete it, add {replace}",
             found.volume

@@ -178,8 +178,11 @@ impl Deployer {
     /// Takes back the services that have started with files which their volume has lost again.
     /// Returns whether that is done.
     async fn revert_sharing_services(&self, stack: &str, running: Running) -> bool {
-        let find =
-            |tables: &Tables| shared_code::reversals(tables, stack, running).unwrap_or_default();
+        let find = |tables: &Tables| {
+            shared_code::reversals(tables, stack, running)
+                .inspect_err(|error| debug!(stack, %error, "cannot read the releases of a stack"))
+                .unwrap_or_default()
+        };
         if find(&self.store.view()).is_empty() {
             return true;
         }
@@ -195,7 +198,10 @@ impl Deployer {
             }
             Ok(())
         };
-        self.store.update(revert).await.is_ok()
+        let stored = self.store.update(revert).await;
+        stored
+            .inspect_err(|error| warn!(stack, %error, "services cannot go back with their files"))
+            .is_ok()
     }
 }
 

@@ -113,7 +113,10 @@ impl ReleaseOptions {
 
         let found = async { self.translate(session, loaded?, options, key).await };
         let (outcome, name) = (found.await, service_name(&stack, key));
-        if outcome.is_err() && named::<Service>(&session.connection, &name).await?.is_some() {
+        // A failure of this lookup must not replace the error that the user needs.
+        if outcome.is_err()
+            && matches!(named::<Service>(&session.connection, &name).await, Ok(Some(_)))
+        {
             eprintln!(
                 "Note: 'skep run {}' uses the deployed release in place of this folder's",
                 one_line(&name)

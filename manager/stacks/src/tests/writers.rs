@@ -299,16 +299,20 @@ async fn no_backup_is_advised_that_may_be_newer_than_an_image_which_was_set_by_h
 
     let world = World::new().await;
     world.succeed(&shop([writer("db", "db:1")])).await;
-    let mut db = Service::clone(&world.named::<Service>("db").unwrap());
-    db.spec.as_mut().unwrap().container_mut().unwrap().image = "db:2".into();
-    world.store.update(|tx| tx.update(db)).await.unwrap();
+    let by_hand = |spec: &mut ServiceSpec| spec.container_mut().unwrap().image = "db:2".into();
+    world.change("db", by_hand).await;
     pass(60).await;
     let last = Some(Backup { id: "later".into(), volume: "data".into(), ..Default::default() });
     let kind = Kind::Volumes.into();
     let status = BackupStatus { kind, volume: "data".into(), last, ..Default::default() };
     world.store.update(|tx| skep_resources::save(tx, &status)).await.unwrap();
 
-    let found = warnings(&world, shop([writer("db", "db:1")])).await.concat();
+    let older = shop([writer("db", "db:1")]);
+    let plan = world.deployer.plan(Default::default(), older.clone()).await.unwrap();
+    let deployed = world.deploy(&older).await.warnings;
 
-    assert!(found.contains("no backup is known from before that change"), "{found}");
+    for found in [plan.changes.older_images.concat(), deployed.concat()] {
+        assert!(found.contains("no backup is known from before that change"), "{found}");
+        assert!(!found.contains("volume restore"), "{found}");
+    }
 }

@@ -20,6 +20,7 @@ use crate::{
     content::name,
     history::{History, IMAGE_ORIGIN},
     names::IMAGE_LABEL,
+    plan::queue::FOUND_ORIGIN,
     steps::{self, is_step},
     swarm::{lasting_services, name_of, of_stack},
 };
@@ -198,17 +199,19 @@ impl Releases<'_> {
     /// the first of the last deployments that have it, and before an earlier `skep run`. An image
     /// that was set by hand has no such time, so any backup may be too new.
     fn backups_before_image(&self, services: &[&Service], wanted: &str) -> Vec<SavedVolume> {
-        let mut uses = Vec::new();
+        let (mut uses, mut is_set_by_hand) = (Vec::new(), false);
         for record in &self.history.records {
             uses.extend(record.deployment.run_images.get(wanted));
             let mut releases = record.content(self.tables).into_iter().flat_map(|it| &it.services);
             if releases.any(|release| image(release.spec.as_ref()) == wanted) {
                 uses.push(record.deployment.created_at.unwrap_or_default().seconds);
+                // The oldest record comes last, and decides.
+                is_set_by_hand = record.deployment.origin == FOUND_ORIGIN;
             } else if record.deployment.has_worked {
                 break;
             }
         }
-        let first_use = uses.into_iter().min();
+        let first_use = uses.into_iter().min().filter(|_| !is_set_by_hand);
         first_use.map(|time| backups_before(self.tables, services, time)).unwrap_or_default()
     }
 

@@ -7221,6 +7221,9 @@ pub struct Deployment {
         ::prost::alloc::string::String,
         i64,
     >,
+    /// Whether services that share code go back with its files after a failure. Unset before 0.8, so that an upgrade restarts none.
+    #[prost(bool, tag = "50")]
+    pub reverts_shared_code: bool,
 }
 /// The rights by which a deployment runs. It is cancelled when they are revoked.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -91,6 +91,52 @@ fn files_of_last_deployment(world: &World) -> Vec<VolumeFile> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failure_from_before_the_upgrade_restarts_no_service_that_shares_code() {
+    use skep_deployer::release::shared_code::reversals;
+    use skep_objects::labels::FILES_DIGEST;
+    use skep_proto::skep::Deployment;
+
+    let release = |image: &str, digest: &'static str| {
+        let sharing = |name, image| {
+            let returning = service(name, image).with(|spec| {
+                let labels = &mut spec.annotations.get_or_insert_default().labels;
+                labels.insert("skep.restore-last-good".into(), "true".into());
+            });
+            returning.with_task(|task| {
+                let (r#type, source) = (mount::Type::Volume.into(), "shop_code".into());
+                let mount = Mount {
+                    r#type,
+                    source,
+                    target: "/app".into(),
+                    readonly: true,
+                    ..Default::default()
+                };
+                let container = container(task).unwrap();
+                container.mounts.push(mount);
+                container.labels.insert(FILES_DIGEST.into(), digest.into());
+            })
+        };
+        let file_changes = with_files(image, &[file("main.py", digest)]).file_changes;
+        DeploymentRequest {
+            file_changes,
+            ..shop([sharing("queue", "app:1"), sharing("web", image)])
+        }
+    };
+    let world = World::new().await;
+    world.store.update(|tx| skep_resources::save(tx, &list(&[]))).await.unwrap();
+    world.succeed(&release("app:1", "old")).await;
+    let failed = world.deploy(&release(CRASHES, "new")).await;
+    pass(300).await;
+    let count = || reversals(&world.store.view(), "shop", files::Running::Continues).unwrap().len();
+    assert_eq!(count(), 1);
+
+    let as_stored_by_0_7 = Deployment { reverts_shared_code: false, ..failed };
+    world.store.update(|tx| skep_resources::save(tx, &as_stored_by_0_7)).await.unwrap();
+
+    assert_eq!(count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_edit_keeps_the_files_that_a_volume_has_got_since_the_edit_began() {
     let world = World::without_controller().await;
     let present = [file("main.py", "new")];

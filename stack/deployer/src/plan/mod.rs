@@ -199,6 +199,7 @@ fn plan_as(
         is_restricted: author.is_restricted,
         submitter,
         left_out,
+        reverts_shared_code: true,
         ..Deployment::default()
     };
     let mut left_in_target = Vec::new();

@@ -48,8 +48,9 @@ pub fn reversals(tables: &Tables, stack: &str, running: Running) -> Result<Vec<R
             && record.deployment.state() != DeploymentState::Queued
     });
     let begun = Vec::from_iter(begun);
-    let Some((failed, earlier)) =
-        begun.split_first().filter(|(it, _)| has_failed(it.deployment.state()))
+    let Some((failed, earlier)) = begun
+        .split_first()
+        .filter(|(it, _)| it.deployment.reverts_shared_code && has_failed(it.deployment.state()))
     else {
         return Ok(Vec::new());
     };

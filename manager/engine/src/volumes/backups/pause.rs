@@ -68,9 +68,9 @@ impl Volumes {
         let limit = Duration::from_millis(command.pause_limit_millis.min(u32::MAX.into()));
         let writers = self.writers(&parts).await?;
         let has_writers = !writers.is_empty();
-        let mut pause = Pause::begin(&self.docker.0, Vec::from_iter(writers), limit).await?;
+        let pause = Pause::begin(&self.docker.0, Vec::from_iter(writers), limit).await?;
         let read = tokio::select! {
-            read = self.read_last_changes(&parts, &cancelled) => Some(read),
+            read = self.read_last_changes(&parts, |id| pause.keeps_frozen(id), &cancelled) => Some(read),
             () = pause.expired() => None,
         };
         let total_bytes = parts.iter().map(|part| part.size_bytes).sum();
@@ -155,6 +155,7 @@ impl Volumes {
     async fn read_last_changes(
         &self,
         parts: &[Part],
+        is_frozen: impl Fn(&str) -> bool,
         cancelled: &CancellationToken,
     ) -> Done<Vec<Receiving>> {
         let mut rest = Vec::new();
@@ -165,7 +166,7 @@ impl Volumes {
                 rest.push(send(part, Round::Last, cancelled).await?);
             }
         }
-        if !self.writers(parts).await?.is_empty() {
+        if !self.writers(parts).await?.iter().all(|id| is_frozen(id)) {
             return Err(Status::unavailable("a task has started during the pause"));
         }
         Ok(rest)

@@ -66,7 +66,8 @@ async fn the_copy_fails_if_a_task_has_started_during_the_pause() {
     {
         let node = Node::new().await;
         node.add_container(container, true);
-        let read = node.volumes.read_last_changes(&node.parts, &CancellationToken::new()).await;
+        let read =
+            node.volumes.read_last_changes(&node.parts, |_| false, &CancellationToken::new()).await;
         assert_eq!(read.err().map(|status| status.code()), expected, "{container}");
     }
 }

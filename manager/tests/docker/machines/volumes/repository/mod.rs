@@ -5,6 +5,7 @@ mod drills;
 mod faults;
 mod host_paths;
 mod pauses;
+mod proxy;
 mod rebuild;
 mod released;
 

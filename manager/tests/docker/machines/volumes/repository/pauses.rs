@@ -127,6 +127,39 @@ async fn no_task_stays_paused_after_a_kill_of_the_node_or_the_leader_in_any_step
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_task_with_a_health_check_is_thawed_after_a_kill() {
+    if skipped(missing_programs("paused backups", &["restic"])) {
+        return;
+    }
+    let Some(machines) = Machine::start(1).await else { return };
+    let (machine, scene) = (&machines[0], Scene::start(&machines));
+    machine.sh("echo secret > password; skep backup repository add --password-file password /var/lib/backups");
+    machine.sh("skep service update --quiet --volume-backup-max-downtime 10m --health-cmd true --health-interval 2s --health-retries 1000 db");
+    let engine = "unset DOCKER_HOST; id=$(docker ps --quiet)";
+    let probe = format!("{engine}; timeout 5 docker exec $id true && echo runs || echo frozen");
+
+    for resume in ["by the unit", "by the next start"] {
+        scene.take_lease();
+        machine.sh("skep backup run --detach data");
+        machine.sh_until(&probe, "frozen");
+        assert_eq!(
+            machine.sh(&format!("{engine}; docker inspect -f '{{{{.State.Paused}}}}' $id")),
+            "false"
+        );
+
+        machine.kill_skepd();
+        scene.end_lease();
+        if resume == "by the unit" {
+            machine.sh("skepd resume-tasks");
+            assert_eq!(machine.sh(&probe), "runs");
+        }
+        machine.start_skepd(&[]);
+        machine.sh_until(&probe, "runs");
+        machine.sh_until(BACKUP, "backed up as");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_limit_or_the_next_start_ends_a_pause_and_one_of_somebody_else_is_reported() {
     if skipped(missing_programs("paused backups", &["restic"])) {
         return;

@@ -3,6 +3,9 @@
 //! A pause ends in a task of its own, which no caller can cancel. If `skepd` ends first, a file
 //! lists the containers: its unit resumes them when it has stopped, and so does its next start.
 
+mod freezer;
+mod method;
+
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -16,13 +19,14 @@ use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
 use skep_docker::server::engine::{Engine, get, post};
 use tokio::{
-    sync::oneshot,
+    sync::{oneshot, watch},
     task::JoinHandle,
     time::{Instant, timeout_at},
 };
 use tonic::Status;
 use tracing::warn;
 
+use self::{freezer::Freezer, method::Paused};
 use super::{
     Volumes,
     docker::{failed, generate_name},
@@ -30,8 +34,9 @@ use super::{
 };
 use crate::pace::Pace;
 
-/// Each file has the engine's socket, and then the ID of a container on each line. Its pause holds
-/// a lock on it. A reboot ends all pauses, and empties the folder.
+/// Each file has the engine's socket, and then a line for each container: its ID, and the path of
+/// its freezer if it has one. Its pause holds a lock on it. A reboot ends all pauses, and empties
+/// the folder.
 const LISTS_FOLDER: &str = "/run/skep/paused";
 const LIST_PREFIX: &str = "pause-";
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +45,9 @@ const REPORT_DELAY: Duration = Duration::from_secs(30);
 
 /// Dropping it ends the pause.
 pub(super) struct Pause {
-    end: oneshot::Sender<()>,
+    containers: Vec<Paused>,
+    /// Dropping it ends the task. The task drops the receiver when the limit has passed.
+    end: watch::Sender<()>,
     task: JoinHandle<Option<Duration>>,
 }
 
@@ -51,17 +58,21 @@ impl Pause {
         ids: Vec<String>,
         limit: Duration,
     ) -> Result<Pause, Status> {
-        let text = format!("{}\n{}\n", engine.socket().display(), ids.join("\n"));
+        let containers = method::choose(engine, &ids, limit).await;
+        let lines = Vec::from_iter(containers.iter().map(Paused::line));
+        let text = format!("{}\n{}\n", engine.socket().display(), lines.join("\n"));
         let (path, lock) = blocking(move || write_list(&text)).await?;
-        let (end, ended) = oneshot::channel();
+        let (end, mut ended) = watch::channel(());
         let (result_sender, result) = oneshot::channel();
-        let engine = engine.clone();
+        let (engine, all) = (engine.clone(), containers.clone());
+
         let task = tokio::spawn(async move {
             let began = Instant::now();
-            let calls = join_all(ids.iter().map(|id| call(&engine, id, "pause"))).await;
+            let calls = join_all(all.iter().map(|one| one.pause(&engine, began + limit))).await;
             let _ = result_sender.send(calls.into_iter().collect::<Result<(), _>>());
-            let is_in_time = timeout_at(began + limit, ended).await.is_ok();
-            resume(&engine, &ids, &path).await;
+            let is_in_time = timeout_at(began + limit, ended.changed()).await.is_ok();
+            drop(ended);
+            resume(&engine, &all, &path).await;
             drop(lock);
             is_in_time.then(|| began.elapsed())
         });
@@ -69,11 +80,19 @@ impl Pause {
         let cannot = |why: &str| Status::unavailable(format!("cannot pause a task: {why}"));
         let paused = result.await.map_err(|_| cannot("skepd is stopping"))?;
         paused.map_err(|status| cannot(status.message()))?;
-        Ok(Pause { end, task })
+        Ok(Pause { containers, end, task })
+    }
+
+    /// Whether this container is frozen, although the engine lists it as running. Another pause of
+    /// the same container may have thawed it.
+    pub fn keeps_frozen(&self, id: &str) -> bool {
+        let paused = self.containers.iter().find(|paused| paused.id == id);
+        let freezer = paused.and_then(|paused| paused.freezer.as_ref());
+        freezer.is_some_and(|freezer| freezer.is_frozen().unwrap_or(false))
     }
 
     /// Returns when the limit has ended the pause.
-    pub async fn expired(&mut self) {
+    pub async fn expired(&self) {
         self.end.closed().await;
     }
 
@@ -81,6 +100,44 @@ impl Pause {
     pub async fn end(self) -> Option<Duration> {
         drop(self.end);
         self.task.await.ok()?
+    }
+}
+
+impl Paused {
+    /// Returns its line in the list of a pause.
+    fn line(&self) -> String {
+        match &self.freezer {
+            Some(Freezer(path)) => format!("{} {}", self.id, path.display()),
+            None => self.id.clone(),
+        }
+    }
+
+    fn of_line(line: &str) -> Paused {
+        match line.split_once(' ') {
+            Some((id, path)) => Paused { id: id.into(), freezer: Some(Freezer(path.into())) },
+            None => Paused { id: line.into(), freezer: None },
+        }
+    }
+
+    async fn pause(&self, engine: &Engine, deadline: Instant) -> Result<(), Status> {
+        let Some(freezer) = &self.freezer else { return call(engine, &self.id, "pause").await };
+        match timeout_at(deadline, freezer.freeze()).await {
+            Ok(frozen) => frozen.map_err(|error| Status::unavailable(error.to_string())),
+            Err(_) => Err(Status::unavailable("one of its processes does not stop")),
+        }
+    }
+
+    /// Succeeds also if the container is not paused, or is gone.
+    async fn resume(&self, engine: &Engine) -> Result<(), Status> {
+        if let Some(freezer) = &self.freezer {
+            return freezer.thaw().map_err(|error| Status::unavailable(error.to_string()));
+        }
+        let Err(status) = call(engine, &self.id, "unpause").await else { return Ok(()) };
+        let is_resumed = match engine.ask(get(&format!("/containers/{}/json", self.id))).await {
+            Ok(container) => container["State"]["Paused"] != true,
+            Err(error) => error.status() == axum::http::StatusCode::NOT_FOUND,
+        };
+        if is_resumed { Ok(()) } else { Err(status) }
     }
 }
 
@@ -102,19 +159,13 @@ async fn call(engine: &Engine, id: &str, verb: &str) -> Result<(), Status> {
 }
 
 /// Removes the list when none of its containers is paused. Otherwise a later pass tries again.
-async fn resume(engine: &Engine, ids: &[String], list: &Path) {
-    let resume_one = async |id: &String| {
-        let Err(status) = call(engine, id, "unpause").await else { return true };
-        let is_resumed = match engine.ask(get(&format!("/containers/{id}/json"))).await {
-            Ok(container) => container["State"]["Paused"] != true,
-            Err(error) => error.status() == axum::http::StatusCode::NOT_FOUND,
-        };
-        if !is_resumed {
-            warn!(container = id, %status, "cannot resume a container that a backup has paused");
-        }
-        is_resumed
+async fn resume(engine: &Engine, containers: &[Paused], list: &Path) {
+    let resume_one = async |paused: &Paused| {
+        let Err(status) = paused.resume(engine).await else { return true };
+        warn!(container = paused.id, %status, "cannot resume a container that a backup has paused");
+        false
     };
-    if !join_all(ids.iter().map(resume_one)).await.contains(&false) {
+    if !join_all(containers.iter().map(resume_one)).await.contains(&false) {
         let _ = fs::remove_file(list);
     }
 }
@@ -134,7 +185,7 @@ async fn resume_abandoned_in(folder: &Path) {
         let text = io::read_to_string(&file).unwrap_or_default();
         let mut lines = text.lines().filter(|line| !line.is_empty());
         let engine = Engine::new(Path::new(lines.next().unwrap_or_default()));
-        resume(&engine, &Vec::from_iter(lines.map(str::to_owned)), &entry.path()).await;
+        resume(&engine, &Vec::from_iter(lines.map(Paused::of_line)), &entry.path()).await;
     }
 }
 

@@ -1,0 +1,127 @@
+//! Chooses how a container is paused.
+//!
+//! After its own pause, the engine reports a container with a health check as unhealthy until the
+//! next check, and proxies send it no request meanwhile. It does not notice a frozen cgroup. But
+//! then it continues the checks, which fail, and it stops a task after too many failures.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::Value;
+use skep_docker::server::engine::{Engine, get};
+use tokio::time::{Instant, sleep};
+
+use super::freezer::Freezer;
+
+/// What the engine uses if the health check does not say.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
+const DEFAULT_RETRIES: u64 = 3;
+/// The time between the choice and the freeze, and between the limit and the thaw.
+const MARGIN: Duration = Duration::from_millis(500);
+/// How long the choice waits for a check that is due, beyond the limit of the pause.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A container, and how it is paused.
+#[derive(Clone, Debug)]
+pub struct Paused {
+    pub id: String,
+    /// `None` if the engine pauses it.
+    pub freezer: Option<Freezer>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Method {
+    Engine,
+    Freezer,
+    FreezerAfterNextCheck,
+}
+
+/// Chooses the method for each container. May wait for a health check to pass.
+pub async fn choose(engine: &Engine, ids: &[String], limit: Duration) -> Vec<Paused> {
+    let deadline = Instant::now() + limit + CHECK_TIMEOUT;
+    loop {
+        let (mut chosen, mut must_wait) = (Vec::new(), false);
+        for id in ids {
+            // The engine's pause reports why a container cannot be inspected.
+            let container =
+                engine.ask(get(&format!("/containers/{id}/json"))).await.unwrap_or_default();
+            let method = method(&container, limit, Timestamp::now());
+            let process_id = container["State"]["Pid"].as_u64().unwrap_or(0);
+            must_wait |= method == Method::FreezerAfterNextCheck;
+
+            let freezer = if method == Method::Freezer {
+                Freezer::of_container(id, process_id)
+            } else {
+                None
+            };
+            chosen.push(Paused { id: id.clone(), freezer });
+        }
+        if !must_wait || Instant::now() >= deadline {
+            return chosen;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Chooses the freezer only if the engine cannot count enough failed checks within the limit.
+fn method(container: &Value, limit: Duration, now: Timestamp) -> Method {
+    let (health, settings) = (&container["State"]["Health"], &container["Config"]["Healthcheck"]);
+    // Without a health check, the engine's pause costs nothing.
+    if health["Status"] != "healthy" {
+        return Method::Engine;
+    }
+
+    let positive = |value: &Value| value.as_u64().filter(|number| *number > 0);
+    let interval = positive(&settings["Interval"]).map_or(DEFAULT_INTERVAL, Duration::from_nanos);
+    let retries = positive(&settings["Retries"]).unwrap_or(DEFAULT_RETRIES);
+    let failures = health["FailingStreak"].as_u64().unwrap_or(0);
+    let spare_failures = retries.saturating_sub(failures.saturating_add(1));
+    let after_first_failure =
+        interval.saturating_mul(spare_failures.try_into().unwrap_or(u32::MAX));
+
+    // A check begins one interval after the end of the last one.
+    let last_check = health["Log"].as_array().and_then(|log| log.last());
+    let ended_at = last_check.and_then(|check| check["End"].as_str()?.parse::<Timestamp>().ok());
+    let since_check = ended_at.and_then(|at| Duration::try_from(now.duration_since(at)).ok());
+    let until_check = interval.saturating_sub(since_check.unwrap_or(interval));
+
+    let needed = limit + MARGIN;
+    if after_first_failure.saturating_add(until_check) > needed {
+        Method::Freezer
+    } else if after_first_failure.saturating_add(interval) > needed + MARGIN {
+        Method::FreezerAfterNextCheck
+    } else {
+        // The checks are so frequent that the container is healthy again within seconds.
+        Method::Engine
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_container_is_frozen_only_if_its_health_check_cannot_stop_it_meanwhile() {
+        let ended_at: Timestamp = "2027-01-01T12:00:00+01:00".parse().unwrap();
+        for (status, interval, retries, failures, since_check, expected) in [
+            ("healthy", 60, 0, 0, 59, Method::Freezer),
+            ("healthy", 60, 1, 0, 10, Method::Freezer),
+            ("healthy", 60, 1, 0, 58, Method::FreezerAfterNextCheck),
+            ("healthy", 60, 3, 2, 70, Method::FreezerAfterNextCheck),
+            ("healthy", 1, 3, 0, 0, Method::Engine),
+            ("starting", 60, 3, 0, 0, Method::Engine),
+        ] {
+            let log = [json!({ "End": ended_at.to_string() })];
+            let container = json!({
+                "State": { "Health": { "Status": status, "FailingStreak": failures, "Log": log } },
+                "Config": { "Healthcheck": { "Interval": interval * 1_000_000_000_u64, "Retries": retries } },
+            });
+
+            let now = ended_at + Duration::from_secs(since_check);
+            assert_eq!(method(&container, Duration::from_secs(5), now), expected, "{container}");
+        }
+    }
+}

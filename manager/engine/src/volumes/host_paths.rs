@@ -27,8 +27,13 @@ static THREADS: Semaphore = Semaphore::const_new(16);
 
 impl Volumes {
     pub(super) async fn find_paths(&self, paths: Vec<String>) -> Result<FoundPaths, Status> {
+        let incomplete = self.incomplete_paths();
         self.on_host(move || {
-            let states = paths.iter().map(|path| state(Path::new(path)).map(i32::from));
+            // A task must not begin on a part of a restore.
+            let state_of = |path: &Path| {
+                if incomplete.contains(path) { Ok(State::Missing) } else { state(path) }
+            };
+            let states = paths.iter().map(|path| state_of(Path::new(path)).map(i32::from));
             let states = states.collect::<io::Result<_>>()?;
             let mut below = Vec::new();
             for path in paths.iter().filter_map(|path| fs::canonicalize(path).ok()) {
@@ -77,7 +82,6 @@ fn state(path: &Path) -> io::Result<State> {
         {
             Ok(State::Missing)
         }
-        // A task must not begin on a part of a restore.
         Ok(_) if has_staged_data(path) => Ok(State::Missing),
         Ok(found) if found.is_dir() => {
             // A folder that cannot be listed, as on NFS with root_squash, may have data.

@@ -35,7 +35,8 @@ use self::{docker::Docker, kept::KeptVolumes, transfers::Transfers};
 
 pub struct Volumes {
     docker: Docker,
-    /// For the hashes of the blocks that were sent, and for restic's cache.
+    /// The state folder of the node. It gets the hashes of the blocks that were sent, restic's
+    /// cache, and the records of incomplete restores.
     temporary_folder: PathBuf,
     transfers: Mutex<Transfers>,
     kept: KeptVolumes,

@@ -4,6 +4,7 @@
 //! which Skep never deletes, and then gives its name to the new data. A mount point cannot be
 //! renamed, so it must be empty; the hidden folder is inside it then.
 
+mod incomplete;
 pub(super) mod mounts;
 
 use std::{
@@ -18,6 +19,7 @@ use std::{
 use skep_objects::data_names;
 use tonic::Status;
 
+pub use self::incomplete::IncompletePaths;
 use super::{
     Volumes,
     commit::lost_for_good,
@@ -54,12 +56,16 @@ impl Volumes {
     /// Like [`Self::host_path`], for a backup. Files of two times must not become the newest one.
     pub(super) async fn whole_host_path(&self, path: &Path) -> Result<PathBuf, Status> {
         let found = self.host_path(path).await?;
-        let checked = found.clone();
-        if blocking(move || Ok(mounts::is_incomplete(&checked))).await? {
+        let (checked, incomplete) = (found.clone(), self.incomplete_paths());
+        if blocking(move || Ok(incomplete.contains(&checked))).await? {
             let why = format!("a restore of {} has stopped halfway; repeat it", path.display());
             return Err(Status::failed_precondition(why));
         }
         Ok(found)
+    }
+
+    pub(super) fn incomplete_paths(&self) -> IncompletePaths {
+        IncompletePaths::new(&self.temporary_folder)
     }
 
     /// The host path with this name, if it is a single file.
@@ -87,12 +93,13 @@ impl Volumes {
 
     /// It can be repeated.
     pub(super) async fn commit_path(&self, transfer: Arc<Transfer>, id: u64) -> Result<(), Status> {
+        let incomplete = self.incomplete_paths();
         let commit = move || {
             let mut incoming = transfer.incoming.blocking_lock();
             match std::mem::take(&mut *incoming) {
                 Incoming::Staged(staged) => {
                     let mounts = mounts::below(&staged.path)?;
-                    staged.commit(id, &mounts)?;
+                    staged.commit(id, &mounts, &incomplete)?;
                 }
                 Incoming::Committed => {}
                 _ => return Ok(false),
@@ -133,11 +140,16 @@ impl Staged {
         Ok(Staged { folder, data: None, path })
     }
 
-    fn commit(mut self, transfer_id: u64, mounts: &[PathBuf]) -> io::Result<()> {
+    fn commit(
+        mut self,
+        transfer_id: u64,
+        mounts: &[PathBuf],
+        incomplete: &IncompletePaths,
+    ) -> io::Result<()> {
         let data = self.data.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let parent = checked_parent(&self.path)?;
         if self.folder.parent() == Some(&self.path) {
-            return self.fill_mount_point(&data);
+            return self.fill_mount_point(&data, incomplete);
         }
         let replaced = self.beside("replaced", transfer_id);
         if !mounts.is_empty() {
@@ -147,7 +159,9 @@ impl Staged {
             // Dropping the hidden folder would delete what the backup has for the mounts.
             let unrestored = self.beside("unrestored", transfer_id);
             fs::rename(&data, &unrestored)?;
-            if let Err(error) = mounts::exchange(&self.path, &unrestored, &replaced, mounts) {
+            if let Err(error) =
+                mounts::exchange(&self.path, &unrestored, &replaced, mounts, incomplete)
+            {
                 fs::rename(unrestored, data)?;
                 return Err(error);
             }
@@ -167,7 +181,8 @@ impl Staged {
             }
             return Err(error);
         }
-        File::open(parent)?.sync_all()
+        File::open(parent)?.sync_all()?;
+        incomplete.forget(&self.path)
     }
 
     /// A name beside the path, for data that this restore leaves to the operator.
@@ -178,13 +193,15 @@ impl Staged {
     }
 
     /// After a failure the hidden folder stays, so that the path does not look complete.
-    fn fill_mount_point(&mut self, data: &Path) -> io::Result<()> {
+    fn fill_mount_point(&mut self, data: &Path, incomplete: &IncompletePaths) -> io::Result<()> {
         if !is_empty(&self.path)? {
             return Err(io::Error::other(format!(
                 "{} has got files meanwhile",
                 self.path.display()
             )));
         }
+
+        incomplete.add(&self.path)?;
         let folder = std::mem::take(&mut self.folder);
         for entry in Vec::from_iter(data.read_dir()?) {
             let name = entry?.file_name();
@@ -195,7 +212,7 @@ impl Staged {
         copy_metadata(data, &self.path)?;
         File::open(&self.path)?.sync_all()?;
         fs::remove_dir_all(folder)?;
-        File::open(&self.path)?.sync_all()
+        incomplete.remove(&self.path)
     }
 }
 
@@ -211,11 +228,8 @@ impl Drop for Staged {
 
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Whether a restore that fills this path entry by entry has not ended.
+/// Whether this path is a mount point that has the hidden folder of a restore.
 pub fn has_staged_data(path: &Path) -> bool {
-    if mounts::is_incomplete(path) {
-        return true;
-    }
     let is_mounted = path.parent().is_some_and(|parent| is_mount_point(path, parent));
     is_mounted
         && path

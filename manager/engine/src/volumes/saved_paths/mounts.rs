@@ -7,17 +7,12 @@
 use std::{
     collections::BTreeSet,
     ffi::OsString,
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::ffi::OsStringExt as _,
     path::{Path, PathBuf},
 };
 
-use super::copy_metadata;
-
-/// The path has this file while its entries are exchanged. No task starts on it then, and no
-/// backup saves it.
-pub const INCOMPLETE_FILE: &str = ".skep-incomplete-restore";
+use super::{IncompletePaths, copy_metadata};
 
 /// The mount points below a path, without those that lie in another of them.
 pub fn below(path: &Path) -> io::Result<Vec<PathBuf>> {
@@ -27,11 +22,6 @@ pub fn below(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// Also finds a bind mount from the same file system, which has the device of its parent.
 pub fn is_mounted(path: &Path) -> bool {
     all().is_ok_and(|all| all.contains(path))
-}
-
-/// Whether a restore has stopped halfway in this path, or in a folder above it.
-pub fn is_incomplete(path: &Path) -> bool {
-    path.ancestors().any(|folder| folder.join(INCOMPLETE_FILE).exists())
 }
 
 fn all() -> io::Result<BTreeSet<PathBuf>> {
@@ -73,14 +63,11 @@ pub fn exchange(
     restored: &Path,
     replaced: &Path,
     mounts: &[PathBuf],
+    incomplete: &IncompletePaths,
 ) -> io::Result<()> {
-    let marker = path.join(INCOMPLETE_FILE);
-    // A power cut during an earlier restore may have left it. Then only a success removes it.
-    let was_incomplete = marker.symlink_metadata().is_ok();
-    if !was_incomplete {
-        File::create_new(&marker)?;
-        File::open(path)?.sync_all()?;
-    }
+    // A power cut during an earlier restore may have left a record. Then only a success removes it.
+    let was_complete = incomplete.add(path)?;
+
     let mut exchange = Exchange { mounts, moved: Vec::new() };
     let result = exchange.entries(path, restored, replaced);
     if result.is_err() {
@@ -88,11 +75,9 @@ pub fn exchange(
             fs::rename(to, from)?;
         }
     }
-    // The renames must be on the disk before the marker is gone.
-    rustix::fs::syncfs(File::open(path)?)?;
-    if result.is_ok() || !was_incomplete {
-        fs::remove_file(marker)?;
-        File::open(path)?.sync_all()?;
+
+    if result.is_ok() || was_complete {
+        incomplete.remove(path)?;
     }
     result
 }
@@ -113,7 +98,7 @@ impl Exchange<'_> {
         let live_names = names(live)?;
         for name in live_names.union(&saved_names) {
             let entry = live.join(name);
-            if name == INCOMPLETE_FILE || self.mounts.contains(&entry) {
+            if self.mounts.contains(&entry) {
                 continue;
             }
             if self.mounts.iter().any(|mount| mount.starts_with(&entry)) {

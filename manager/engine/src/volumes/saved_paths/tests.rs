@@ -12,7 +12,13 @@ fn download_and_commit(mut staged: Staged) -> io::Result<()> {
     let data = staged.data.insert(staged.folder.join("_data"));
     fs::create_dir(&data)?;
     fs::write(data.join("file"), "restored")?;
-    staged.commit(0xab << 32, &[])
+    commit(staged, 0xab << 32, &[])
+}
+
+/// The state folder is a new one.
+fn commit(staged: Staged, transfer_id: u64, mounts: &[PathBuf]) -> io::Result<()> {
+    let state_folder = tempfile::tempdir()?;
+    staged.commit(transfer_id, mounts, &IncompletePaths::new(state_folder.path()))
 }
 
 fn empty_folder() -> (TempDir, PathBuf) {
@@ -94,7 +100,7 @@ fn a_mount_point_keeps_its_own_lost_and_found() {
     let mut staged = Staged::inside(&path, path.clone()).unwrap();
     let data = staged.data.insert(staged.folder.join("_data"));
     fs::create_dir_all(data.join("lost+found/saved")).unwrap();
-    staged.commit(0, &[]).unwrap();
+    commit(staged, 0, &[]).unwrap();
     assert_eq!(names(&path.join(LOST_AND_FOUND)), ["present"]);
 }
 
@@ -105,7 +111,7 @@ fn a_download_that_is_incomplete_or_gone_leaves_the_former_files() {
         fs::write(path.join("former"), "").unwrap();
         let mut staged = Staged::new(path.clone()).unwrap();
         staged.data = data.map(|name| staged.folder.join(name));
-        staged.commit(0, &[]).unwrap_err();
+        commit(staged, 0, &[]).unwrap_err();
         assert_eq!(names(&path), ["former"], "{data:?}");
     }
 }
@@ -125,7 +131,7 @@ fn a_mount_below_the_path_stays_with_its_files() {
     let mut staged = Staged::new(path.clone()).unwrap();
     let data = staged.data.insert(staged.folder.join("_data"));
     write_all(data, &["both", "old", "sub/both", "sub/disk/photo"], "saved");
-    staged.commit(0, &[path.join("sub/disk")]).unwrap();
+    commit(staged, 0, &[path.join("sub/disk")]).unwrap();
 
     assert_eq!(names(&path), ["both", "old", "sub"]);
     for (file, content) in [
@@ -149,7 +155,7 @@ fn a_saved_link_on_the_way_to_a_mount_is_not_followed() {
     let data = staged.data.insert(staged.folder.join("_data"));
     fs::create_dir(&data).unwrap();
     std::os::unix::fs::symlink(root.path().join("private"), data.join("a")).unwrap();
-    staged.commit(0, &[path.join("a/b/disk")]).unwrap();
+    commit(staged, 0, &[path.join("a/b/disk")]).unwrap();
     assert_eq!([names(&path.join("a")), names(&path.join("a/b"))], [["b"], ["disk"]]);
 }
 
@@ -160,20 +166,23 @@ fn a_failed_exchange_is_undone() {
     let mut staged = Staged::new(path.clone()).unwrap();
     write_all(staged.data.insert(staged.folder.join("_data")), &["a", "b"], "saved");
     // The last entry cannot be opened as the folder that leads to a mount.
-    staged.commit(0, &[path.join("z/disk")]).unwrap_err();
+    commit(staged, 0, &[path.join("z/disk")]).unwrap_err();
     assert_eq!(names(&path), ["a", "z"]);
     assert_eq!(fs::read_to_string(path.join("a")).unwrap(), "present");
 }
 
 #[test]
 fn a_path_stays_incomplete_after_a_power_cut_until_a_restore_succeeds() {
-    let (_root, path) = empty_folder();
-    write_all(&path, &["disk/photo", "z", mounts::INCOMPLETE_FILE], "");
+    let (root, path) = empty_folder();
+    write_all(&path, &["disk/photo", "z"], "");
+    let incomplete = IncompletePaths::new(root.path());
+    incomplete.add(&path).unwrap();
+
     for (id, mount, is_complete) in [(0, "z/disk", false), (1 << 32, "disk", true)] {
         let mut staged = Staged::new(path.clone()).unwrap();
         write_all(staged.data.insert(staged.folder.join("_data")), &["file"], "saved");
-        assert_eq!(staged.commit(id, &[path.join(mount)]).is_ok(), is_complete);
-        assert_eq!(has_staged_data(&path.join("disk")), !is_complete);
+        assert_eq!(staged.commit(id, &[path.join(mount)], &incomplete).is_ok(), is_complete);
+        assert_eq!(incomplete.contains(&path.join("disk")), !is_complete);
     }
 }
 
@@ -183,7 +192,7 @@ fn a_saved_file_does_not_replace_a_folder_that_has_a_mount() {
     write_all(&path, &["a", "disk/photo"], "present");
     let mut staged = Staged::new(path.clone()).unwrap();
     fs::write(staged.data.insert(staged.folder.join("media")), "saved").unwrap();
-    let error = staged.commit(0, &[path.join("disk")]).unwrap_err();
+    let error = commit(staged, 0, &[path.join("disk")]).unwrap_err();
     assert_eq!(error.to_string(), "the backup is a file; restore it with --as");
     assert_eq!(names(&path), ["a", "disk"]);
 }

@@ -110,9 +110,8 @@ async fn a_mount_below_a_host_path_stays_and_an_oversized_path_costs_no_other_ba
     assert_eq!(machine.sh("mountpoint -q 'app/a disk' && ls app.replaced-*"), "page");
     assert_eq!(machine.sh("cat app.unrestored-*/'a disk'/photo"), "saved");
 
-    machine.sh("touch app/.skep-incomplete-restore");
-    machine.refuses("skep backup run --quiet app", 1, "has stopped halfway");
-    machine.sh("rm app/.skep-incomplete-restore");
+    // No file that a task creates makes its path look like a restore that has stopped halfway.
+    machine.sh("skep exec app touch /app/.skep-incomplete-restore && skep backup run --quiet app");
 
     // The volumes move to a disk that is too small for a copy of the host path.
     machine.sh(

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
-use skep_ctl_base::{connect::Connection, errors::Failure, session::Session};
+use skep_ctl_base::{
+    connect::Connection, console::was_interrupted, errors::Failure, session::Session,
+};
 use skep_ctl_operations::{
     repository::{self, failed, runs},
     wait::WaitOptions,
@@ -17,7 +19,8 @@ use skep_proto::skep::{
 /// Back up volumes and the swarm's state to the repository now
 ///
 /// Each volume is saved in the way that the label skep.volume-backup of its service says, which may
-/// stop its tasks briefly. Projects without it are paused. The exit code is 1 if a backup fails.
+/// stop its tasks briefly. Projects without it are paused. The exit code is 1 if a backup fails,
+/// or if data has lost its label.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup run
@@ -93,9 +96,7 @@ pub struct Cancel {
 
 impl Run {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        if !self.swarm && self.volumes.is_empty() {
-            crate::status::name_unsaved(&session.connection).await;
-        }
+        let is_of_all = !self.swarm && self.volumes.is_empty();
         let mut started = Vec::new();
         if !self.swarm || !self.volumes.is_empty() {
             let request =
@@ -105,7 +106,19 @@ impl Run {
         if self.swarm {
             started.extend(swarm_backup(&session.connection).await?);
         }
-        runs::finish(&mut session, started, &self.wait).await
+
+        let finished = runs::finish(&mut session, started, &self.wait).await;
+        if !is_of_all || was_interrupted() {
+            return finished;
+        }
+        let unsaved = crate::status::name_unsaved(&session.connection).await;
+        match (finished, unsaved) {
+            (Err(failure), Err(unsaved)) => {
+                crate::warn(&unsaved.to_string());
+                Err(failure)
+            }
+            (finished, unsaved) => finished.and(unsaved),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     output::{Column, InspectOptions, ListOptions, bytes, column, without_empty_last},
     session::Session,
 };
@@ -128,20 +128,25 @@ fn row(status: &BackupStatus, running: &[BackupRun]) -> Value {
     })
 }
 
-/// Prints the names of the data that gets no backups, although no label has declined them.
-pub(crate) async fn name_unsaved(connection: &Connection) {
-    // The command's own call reports a failure.
-    let Ok(repository) = summary_with_data(connection).await else { return };
-    let all = repository.local_data.iter();
-    let unsaved =
-        all.filter(|data| matches!(data.coverage(), Coverage::NotSaved | Coverage::Ended));
-    let names = Vec::from_iter(unsaved.map(|data| data.name.as_str()));
-    if !names.is_empty() {
-        eprintln!(
-            "Note: not saved: {}; see 'skep doctor'",
-            skep_ctl_base::errors::one_line(&names.join(", "))
-        );
+/// Prints the names of the data that gets no backups, although no label has declined them. Returns
+/// an error if some of that data had backups, on which somebody may still rely.
+pub(crate) async fn name_unsaved(connection: &Connection) -> Result<(), Failure> {
+    let repository = summary_with_data(connection).await?;
+    let names = |coverage| {
+        let all = repository.local_data.iter().filter(|data| data.coverage() == coverage);
+        one_line(&Vec::from_iter(all.map(|data| data.name.as_str())).join(", "))
+    };
+
+    let (never_saved, ended) = (names(Coverage::NotSaved), names(Coverage::Ended));
+    if !never_saved.is_empty() {
+        eprintln!("Note: not saved: {never_saved}; see 'skep doctor'");
     }
+    if ended.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Invalid(format!(
+        "no longer saved: {ended}; set the label skep.volume-backup of its service again, or to off"
+    )))
 }
 
 /// The data that is not saved, unless its status says so already.

@@ -54,8 +54,28 @@ fn an_old_leader_is_named_as_the_cause() {
 }
 
 #[test]
+fn a_backup_of_all_fails_if_data_has_lost_its_label() {
+    let daemon = FakeDaemon::start(World::active());
+    let coverage = skep_proto::skep::local_data::Coverage::Ended.into();
+    let data =
+        skep_proto::skep::LocalData { name: "uploads".into(), coverage, ..Default::default() };
+    answer(
+        &daemon,
+        "GetRepository",
+        RepositorySummary { local_data: vec![data], ..Default::default() },
+    );
+    answer(&daemon, "StartBackupRuns", listed([]));
+
+    assert_eq!(
+        daemon.skep(&["backup", "run"]),
+        "! Error: no longer saved: uploads; set the label skep.volume-backup of its service again, or to off\nexit 1\n"
+    );
+}
+
+#[test]
 fn one_failed_backup_fails_the_command_and_hides_no_result() {
     let daemon = FakeDaemon::start(World::active());
+    answer(&daemon, "GetRepository", RepositorySummary::default());
     let state = |phase| BackupRun { number: 2, volumes: Vec::new(), ..run(Kind::Swarm, phase) };
     let started = [run(Kind::Volumes, Phase::Waiting), state(Phase::Waiting)];
     answer(&daemon, "StartBackupRuns", listed(started));

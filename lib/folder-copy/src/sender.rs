@@ -8,7 +8,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use rustix::fs::fstatfs;
+use rustix::fs::{Dev, Stat, fstat, fstatfs};
 
 use crate::{
     blocks::{Blocks, Hashes},
@@ -50,13 +50,16 @@ pub struct Sender {
     round: u32,
     /// Files that were changed from this second on are read again in the next round.
     recent_from: i64,
+    /// The file systems that this round has met, and whether their times show all later changes.
+    devices: HashMap<Dev, bool>,
 }
 
 impl Sender {
     /// Each round needs up to a thousandth of the folder's size in `temporary_folder`.
     pub fn new(root: &Path, temporary_folder: &Path) -> Sender {
         let blocks = Blocks::new(temporary_folder);
-        Sender { root: root.to_owned(), sent: HashMap::new(), blocks, round: 0, recent_from: 0 }
+        let (sent, devices) = (HashMap::new(), HashMap::new());
+        Sender { root: root.to_owned(), sent, blocks, round: 0, recent_from: 0, devices }
     }
 
     /// The folder that it sends.
@@ -87,13 +90,30 @@ impl Sender {
     fn begin(&mut self, round: Round, now: SystemTime) -> io::Result<()> {
         self.round += 1;
         self.recent_from = i64::MIN;
-        let root = File::open(&self.root)?;
-        if round == Round::Live && WITH_RELIABLE_TIMES.contains(&(fstatfs(&root)?.f_type as u32)) {
+        self.devices.clear();
+        if round == Round::Live {
             let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             self.recent_from = seconds as i64 - RECENT_SECONDS;
-            sync_file_system(&root)?;
+            let root = File::open(&self.root)?;
+            self.shows_changes(&fstat(&root)?, Some(&root))?;
         }
         Ok(())
+    }
+
+    /// Whether each later change of this entry gives it another version. Call it before the file is
+    /// read: it syncs the file system, which may be mounted below the root.
+    fn shows_changes(&mut self, stat: &Stat, file: Option<&File>) -> io::Result<bool> {
+        if let Some(is_reliable) = self.devices.get(&stat.st_dev) {
+            return Ok(*is_reliable);
+        }
+        let Some(file) = file else { return Ok(false) };
+
+        let is_reliable = WITH_RELIABLE_TIMES.contains(&(fstatfs(file)?.f_type as u32));
+        if is_reliable {
+            sync_file_system(file)?;
+        }
+        self.devices.insert(stat.st_dev, is_reliable);
+        Ok(is_reliable)
     }
 
     fn send_entry(
@@ -115,9 +135,11 @@ impl Sender {
                 let old = sent.and_then(|sent| sent.hashes);
                 entry.is_patch = old.is_some();
                 Record::Entry(entry.clone()).write(out)?;
+                let is_settled =
+                    stat.st_ctime < self.recent_from && self.shows_changes(stat, file.as_ref())?;
                 let hashes =
                     file.map_or(Ok(None), |file| self.blocks.send(&file, &entry, old, out))?;
-                let version = (stat.st_ctime < self.recent_from).then(|| found.version());
+                let version = is_settled.then(|| found.version());
                 self.sent.insert((*path).into(), Sent { version, hashes, round });
             }
         }

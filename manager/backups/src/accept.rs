@@ -35,14 +35,9 @@ fn accept_volume(tx: &mut Tx, name: &str) -> Result<Vec<String>> {
             && (status.service_name == name
                 || status.drilled_volumes.iter().any(|one| one == name));
         if status.volume == name && is_shrunk(&status) {
-            let last = status.last.get_or_insert_default();
-            let (from, to) = (std::mem::take(&mut last.shrunk_from_bytes), last.size_bytes);
-            status.accepted_from_bytes = status.accepted_from_bytes.max(from);
-            status.accepted_to_bytes = match status.accepted_to_bytes {
-                0 => to,
-                earlier => earlier.min(to),
-            };
-            accepted.push(format!("The backups of {name} may stay as small as the last one."));
+            // Only this drop is accepted. The next one may be a second loss.
+            status.last.get_or_insert_default().shrunk_from_bytes = 0;
+            accepted.push(format!("The size of the last backup of {name} counts as right."));
         } else if has_failed_drill {
             runs::clear_failure(&mut status);
             accepted.push(format!("The failed drill of {} no longer counts.", status.service_name));

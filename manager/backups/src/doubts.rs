@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::node::is_down_or_removed;
+use skep_objects::{node::is_down_or_removed, update_phase::UpdatePhase};
 use skep_placement::{copies, pins};
 use skep_proto::{
-    skep::{Backup, BackupRun},
+    skep::{Backup, BackupRun, backup::Kind},
     swarmkit::Node,
 };
 use skep_resources::{ReadResult as _, volumes::hostname};
@@ -17,7 +17,7 @@ use skep_restic::{
 };
 use skep_store::Tables;
 use skep_usage::Samples;
-use skep_volumes::kept;
+use skep_volumes::{kept, users};
 
 use crate::{choice::Choice, restore::former_node};
 
@@ -35,6 +35,7 @@ pub fn of_run(tables: &Tables, samples: &Samples, choice: &Choice, run: &BackupR
         }
     }
     doubts.extend(lost_node(tables, run));
+    doubts.extend(failed_updates(tables, run));
     doubts.into_iter().collect()
 }
 
@@ -50,11 +51,19 @@ fn shrunk(backup: &Backup) -> Option<String> {
 }
 
 fn failed_drill(tables: &Tables, backup: &Backup) -> Option<String> {
-    // A backup that a drill has proven stays proven, also if a later drill fails.
+    let statuses = skep_resources::backups::statuses(tables);
+    if statuses.iter().any(|status| status.failed_backup_ids.contains(&backup.id)) {
+        return Some(format!(
+            "the last drill on backup {} has failed; 'skep backup ls {}' shows if another one is proven",
+            backup.short_id(),
+            backup.volume
+        ));
+    }
+
+    // A backup that a drill has proven stays proven, also if the drill of another one fails.
     if backup.is_proven {
         return None;
     }
-    let statuses = skep_resources::backups::statuses(tables);
     let failed = skep_objects::backup_verdict::failed_drills(&statuses);
     if !failed.contains(&(backup.volume.clone(), backup.slot)) {
         return None;
@@ -151,4 +160,22 @@ fn lost_node(tables: &Tables, run: &BackupRun) -> Option<String> {
         run.from_hostname,
         run.names().join(", ")
     ))
+}
+
+/// Names the services whose failed image may start on restored files, and migrate them again. A
+/// dump is checked with the image that starts.
+fn failed_updates(tables: &Tables, run: &BackupRun) -> Vec<String> {
+    let backups = run.volumes.iter().filter_map(|volume| Some((volume, volume.backup.as_ref()?)));
+    let files = backups.filter(|(_, backup)| backup.kind() == Kind::Files);
+    let names = Vec::from_iter(files.map(|(volume, _)| volume.name.clone()));
+
+    let mut users = users::of_volumes(tables, &names, former_node(run).unwrap_or(&run.node_id));
+    users.retain(|user| UpdatePhase::of(&user.service).has_failed());
+    let describe = |user: &users::User| {
+        format!(
+            "the update of {} has failed, and its new image may start on the restored data; to prevent that, first roll it back",
+            user.name()
+        )
+    };
+    users.iter().map(describe).collect()
 }

@@ -28,10 +28,11 @@ impl Runner {
     pub(crate) async fn dump(&mut self) -> Result<()> {
         let Target { command, stays_in_stack } = self.dump_target()?;
         let dump = self.command(Action::Dump, &self.run.names().swap_remove(0), command).await?;
-        match self.transfer(dump).await {
-            Err(error) if stays_in_stack => Err(self.for_deployers(error)),
-            result => result.map(drop),
-        }
+        let dumped = match self.transfer(dump).await {
+            Err(error) if stays_in_stack => return Err(self.for_deployers(error)),
+            result => result?,
+        };
+        self.set(|run| run.missing = dumped.missing).await
     }
 
     pub(crate) fn dump_target(&mut self) -> Result<Target> {
@@ -78,5 +79,15 @@ fn is_dumped_by(run: &BackupRun, task: &Task) -> bool {
     run.volumes.first().is_some_and(|dump| {
         let is_apart = dump.name == data_names::of_dump(&run.service_name);
         mounts_any(task, std::slice::from_ref(&dump.name)) || is_apart && task.slot == dump.slot
+    })
+}
+
+/// Says what the dump of a run lacks, and what to do. Returns `None` if it is whole.
+pub fn explain_missing(run: &BackupRun) -> Option<String> {
+    (!run.missing.is_empty()).then(|| {
+        format!(
+            "the dump lacks {}, because its login is not root; set skep.volume-backup=pause on {}",
+            run.missing, run.service_name
+        )
     })
 }

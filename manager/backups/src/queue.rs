@@ -8,6 +8,8 @@ use skep_proto::skep::{
     backup_run::{Kind, Phase},
 };
 
+use crate::runs::overlap;
+
 /// Runs of one kind at a time. They share the repository's bandwidth.
 const STARTED_MAX: usize = 16;
 /// After this time, a run no longer counts for other stacks.
@@ -35,7 +37,12 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
         let may_start = match run.kind() {
             // It fails at once.
             _ if run.start_before > 0 && now > run.start_before => true,
-            Kind::Restore => rivals().count() < STARTED_MAX,
+            // A restore has cancelled the backups of its data, and waits for their end.
+            Kind::Restore => {
+                let is_in_the_way =
+                    |other: &BackupRun| other.kind() == Kind::Volumes && overlap(run, other);
+                rivals().count() < STARTED_MAX && !open.iter().any(is_in_the_way)
+            }
             Kind::Swarm | Kind::Check => {
                 !is_locked && started.iter().all(|other| other.kind != run.kind)
             }

@@ -21,13 +21,17 @@ use skep_proto::skep::{
     volume_command::Action,
     volume_operation::{self, Kind},
 };
+use skep_resources::volumes::active_operation;
 use skep_store::{Tables, Tx};
 use skep_volumes::{
     Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
     set_data, tasks_on, with_companions,
 };
 
-use crate::worker::{Runner, enter};
+use crate::{
+    load,
+    worker::{Runner, enter},
+};
 
 impl Runner {
     pub(crate) async fn restore(&mut self) -> Result<()> {
@@ -50,14 +54,21 @@ impl Runner {
 
     async fn download(&mut self) -> Result<()> {
         for name in self.run.names() {
-            // A new transfer would end that of a running operation.
-            check_idle(&self.store().view(), &name)?;
+            // A new transfer would end that of a running operation. The snapshot of a backup ends
+            // soon after its run, which this restore has cancelled.
+            let view = self.store().view();
+            let is_ending = active_operation(&view, &name).is_some_and(|it| it.is_for_backup);
+            match check_idle(&view, &name) {
+                Err(error) if is_ending => return Err(VolumeError::Interrupted(error.to_string())),
+                checked => checked?,
+            }
         }
         // Unlike a probe, this works while the repository is full or locked.
         self.backups.volumes.check_node(&self.run.node_id)?;
         let transfer_id = self.new_id();
         self.begin(|_, run| {
             run.transfer_id = transfer_id;
+            run.warnings.clear();
             enter(run, Phase::Downloading);
             Ok(())
         })
@@ -85,6 +96,7 @@ impl Runner {
             if run.is_cancelled {
                 return Err(VolumeError::Cancelled);
             }
+            load::check_images(tx, run)?;
             // A lost node may have returned with the real data.
             let mut operation = import_of(tx, run);
             check_stop(&operation, run)?;

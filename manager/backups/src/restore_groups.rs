@@ -206,7 +206,7 @@ impl Backups {
     pub(crate) async fn lacking(
         &self,
         choice: &Choice,
-        may_mix: bool,
+        request: &RestoreBackupsRequest,
         plan: &mut BackupRuns,
     ) -> Vec<Group> {
         let mut lacking = lacking_volumes(&self.volumes.store.view(), plan);
@@ -221,14 +221,20 @@ impl Backups {
                     );
                     skip(plan, vec![name], &VolumeError::Refused(why));
                 }
-                Some(backup) if backup.kind() == backup::Kind::Files => {
+                Some(backup) => {
+                    if backup.kind() == backup::Kind::Dump
+                        && let Err(error) = load::command(&view, backup, "")
+                    {
+                        skip(plan, vec![name], &error);
+                        continue;
+                    }
                     let key = (host.id.clone(), companions(&view, &name, &host.id));
                     let empty = Group { host: Some(host), volumes: Vec::new() };
                     let volume = RunVolume { name, slot, backup: Some(backup.clone()) };
                     groups.entry(key).or_insert(empty).volumes.push(volume);
                 }
-                newest => {
-                    let dump = newest.map(|dump| &*dump.volume).or_else(|| choice.dump_of(&name));
+                None => {
+                    let dump = choice.dump_of(&name);
                     if let Some(warning) = without_files(&view, &name, &host, dump) {
                         plan.warnings.push(warning);
                         plan.skipped_volumes.push(name);
@@ -237,7 +243,7 @@ impl Backups {
             }
         }
         let mut groups = Vec::from_iter(groups.into_values());
-        if !may_mix {
+        if !request.may_mix {
             groups.retain_mut(|group| drop_mixed(&view, choice, group, plan));
         }
         groups

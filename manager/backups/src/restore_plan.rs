@@ -6,10 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{
-    data_names, names, node::is_down_or_removed, quote::bare, update_phase::UpdatePhase,
-    volumes::binds,
-};
+use skep_objects::{data_names, names, node::is_down_or_removed, quote::bare, volumes::binds};
 use skep_placement::pins;
 use skep_proto::{
     local_data::is_local_data,
@@ -19,7 +16,7 @@ use skep_proto::{
     },
     swarmkit::Node,
 };
-use skep_resources::{backups::open_runs, volumes::hostname};
+use skep_resources::{backups::open_runs, save, volumes::hostname};
 use skep_store::{Tables, Tx};
 use skep_volumes::{Result, Rights, fit, refuse, users, with_companions};
 
@@ -62,7 +59,7 @@ impl Backups {
         let catalog = self.catalog_for(rights).await?;
         let choice = Choice::new(&store.view(), catalog)?;
         let groups = if volumes.is_empty() {
-            self.lacking(&choice, request.may_mix, &mut plan).await
+            self.lacking(&choice, request, &mut plan).await
         } else {
             named(&store.view(), &choice, request, &mut plan)?
         };
@@ -89,6 +86,13 @@ impl Backups {
             let create = |tx: &mut Tx, mut run: BackupRun| -> Result<BackupRun> {
                 check_run(tx, rights, &run)?;
                 check_free(tx, &run)?;
+                // They would save the data that is to be replaced, and may take hours. The restore
+                // waits for one that its user may not cancel.
+                for backup in runs::backups_in_the_way(tx, &run) {
+                    if check_run(tx, rights, &backup).is_ok() {
+                        save(tx, &BackupRun { is_cancelled: true, ..backup })?;
+                    }
+                }
                 runs::create(tx, &mut run).map(|()| run)
             };
             let created = store.batch(std::mem::take(&mut plan.runs), create).await;
@@ -119,6 +123,7 @@ impl Backups {
                 from_hostname: moves_from.map(|host| host.hostname.clone()).unwrap_or_default(),
                 may_stop: request.stop,
                 command: request.load.clone(),
+                may_be_incomplete: request.may_be_incomplete,
                 stack: sources::stack(&self.volumes.store.view(), service_name).to_owned(),
                 ..runs::of_kind(Kind::Restore)
             };
@@ -203,8 +208,13 @@ impl Backups {
             }
             fit(&view, &import, &users::of_volumes(&view, &names, &run.from_node_id))?;
         }
+        // The snapshot of a backup holds the volumes until it is cancelled. The run checks its
+        // import again when it has the data.
+        let backups = runs::backups_in_the_way(&view, run);
         drop(view);
-        self.check_import(&mut import, is_from_lost_node).await?;
+        if backups.iter().all(|backup| backup.operation_number == 0) {
+            self.check_import(&mut import, is_from_lost_node).await?;
+        }
         run.stopped_service_names = import.service_names;
         run.total_bytes = total_bytes(&run.volumes);
         // A host path may be on another disk.
@@ -272,8 +282,10 @@ impl Backups {
     }
 }
 
+/// Refuses a second restore of the same data.
 fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
-    let other = open_runs(tables).into_iter().find(|other| runs::overlap(run, other));
+    let mut restores = open_runs(tables).into_iter().filter(|other| other.kind() == Kind::Restore);
+    let other = restores.find(|other| runs::overlap(run, other));
     other.map_or(Ok(()), |other| runs::busy_with(run, &other))
 }
 
@@ -281,16 +293,7 @@ fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
 fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     let BackupRun { from_hostname, hostname, .. } = run;
-    let node_id = former_node(run).unwrap_or(&run.node_id);
-    for user in users::of_volumes(tables, &run.names(), node_id) {
-        if UpdatePhase::of(&user.service).has_failed() {
-            warnings.insert(format!(
-                "the update of {} has failed, and its new image may start on the restored data; to prevent that, first roll it back",
-                user.name()
-            ));
-        }
-    }
-    let Some(from_node_id) = former_node(run) else { return warnings.into_iter().collect() };
+    let Some(from_node_id) = former_node(run) else { return Vec::new() };
     for name in with_companions(tables, &run.names(), from_node_id) {
         if !run.concerns(&name) {
             warnings

@@ -5,7 +5,7 @@
 use jiff::{Timestamp, tz::TimeZone};
 use skep_ca::date_watch::is_from_future;
 use skep_objects::backups::Retention;
-use skep_proto::skep::{Backup, BackupStatus};
+use skep_proto::skep::Backup;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -28,18 +28,6 @@ pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
     let is_below_half = good >= HALVED_BYTES_MIN && new.size_bytes < good / 2;
     let is_below_tenth = good >= DECIMATED_BYTES_MIN && new.size_bytes < good / 10;
     if is_emptied || is_below_half || is_below_tenth { Some(good) } else { None }
-}
-
-/// Whether the operator has accepted a drop of about this size before. Redis has one whenever it
-/// rewrites its log. Data that has grown much since then is judged anew.
-pub fn is_accepted_drop(status: &BackupStatus, from_bytes: u64, to_bytes: u64) -> bool {
-    // Either no drop was accepted, or one to nothing. Neither says that this one is normal.
-    if status.accepted_to_bytes == 0 {
-        return false;
-    }
-    let has_grown_much = from_bytes > status.accepted_from_bytes.saturating_mul(2);
-    let has_dropped_further = to_bytes < status.accepted_to_bytes.div_ceil(2);
-    !has_grown_much && !has_dropped_further
 }
 
 /// The backups of one series that are not kept. The newest is first in `series`, and always kept.
@@ -156,18 +144,6 @@ mod tests {
             [81, 1, 0].map(|day| Backup { created_at: START + day * DAY, ..Default::default() });
         let keep = Retention::parse("daily=2").unwrap();
         assert!(not_kept(&Vec::from_iter(&series), keep, START + DAY).is_empty());
-    }
-
-    #[test]
-    fn only_a_drop_like_an_accepted_one_is_accepted() {
-        let status =
-            BackupStatus { accepted_from_bytes: 50, accepted_to_bytes: 10, ..Default::default() };
-        let drops = [(60, 8), (60, 4), (500, 10), (50, 0)];
-        assert_eq!(
-            drops.map(|(from, to)| is_accepted_drop(&status, from, to)),
-            [true, false, false, false]
-        );
-        assert!(!is_accepted_drop(&BackupStatus::default(), 0, 0));
     }
 
     #[test]

@@ -14,11 +14,12 @@ use skep_resources::{
     runs::{KEPT_MAX, beyond_history, next_number},
     save,
 };
-use skep_store::Tx;
+use skep_store::{Tables, Tx};
 use skep_volumes::{Result, VolumeError, refuse};
 
 use crate::{
     drill,
+    dump::explain_missing,
     maintenance::{check_status, record_damage},
     oversized,
     queue::startable,
@@ -74,6 +75,13 @@ pub fn create(tx: &mut Tx, run: &mut BackupRun) -> Result<()> {
     Ok(save(tx, run)?)
 }
 
+/// Returns the open backups of the data that a restore replaces.
+pub fn backups_in_the_way(tables: &Tables, restore: &BackupRun) -> Vec<BackupRun> {
+    let mut backups = open_runs(tables);
+    backups.retain(|other| other.kind() == Kind::Volumes && overlap(restore, other));
+    backups
+}
+
 /// Starts the runs whose turn has come.
 pub fn start(tx: &mut Tx) -> Result<()> {
     let open = open_runs(tx);
@@ -102,7 +110,9 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     } else if matches!(run.kind(), Kind::Volumes | Kind::Swarm) {
         run.message = match check_status(tx) {
             Ok(status) if status.is_damaged => MAY_BE_DAMAGED.into(),
-            Ok(_) => oversized::explanation(run).unwrap_or_default(),
+            Ok(_) => {
+                explain_missing(run).or_else(|| oversized::explanation(run)).unwrap_or_default()
+            }
             Err(error) => format!("the result of the last check is unknown: {error}"),
         };
     }
@@ -130,6 +140,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     let is_oversized =
         run.oversized.iter().any(|part| (&part.name, part.slot) == (&status.volume, status.slot));
+    let is_dump = run.volumes.first().is_some_and(|dump| dump.name == status.volume);
     // A drill that could not be run says nothing new about the backup.
     let is_unusable = |failure| failure == BackupFailure::Unusable;
     let hides_worse = is_unusable(status.failure()) && !is_unusable(run.failure());
@@ -142,6 +153,10 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
         Phase::Done if is_oversized => {
             fail(status, &oversized::explanation(run).unwrap_or_default(), now);
             status.set_failure(BackupFailure::Oversized);
+        }
+        Phase::Done if is_dump && let Some(why) = explain_missing(run) => {
+            fail(status, &why, now);
+            status.set_failure(BackupFailure::Incomplete);
         }
         Phase::Done => {
             status.succeeded_at = now;

@@ -36,11 +36,15 @@ use skep_volumes::{
 use tokio::time::Instant;
 
 use crate::{
-    retention::{is_accepted_drop, shrunk_from},
+    retention::shrunk_from,
     sources, swarm_name,
     worker::{Runner, enter},
     writers,
 };
+
+/// All files are read once in each period of this length. restic skips a file by its times, and a
+/// write through a mapping does not always set them.
+const FULL_READ_SECONDS: i64 = 28 * 24 * 3600;
 
 impl Runner {
     pub(crate) async fn save_volumes(&mut self) -> Result<()> {
@@ -180,8 +184,7 @@ impl Runner {
             let save = ResticCommand {
                 host: catalog::host(&backup.swarm),
                 tags: catalog::tags(&backup, attempt),
-                snapshot_id: previous.id.clone(),
-                previous_at: previous.created_at,
+                snapshot_id: parent_id(&previous, &backup),
                 ..Default::default()
             };
             let mut command = self.command(Action::Save, &backup.volume, save).await?;
@@ -199,10 +202,7 @@ impl Runner {
             backup.id = saved.snapshot_id;
             backup.size_bytes = saved.total_bytes;
             backup.files = saved.files;
-            let status = readable_status(&self.store().view(), &backup).unwrap_or_default();
-            let from = shrunk_from(&previous, &backup);
-            let from = from.filter(|from| !is_accepted_drop(&status, *from, backup.size_bytes));
-            backup.shrunk_from_bytes = from.unwrap_or(0);
+            backup.shrunk_from_bytes = shrunk_from(&previous, &backup).unwrap_or(0);
             self.save_receipt(&backup, attempt).await?;
             self.set(|run| {
                 run.upload_millis = run.upload_millis.saturating_add(millis);
@@ -258,10 +258,12 @@ impl Runner {
     async fn previous(&self, backup: &Backup) -> Result<Backup> {
         // A damaged status is replaced by one with a failure and without a backup.
         let status = readable_status(&self.store().view(), backup);
-        if let Some(status) = status.filter(|status| status.last.is_some() || status.failures == 0)
-        {
-            return Ok(status.last.filter(|last| last.kind == backup.kind).unwrap_or_default());
+        match status.map(|status| (status.last, status.failures)) {
+            Some((Some(last), _)) if last.kind == backup.kind => return Ok(last),
+            Some((None, 0)) => return Ok(Backup::default()),
+            _ => {}
         }
+
         let catalog = self.backups.catalog().await?;
         let view = self.store().view();
         let stack = sources::stack(&view, &backup.service_name);
@@ -317,6 +319,12 @@ impl Runner {
             }
         }
     }
+}
+
+/// Returns the snapshot whose unchanged files restic need not read, or an empty text.
+fn parent_id(previous: &Backup, new: &Backup) -> String {
+    let [before, now] = [previous, new].map(|backup| backup.created_at / FULL_READ_SECONDS);
+    if before == now { previous.id.clone() } else { String::new() }
 }
 
 /// A deployer who may mount a host path must not stop the other stacks that mount it.

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use prost::Message as _;
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
-use skep_objects::{autoscale, containers, containers::service, data_names, quote::bare, volumes};
+use skep_objects::{containers::service, data_names, quote::bare, volumes};
 use skep_placement::pins;
 use skep_proto::{
     skep::{
@@ -141,25 +141,7 @@ impl Backups {
             ));
         }
         plans.iter_mut().for_each(|plan| plan.run.read_all = *read_all);
-        // Such a run could only fail, and would turn the last good dump into a problem.
-        let mut warnings = Vec::new();
-        let view = self.volumes.store.view();
-        for Plan { run, .. } in
-            plans.extract_if(.., |plan| is_dump_of_stopped_service(&view, &plan.run))
-        {
-            check_run(&view, rights, &run)?;
-            let why = format!(
-                "{} is not saved, because {} is stopped, and so cannot make its dump; start it first",
-                run.names().join(", "),
-                run.service_name
-            );
-            if !volumes.is_empty() {
-                return refuse(why);
-            }
-            warnings.push(why);
-        }
-        drop(view);
-        Ok(BackupRuns { warnings, ..self.start_now(plans, rights).await? })
+        self.start_now(plans, rights).await
     }
 
     /// Starts the backups that have the data of these services.
@@ -259,11 +241,6 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
             let digest = users_digest(tables);
             is_due |= std::mem::replace(&mut new.users_digest, digest) != digest;
         }
-        if new.last.is_some() && is_dump_of_stopped_service(tables, run) {
-            // Its data does not change, and no task could make the dump.
-            new.overdue_at = overdue_after(&schedule, new.handled_at);
-            is_due = false;
-        }
         if is_due || old.as_ref() != Some(&new) {
             changes.push((new, is_due));
         }
@@ -283,11 +260,6 @@ fn users_digest(tables: &Tables) -> u64 {
         XxHash3_64::oneshot(&user.encode_to_vec())
     };
     list_readable::<User>(tables, &[]).map(hash).fold(0, u64::wrapping_add)
-}
-
-fn is_dump_of_stopped_service(tables: &Tables, run: &BackupRun) -> bool {
-    let spec = containers::service(tables, &run.service_name).and_then(|it| it.spec.as_ref());
-    run.mode() == Mode::Command && spec.and_then(autoscale::replicas) == Some(0)
 }
 
 /// The status that replaces a damaged one. Its run is retried, and until then the worst is assumed.
@@ -324,6 +296,8 @@ fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
         BackupFailure::Unusable => false,
         // The other parts are saved. A retry would stop their tasks again, and find no more room.
         BackupFailure::Oversized => false,
+        // The next dump has the same login.
+        BackupFailure::Incomplete => false,
         _ => status.failures > 0 && now - status.failed_at >= retry_delay(status.failures),
     }
 }

@@ -1,14 +1,16 @@
 //! The runs that the labels of services ask for. Pure.
 //!
 //! 1. Each task with a policy gives a source. The default policy leaves out what a label covers.
-//! 2. Sources with the same policy are merged if their tasks belong together.
-//! 3. Files that several sources have stay in the one with the most consistent mode.
-//! 4. A dump is filed under one of its volumes, unless another source uses that name.
+//! 2. In a stack with hourly backups, the quick sources without a schedule become hourly too.
+//! 3. Sources with the same policy are merged if their tasks belong together.
+//! 4. Files that several sources have stay in the one with the most consistent mode.
+//! 5. A dump is filed under one of its volumes, unless another source uses that name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    backups::{BackupPolicy, Retention, Selection},
+    autoscale::replicas,
+    backups::{BackupPolicy, PAUSE_LIMIT, PAUSE_SCHEDULE, Retention, Selection},
     containers,
     data_group::DataGroup,
     data_names, labels,
@@ -16,17 +18,22 @@ use skep_objects::{
 use skep_placement::pins;
 use skep_proto::{
     skep::{
-        BackupRun, RunVolume,
+        BackupRun, BackupStatus, RunVolume,
         backup_run::{Kind, Mode},
     },
     swarmkit::Service,
 };
 use skep_resources::{
-    backups::{policy, slot_of},
+    backups::{policy, slot_of, status_key},
+    get_readable,
     volumes::hostname,
 };
 use skep_store::Tables;
 use skep_volumes::users::{self, User};
+
+/// A backup that has taken longer does not follow the hourly ones of its stack, because it would
+/// keep its database or its disk busy.
+const QUICK_SECONDS_MAX: i64 = 5 * 60;
 
 /// The data that is saved together.
 pub struct Source {
@@ -83,6 +90,8 @@ pub fn all(tables: &Tables) -> Vec<Source> {
         sources.extend(users.into_iter().filter_map(|user| of_user(tables, user, &policy)));
     }
     remove_labelled_from_defaults(&mut sources);
+    follow_hourly_backups(tables, &mut sources);
+
     let order = [Mode::Stop, Mode::Pause, Mode::Files, Mode::Command];
     sources.sort_by_cached_key(|Source { run, users, .. }| {
         let rank = order.iter().position(|mode| *mode == run.mode());
@@ -149,6 +158,35 @@ fn remove_labelled_from_defaults(sources: &mut Vec<Source>) {
     });
 }
 
+/// Gives all data of a stack the same schedule by default. After a restore, a database and its
+/// uploads then fit each other.
+fn follow_hourly_backups(tables: &Tables, sources: &mut [Source]) {
+    let is_paused_hourly = |source: &&Source| {
+        let policy = source.users[0].policy.as_deref();
+        policy.is_some_and(|policy| policy.mode == Mode::Pause && policy.schedule == PAUSE_SCHEDULE)
+    };
+    let hourly = sources.iter().filter(is_paused_hourly);
+    let mut stacks = BTreeSet::from_iter(hourly.map(|source| source.run.stack.clone()));
+    stacks.remove("");
+
+    let was_slow = |volume: &RunVolume| {
+        let key = status_key(Kind::Volumes, &volume.name, volume.slot);
+        get_readable::<BackupStatus>(tables, &key).is_some_and(|status| {
+            status
+                .last
+                .is_some_and(|last| status.succeeded_at - last.created_at > QUICK_SECONDS_MAX)
+        })
+    };
+    for source in sources.iter_mut().filter(|source| stacks.contains(&source.run.stack)) {
+        let policy = source.users[0].policy.as_deref();
+        let Some(keep) = policy.and_then(|policy| policy.keep_if_hourly) else { continue };
+        source.keep = keep;
+        if !source.run.volumes.iter().any(was_slow) {
+            PAUSE_SCHEDULE.clone_into(&mut source.schedule);
+        }
+    }
+}
+
 /// Identifies the data by its node, and by its volume or path.
 fn place(run: &BackupRun, name: &str) -> (String, String) {
     let path = data_names::path(name).map(|path| path.display().to_string());
@@ -184,8 +222,19 @@ fn remove_nested_paths(files: &mut Vec<RunVolume>) {
 /// one, so that its run fails with that error.
 fn of_user(tables: &Tables, user: User, policy: &BackupPolicy) -> Option<Source> {
     let selection = user.selection()?;
-    let dump = if policy.mode == Mode::Command { Some(selection.dump_name()?) } else { None };
-    let names = Vec::from_iter(dump.into_iter().chain(&selection.files));
+    let is_stopped = user.service.spec.as_ref().and_then(replicas) == Some(0);
+    let (mode, mut names) = match policy.mode {
+        // No task can make a dump, but the files have the writes since the last one. The pause
+        // only matters if the service starts meanwhile.
+        Mode::Command if is_stopped => {
+            (Mode::Pause, Vec::from_iter(selection.dumped.iter().chain(&selection.uncertain)))
+        }
+        Mode::Command => (Mode::Command, vec![selection.dump_name()?]),
+        mode => (mode, Vec::new()),
+    };
+    names.extend(&selection.files);
+    let max_downtime = if mode == policy.mode { policy.max_downtime } else { PAUSE_LIMIT };
+
     let node_id = match user.node {
         Some(node) => Some(node.to_string()),
         None => match pins::of_volume(tables, names.first()?) {
@@ -204,15 +253,15 @@ fn of_user(tables: &Tables, user: User, policy: &BackupPolicy) -> Option<Source>
     let seconds = |time: std::time::Duration| time.as_secs().try_into().unwrap_or(i64::MAX);
     let run = BackupRun {
         kind: Kind::Volumes.into(),
-        mode: policy.mode.into(),
+        mode: mode.into(),
         volumes: volumes.collect(),
         hostname: node_id.as_ref().map_or("", |node_id| hostname(tables, node_id)).to_owned(),
         node_id: node_id.unwrap_or_default(),
         service_name: user.name().to_owned(),
         stack: stack(tables, user.name()).to_owned(),
-        command: policy.command.clone(),
+        command: if mode == Mode::Command { policy.command.clone() } else { String::new() },
         timeout_seconds: seconds(policy.timeout),
-        max_downtime_seconds: seconds(policy.max_downtime),
+        max_downtime_seconds: seconds(max_downtime),
         ..Default::default()
     };
     Some(Source { run, schedule: policy.schedule.clone(), keep: policy.keep, users: vec![user] })

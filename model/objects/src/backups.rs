@@ -26,8 +26,8 @@ pub const COMMAND_LABELS: [&str; 3] = [
     labels::VOLUME_BACKUP_DRILL_COMMAND,
     labels::VOLUME_BACKUP_DRILL_LOAD,
 ];
-/// The defaults of the mode `pause`, which costs no request and so runs more often.
-const PAUSE_SCHEDULE: &str = "@hourly";
+/// The default schedule of the mode `pause`, which costs no request and so runs more often.
+pub const PAUSE_SCHEDULE: &str = "@hourly";
 const PAUSE_KEPT_HOURS: u32 = 24;
 /// The longest pause, unless a label says otherwise.
 pub const PAUSE_LIMIT: Duration = Duration::from_secs(5);
@@ -46,6 +46,9 @@ pub struct BackupPolicy {
     pub schedule: String,
     /// Which backups are kept.
     pub keep: Retention,
+    /// The retention that applies if the data follows the hourly backups of its stack. `None` if a
+    /// label sets the schedule, or if a backup stops tasks.
+    pub keep_if_hourly: Option<Retention>,
     /// How long a run may take.
     pub timeout: Duration,
     /// How long tasks may be stopped or paused.
@@ -225,10 +228,13 @@ impl ServiceSettings<'_> {
             timeout_seconds: drill_timeout.as_secs().try_into().unwrap_or(i64::MAX),
         };
         let Some(mode) = mode else { return Ok(None) };
+
+        let hourly = Retention { hourly: PAUSE_KEPT_HOURS, ..keep };
+        let hourly = self.volume_backup_keep.get().unwrap_or(hourly);
+        let may_be_hourly = mode != Mode::Stop && !self.volume_backup_schedule.is_set();
         if mode == Mode::Pause {
             schedule = self.volume_backup_schedule.get().unwrap_or(PAUSE_SCHEDULE.into());
-            let hourly = Retention { hourly: PAUSE_KEPT_HOURS, ..keep };
-            keep = self.volume_backup_keep.get().unwrap_or(hourly);
+            keep = hourly;
             max_downtime = self.volume_backup_max_downtime.get().unwrap_or(PAUSE_LIMIT);
         }
         self.check_backup_command(mode, &command)?;
@@ -264,6 +270,7 @@ impl ServiceSettings<'_> {
             command,
             schedule,
             keep,
+            keep_if_hourly: may_be_hourly.then_some(hourly),
             timeout,
             max_downtime,
             drill_schedule,

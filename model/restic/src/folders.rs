@@ -23,12 +23,12 @@ const EXCLUDE_XATTR_VERSION: Version = (0, 18);
 /// Gets `done_bytes` and `total_bytes` about once a second.
 pub type Progress = watch::Sender<ResticProgress>;
 
-/// How restic tells which files have changed since the previous snapshot.
+/// Whether the files may change while restic reads them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Programs use the files. Those that they delete meanwhile are left out.
     Live,
-    /// A copy has new inodes, so only sizes and modification times count.
+    /// Nothing changes the files. A file that vanishes is an error.
     Copy,
 }
 
@@ -42,7 +42,8 @@ pub struct Save<'s> {
     pub host: &'s str,
     /// The tags of the snapshot.
     pub tags: &'s [String],
-    /// The previous snapshot. Without it, or if it is gone or damaged, all files are read.
+    /// The previous snapshot. restic skips the files whose inode, size and times are as they were
+    /// there. Without it, or if it is gone or damaged, all files are read.
     pub parent: Option<&'s str>,
 }
 
@@ -152,9 +153,6 @@ impl Restic {
             Some(id) => arguments.extend(["--parent", checked_id(id)?]),
             // restic would choose a parent by the path, which says nothing about the data.
             None => arguments.push("--force"),
-        }
-        if save.source == Source::Copy {
-            arguments.push("--ignore-inode");
         }
         let call = Call {
             folder: Some(folder.to_owned()),

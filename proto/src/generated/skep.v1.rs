@@ -3052,9 +3052,6 @@ pub struct ResticCommand {
     /// For SAVE: the previous snapshot, which may be gone. For FETCH: the one to restore.
     #[prost(string, tag = "4")]
     pub snapshot_id: ::prost::alloc::string::String,
-    /// For SAVE: when the previous backup began, in Unix seconds.
-    #[prost(int64, tag = "5")]
-    pub previous_at: i64,
     /// For DUMP: a shell command, and where it runs.
     #[prost(string, tag = "6")]
     pub command: ::prost::alloc::string::String,
@@ -3093,6 +3090,12 @@ pub struct DrillCommand {
     /// Whether the service shares a network with others, which the drill lacks.
     #[prost(bool, tag = "8")]
     pub has_neighbours: bool,
+    /// The paths of the mounts that a dump covers. Only those keep their data between the load and the check. Empty for all.
+    #[prost(string, repeated, tag = "9")]
+    pub dumped_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a restore of a dump: whether it continues if the database lacks a part.
+    #[prost(bool, tag = "10")]
+    pub may_be_incomplete: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -3134,9 +3137,12 @@ pub struct DrillResult {
     /// Whether the service does not start alone, so that the drill has only shown that its files restore.
     #[prost(bool, tag = "5")]
     pub is_files_only: bool,
-    /// Whether the loaded database was compared with the dump. Nodes before 0.7 do not do that.
-    #[prost(bool, tag = "6")]
-    pub has_counted_rows: bool,
+    /// Whether the failure is only that the loaded database lacks a part, which a restore can accept.
+    #[prost(bool, tag = "7")]
+    pub is_incomplete: bool,
+    /// How the data of a restore differs from the database that was dumped.
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The answer of PROBE, DUMP, SAVE, FETCH and DRILL is a stream of these, each after its length as a varint.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3160,6 +3166,9 @@ pub struct ResticProgress {
     /// The last message of COPY_PAUSED has it.
     #[prost(uint64, tag = "7")]
     pub pause_millis: u64,
+    /// The last message of DUMP has it: what the dump lacks. Empty if it is whole.
+    #[prost(string, tag = "8")]
+    pub missing: ::prost::alloc::string::String,
 }
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9767,6 +9776,21 @@ pub struct BackupRun {
     /// How much room there is, and how much all data needs.
     #[prost(string, tag = "37")]
     pub lack_of_room: ::prost::alloc::string::String,
+    /// For a backup: what its dump lacks.
+    #[prost(string, tag = "38")]
+    pub missing: ::prost::alloc::string::String,
+    /// For a restore: whether it accepts a dump that does not load whole.
+    #[prost(bool, tag = "39")]
+    pub may_be_incomplete: bool,
+    /// For a restore: how the loaded databases differ from those that were dumped.
+    #[prost(string, repeated, tag = "40")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a restore: the image that has loaded each dump, by the name of the volume.
+    #[prost(btree_map = "string, string", tag = "41")]
+    pub loading_images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `BackupRun`.
 pub mod backup_run {
@@ -10027,14 +10051,12 @@ pub struct BackupStatus {
     /// For the mode pause: how long the last good run has paused the tasks.
     #[prost(uint64, tag = "23")]
     pub pause_millis: u64,
-    /// The largest and the smallest size of the drops that the operator has accepted.
-    #[prost(uint64, tag = "24")]
-    pub accepted_from_bytes: u64,
-    #[prost(uint64, tag = "25")]
-    pub accepted_to_bytes: u64,
     /// For the swarm's state: a digest of the users' grants and credentials when the last run became due.
     #[prost(fixed64, tag = "26")]
     pub users_digest: u64,
+    /// For a drill: the IDs of the backups whose last drill has failed, the newest last.
+    #[prost(string, repeated, tag = "27")]
+    pub failed_backup_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `BackupStatus`.
 pub mod backup_status {
@@ -10341,6 +10363,9 @@ pub struct RestoreBackupsRequest {
     /// The shell command that reads a dump from its standard input; empty for that of the service's label.
     #[prost(string, tag = "10")]
     pub load: ::prost::alloc::string::String,
+    /// Also if a dump lacks a database, or does not load whole.
+    #[prost(bool, tag = "11")]
+    pub may_be_incomplete: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupRunsRequest {}
@@ -10363,6 +10388,8 @@ pub enum BackupFailure {
     Unusable = 3,
     /// The run has saved its other data, but the node had no room for a copy of this.
     Oversized = 4,
+    /// The dump is saved, but its login could not read all databases.
+    Incomplete = 5,
 }
 impl BackupFailure {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10376,6 +10403,7 @@ impl BackupFailure {
             Self::AppendOnly => "BACKUP_FAILURE_APPEND_ONLY",
             Self::Unusable => "BACKUP_FAILURE_UNUSABLE",
             Self::Oversized => "BACKUP_FAILURE_OVERSIZED",
+            Self::Incomplete => "BACKUP_FAILURE_INCOMPLETE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10386,6 +10414,7 @@ impl BackupFailure {
             "BACKUP_FAILURE_APPEND_ONLY" => Some(Self::AppendOnly),
             "BACKUP_FAILURE_UNUSABLE" => Some(Self::Unusable),
             "BACKUP_FAILURE_OVERSIZED" => Some(Self::Oversized),
+            "BACKUP_FAILURE_INCOMPLETE" => Some(Self::Incomplete),
             _ => None,
         }
     }

@@ -11,7 +11,7 @@ use skep_ctl_base::{
     wait::{Messages, Progress},
 };
 use skep_proto::skep::{
-    Backup, BackupRun, ListBackupRunsRequest, RunVolume,
+    Backup, BackupRun, ListBackupRunsRequest, RunVolume, backup,
     backup_run::{Kind, Mode, Phase},
 };
 use tokio::time::Instant;
@@ -121,8 +121,13 @@ pub fn progress(run: &BackupRun) -> String {
     let phase = run.phase().word();
     let is_transfer = matches!(run.phase(), Phase::Copying | Phase::Uploading | Phase::Downloading)
         || run.kind() == Kind::Drill;
+    let mut backups = run.volumes.iter().flat_map(|volume| &volume.backup);
+    let has_dump =
+        run.phase() == Phase::Downloading && backups.any(|it| it.kind() == backup::Kind::Dump);
+
     match (run.done_bytes, run.total_bytes) {
         _ if !run.message.is_empty() => format!("{phase}: {}", run.message),
+        _ if has_dump => "downloading, loading and checking the dump".to_owned(),
         (done, _) if done == 0 || !is_transfer => phase.to_owned(),
         (done, 0) => format!("{phase}, {}", bytes(done)),
         (done, total) => format!("{phase}, {} of {}", bytes(done), bytes(total.max(done))),
@@ -207,6 +212,9 @@ pub fn print_restore(output: &mut Output, run: &BackupRun) -> Result<(), Failure
             age(backup.created_at),
             downtime(run)
         )))?;
+    }
+    for warning in &run.warnings {
+        eprintln!("Warning: {}", one_line(warning));
     }
     Ok(())
 }

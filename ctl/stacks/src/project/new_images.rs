@@ -222,8 +222,10 @@ pub async fn confirm_major_versions(
             continue;
         };
         let debian = other_debian_clause(&old, &new);
-        let text =
-            format!("service {service} has data of {old}{debian}, and would start {new} on it");
+        let text = format!(
+            "service {service} has data of {old}{debian}, and would start {new} on it; \
+             docs/guides/restores.md shows an upgrade by a dump"
+        );
         if rollout.may_ask() {
             question::confirm_warning(&text)?;
         } else {

@@ -68,6 +68,9 @@ impl Visible for BackupRun {
         // A command may have a password.
         self.command.clear();
         self.stack.clear();
+        // Only administrators restore dumps, and these warnings quote them.
+        self.warnings.clear();
+        self.loading_images.clear();
         self.stopped_service_names.retain(|name| sees_service(scope, name));
         if self.kind() == Kind::Restore {
             for volume in &mut self.volumes {

@@ -144,6 +144,7 @@ pub fn on_backups(
     let own_names = aliases.map(String::as_str).chain([name]);
     container.hosts = own_names.map(|name| format!("127.0.0.1 {name}")).collect();
     container.pull_options = pull_options(tables, &container);
+    let dumped_paths = dumped_paths(user, &container.mounts);
     container.mounts =
         container.mounts.iter().filter_map(|all| isolated(tables, user, all, &backups)).collect();
     let limits = task.and_then(|task| task.resources.as_ref()?.limits.clone()).unwrap_or_default();
@@ -154,9 +155,21 @@ pub fn on_backups(
         options: Some(options),
         memory_bytes: limits.memory_bytes,
         nano_cpus: limits.nano_cpus,
+        dumped_paths,
         loaded_path: String::new(),
+        may_be_incomplete: false,
         has_neighbours: has_neighbours(tables, &user.service),
     })
+}
+
+/// Returns the paths at which the task has the data that its dump covers.
+fn dumped_paths(user: &User, mounts: &[Mount]) -> Vec<String> {
+    let dumped = user.selection().map(|selection| selection.dumped).unwrap_or_default();
+    let is_dumped = |mount: &&Mount| {
+        let name = volume_name(mount, user.name(), user.task.slot);
+        dumped.contains(&name.unwrap_or_else(|| data_names::of_path(user.name(), &mount.source)))
+    };
+    mounts.iter().filter(is_dumped).map(|mount| mount.target.clone()).collect()
 }
 
 /// Whether another service is on one of its networks.

@@ -27,6 +27,9 @@ use crate::{
     worker::{Runner, enter},
 };
 
+/// The status of a drill remembers this many backups on which it has failed.
+const FAILED_BACKUPS_MAX: usize = 100;
+
 /// A plan for each task whose data has a backup.
 pub fn plans(tables: &Tables, sources: &[Source]) -> Vec<Plan> {
     sources.iter().filter(|source| has_backup(tables, source)).flat_map(plans_of).collect()
@@ -205,7 +208,15 @@ pub fn record(tx: &mut Tx, run: &BackupRun) -> Result<()> {
         drilled_volumes: tried(run).map(|backup| backup.volume.clone()).collect(),
         ..get_readable(tx, &key).unwrap_or_default()
     };
-    if run.phase() == Phase::Done {
+
+    let ids = Vec::from_iter(tried(run).map(|backup| backup.id.clone()));
+    status.failed_backup_ids.retain(|id| !ids.contains(id));
+    if run.phase() != Phase::Done {
+        status.last.take_if(|proven| ids.contains(&proven.id));
+        status.failed_backup_ids.extend(ids);
+        let excess = status.failed_backup_ids.len().saturating_sub(FAILED_BACKUPS_MAX);
+        status.failed_backup_ids.drain(..excess);
+    } else {
         let result = run.drill.as_ref().and_then(|drill| drill.result.as_ref());
         status.restore_millis = result.map_or(0, |result| result.restore_millis);
         // A backup is proven only if the service has run on it. Cleanups keep the last proven one.

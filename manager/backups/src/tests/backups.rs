@@ -321,13 +321,16 @@ async fn paused_backups_are_hourly_and_restart_nothing_also_when_the_leader_chan
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_was_stopped_on_purpose_needs_no_new_dump() {
+async fn a_stopped_service_with_a_dump_gets_a_backup_of_its_files() {
     let spec = || labelled("postgres").label("skep.volume-backup.schedule=@hourly");
     let swarm = Swarm::with_repository(spec()).await;
     assert_eq!(swarm.finish(Kind::Volumes).await.phase(), RunPhase::Done);
+    swarm.nodes.disk("node1").writes = Some(7);
+
     swarm.create(spec().replicas(0)).await;
-    pass(4 * 3600).await;
-    let statuses = swarm.backups.summary().unwrap().statuses;
-    let status = statuses.iter().find(|status| status.kind() == Kind::Volumes).unwrap();
-    assert_eq!(status.verdict(), backup_status::Verdict::Ok);
+    pass(3700).await;
+
+    assert_eq!(swarm.saved().await[0], 7);
+    assert_eq!(swarm.status(Kind::Volumes).last.unwrap().kind(), backup::Kind::Files);
+    assert_eq!(swarm.verdict(), backup_status::Verdict::Ok);
 }

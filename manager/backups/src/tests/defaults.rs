@@ -48,3 +48,20 @@ async fn a_label_decides_also_for_a_service_that_shares_the_volume() {
 
     assert_eq!(planned(&swarm), [(Mode::Files, "data".to_owned())]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_dump_of_a_project_follows_the_hourly_backups_of_its_uploads() {
+    let dumped = || project_database().label("skep.volume-backup.command=dump");
+    for (database, expected) in [
+        (dumped(), "@hourly"),
+        (dumped().label("skep.volume-backup.schedule=@weekly"), "@weekly"),
+        (project_database().label("skep.volume-backup=stop"), "0 3 * * *"),
+    ] {
+        let in_stack = |spec: Spec| spec.label("com.docker.stack.namespace=shop");
+        let swarm = Swarm::with_repository(in_stack(database)).await;
+        swarm.create(in_stack(of_project("web").volume("uploads").label(STICKY))).await;
+
+        let all = sources::all(&swarm.store.view());
+        assert_eq!(all.iter().find(|source| source.has("data", 1)).unwrap().schedule, expected);
+    }
+}

@@ -11,7 +11,7 @@ impl Swarm {
         self.end_of(self.backups.start_drills(&request).await.unwrap().runs[0].number).await
     }
 
-    fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> Verdict {
         let statuses = self.backups.summary().unwrap().statuses;
         statuses.iter().find(|status| status.kind() == Kind::Volumes).unwrap().verdict()
     }
@@ -140,6 +140,40 @@ async fn small_backups_stay_a_problem_until_they_are_accepted() {
     swarm.night(4).await;
     assert_eq!(swarm.verdict(), Verdict::Ok);
     assert_refused(swarm.backups.accept(&request).await, "has neither");
+
+    // The same loss happens again.
+    swarm.night(90).await;
+    swarm.night(2).await;
+    assert_eq!(
+        (swarm.saved().await[..2].to_vec(), swarm.verdict()),
+        (vec![2, 90], Verdict::Shrunk)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_asks_if_the_last_drill_on_its_backup_has_failed() {
+    let swarm = Swarm::with_backup().await;
+    swarm.drill("").await;
+    let backup_id = swarm.status(Kind::Volumes).last.unwrap().id;
+    let has_doubt = async || {
+        let (volumes, backup_id) = (vec!["data".into()], backup_id.clone());
+        let request = RestoreBackupsRequest {
+            volumes,
+            backup_id,
+            stop: true,
+            dry_run: true,
+            ..Default::default()
+        };
+        swarm.backups.restore(&request, None).await.unwrap().has_doubt
+    };
+    assert!(!has_doubt().await);
+
+    swarm.drill("no rows").await;
+    assert!(has_doubt().await, "an earlier success does not count");
+
+    swarm.night(8).await;
+    swarm.drill("").await;
+    assert!(has_doubt().await, "the success of another backup does not count");
 }
 
 #[test]

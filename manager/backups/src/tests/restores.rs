@@ -106,7 +106,7 @@ async fn a_restore_of_all_fills_a_pruned_volume_on_its_own_node() {
 async fn a_restore_of_all_reports_each_volume_that_it_leaves_out() {
     for (spec, reason) in [
         (database(), "has no backup"),
-        (service("db").label(DUMP), "is a dump"),
+        (service("db").label(DUMP).volume("log"), "is a dump"),
         (labelled("files").on("node1"), "cannot be restored"),
     ] {
         let swarm = Swarm::with_repository(spec).await;
@@ -114,7 +114,7 @@ async fn a_restore_of_all_reports_each_volume_that_it_leaves_out() {
         pass(20).await;
         swarm.lose_first_node().await;
         let plan = swarm.restore_all().await;
-        assert!(plan.skipped_volumes == ["data"] && plan.warnings[0].contains(reason), "{plan:?}");
+        assert!(plan.skipped_volumes[0] == "data" && plan.warnings[0].contains(reason), "{plan:?}");
     }
 }
 
@@ -503,4 +503,26 @@ async fn a_dump_is_not_loaded_if_its_data_could_go_to_another_volume() {
     swarm.finish(Kind::Volumes).await;
     swarm.create(service("db").label(DUMP).volume("log")).await;
     assert_refused(swarm.plan(of_data()).await, "does not cover exactly one volume");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_cancels_a_running_backup_of_its_volume() {
+    for (mode, slow_step) in
+        [("pause", Action::CopyPaused), ("files", Action::Save), ("stop", Action::Send)]
+    {
+        let swarm = Swarm::with_repository(labelled(mode)).await;
+        swarm.finish(Kind::Volumes).await;
+        swarm.nodes.disk("node1").writes = Some(7);
+        *swarm.nodes.fault.lock() = Some((slow_step, None));
+        let backup = swarm.start_run(Kind::Volumes).await;
+        pass(5).await;
+
+        let restore = swarm.start_restore("", true).await.unwrap();
+        assert_eq!(swarm.end_of(backup).await.phase(), RunPhase::Cancelled, "{mode}");
+        *swarm.nodes.fault.lock() = None;
+
+        assert_eq!(swarm.end_of(restore).await.phase(), RunPhase::Done, "{mode}");
+        assert_eq!(swarm.saved().await, [1]);
+        assert_eq!(swarm.starts("db").last(), Some(&1), "{mode}");
+    }
 }

@@ -145,14 +145,19 @@ async fn no_user_finds_the_state_of_the_swarm() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_names_no_foreign_volume_of_the_run_in_its_way() {
+async fn the_restore_of_a_deployer_waits_for_a_backup_that_has_a_foreign_volume() {
     let swarm = Swarm::with_repository(of_stack("shop")).await;
     swarm.back_up().await;
     swarm.create(of_stack("shop").volume("media")).await;
     *swarm.nodes.fault.lock() = Some((Action::Identify, None));
     swarm.start_run(Kind::Volumes).await;
-    let refused = swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await;
-    assert_refused(refused, "the backup of data has not ended");
+
+    swarm.backups.restore(&restore(""), Some(&Deployer("shop"))).await.unwrap();
+    pass(5).await;
+
+    let open = skep_resources::backups::open_runs(&swarm.store.view());
+    let states = Vec::from_iter(open.iter().map(|run| (run.is_cancelled, run.started_at > 0)));
+    assert_eq!(states, [(false, true), (false, false)]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,8 +9,8 @@ fn dumped() -> Spec {
 impl Swarm {
     /// The run of a dump whose service has been stopped since the request.
     async fn dump_without_task(&self) -> BackupRun {
-        self.create(dumped().replicas(0)).await;
         let mut run = crate::sources::all(&self.store.view()).remove(0).run;
+        self.create(dumped().replicas(0)).await;
         self.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
         self.end_of(run.number).await
     }
@@ -205,19 +205,6 @@ async fn a_requested_run_ends_an_overdue_backup() {
     assert_eq!(verdict(), backup_status::Verdict::Overdue);
     swarm.finish(Kind::Volumes).await;
     assert_eq!(verdict(), backup_status::Verdict::Ok);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_request_leaves_out_the_dump_of_a_stopped_service_and_says_so() {
-    let swarm = Swarm::with_repository(dumped()).await;
-    swarm.finish(Kind::Volumes).await;
-    swarm.create(dumped().replicas(0)).await;
-    let named = StartBackupRunsRequest { volumes: vec!["data".into()], ..Default::default() };
-    assert_refused(swarm.backups.start(&named, None).await, "db is stopped");
-    let all = swarm.backups.start(&StartBackupRunsRequest::default(), None).await.unwrap();
-    assert_eq!((all.runs.len(), all.warnings.len()), (1, 1), "{all:?}");
-    pass(600).await;
-    assert_eq!(swarm.status(Kind::Volumes).failures, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -189,7 +189,11 @@ impl Results<'_> {
         }
         let finding = |failed: Vec<&BackupStatus>| {
             let title = title!("the backup has failed");
-            let what = format!("the backup has failed for volume {}", self.with_ages(&failed));
+            let how = match failed[0].failure() {
+                BackupFailure::Incomplete => "lacks a part of",
+                _ => "has failed for",
+            };
+            let what = format!("the backup {how} volume {}", self.with_ages(&failed));
             let finding =
                 Finding::problem(Id::BackupFailed, title, what).quote(&retry_advice(failed[0]));
             self.with_objects(finding.actions([show_backups(), run_again(&failed)]), &failed)
@@ -328,7 +332,11 @@ fn foreign(state: &BackupStatus) -> Finding {
 
 /// Only administrators see the advice of these findings, so the error must be nowhere else.
 fn retry_advice(status: &BackupStatus) -> String {
-    format!("The cause: {}. Skep tries again by itself:", status.error.trim_end_matches('.'))
+    let next = match status.failure() {
+        BackupFailure::Incomplete => "Then make a new backup",
+        _ => "Skep tries again by itself",
+    };
+    format!("The cause: {}. {next}:", status.error.trim_end_matches('.'))
 }
 
 fn show_backups() -> Action {

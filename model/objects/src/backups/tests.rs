@@ -48,6 +48,7 @@ fn the_other_labels_have_defaults() {
         command: String::new(),
         schedule: "0 3 * * *".into(),
         keep: Retention { last: 3, daily: 7, weekly: 4, monthly: 6, ..Default::default() },
+        keep_if_hourly: None,
         timeout: Duration::from_secs(12 * 60 * 60),
         max_downtime: Duration::from_secs(15 * 60),
         drill_schedule: String::new(),

@@ -389,7 +389,7 @@ settings! {
     }
 
     VOLUME_BACKUP_SCHEDULE = "skep.volume-backup.schedule", volume_backup_schedule: String = parse::text {
-        help: "Schedule of the backups, in UTC unless it begins with CRON_TZ=ZONE; hourly with pause",
+        help: "Schedule of the backups, in UTC unless it begins with CRON_TZ=ZONE; hourly with pause, and for quick backups in the same stack",
         form: Named("SCHEDULE"),
         default: "0 3 * * *",
         option: option("volume-backup-schedule", "Backups"),
@@ -397,7 +397,7 @@ settings! {
     }
 
     VOLUME_BACKUP_KEEP = "skep.volume-backup.keep", volume_backup_keep: Retention = Retention::parse {
-        help: "Backups to keep: counts for last, hourly, daily, weekly, monthly and yearly; pause adds hourly=24",
+        help: "Backups to keep: counts for last, hourly, daily, weekly, monthly and yearly; hourly defaults add hourly=24",
         form: Named("COUNTS"),
         default: "last=3,daily=7,weekly=4,monthly=6",
         option: option("volume-backup-keep", "Backups"),

@@ -74,14 +74,14 @@ impl Repository {
 }
 
 #[tokio::test]
-async fn a_file_of_the_same_size_and_time_is_skipped_only_in_a_copy_with_a_parent() {
+async fn a_file_of_the_same_size_and_time_is_read_again_after_a_change() {
     let Some(repository) = Repository::new() else { return };
     let old = repository.save("old", Source::Live, None).await;
     for (text, source, parent, expected) in [
         ("one", Source::Live, Some(&*old), b"one"),
         ("two", Source::Copy, None, b"two"),
         ("six", Source::Copy, Some("11111111"), b"six"),
-        ("ten", Source::Copy, Some(&old), b"old"),
+        ("ten", Source::Copy, Some(&old), b"ten"),
     ] {
         let id = repository.save(text, source, parent).await;
         assert_eq!(repository.read(&id).await.unwrap(), expected, "{text}");

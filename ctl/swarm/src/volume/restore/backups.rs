@@ -107,6 +107,7 @@ async fn send(
         dry_run,
         may_mix: options.mix,
         together: options.together,
+        may_be_incomplete: options.incomplete,
         load: options.load.clone().unwrap_or_default(),
     };
     let what = if options.all { "the volumes".to_owned() } else { options.volumes.join(", ") };

@@ -29,8 +29,8 @@ const TARGET: &str = "Where to restore it";
 ///
 /// A volume changes in one step, after all data has arrived. Its node keeps the replaced data for 7
 /// days, or until its disk needs the room. With --stop, a dump is loaded into a new database,
-/// which replaces the volume's. Without it, a dump goes to standard output. If the swarm has no
-/// repository, the command restores kept data.
+/// which is restarted and checked before it replaces the volume's. Without it, a dump goes to
+/// standard output. If the swarm has no repository, the command restores kept data.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep volume restore --stop shop_db
@@ -71,6 +71,9 @@ pub struct Restore {
     /// Restore a volume although data that belongs to it stays from another time
     #[arg(long, help_heading = SOURCE, conflicts_with_all = ["kept", "list"])]
     mix: bool,
+    /// Restore a dump although it lacks a database, or does not load whole
+    #[arg(long, help_heading = SOURCE, conflicts_with_all = ["kept", "list", "output"])]
+    incomplete: bool,
     /// Slot of the replica, if several have a volume of this name
     #[arg(long, help_heading = SOURCE, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     slot: Option<u64>,
@@ -148,6 +151,7 @@ impl Restore {
             || self.node.is_some()
             || self.new_name.is_some()
             || self.load.is_some()
+            || self.incomplete
             || self.wait.is_detached()
     }
 

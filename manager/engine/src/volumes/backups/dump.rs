@@ -2,12 +2,16 @@
 
 use std::{io, os::unix::fs::FileExt as _, path::Path};
 
+use skep_diagnosis::finding::shortened;
 use skep_proto::skep::{ResticProgress, VolumeCommand};
 use skep_restic::{Progress, catalog::DUMP_FILE};
 use tokio::{fs::File, io::BufWriter};
 use tonic::Status;
 
-use super::{Done, details, exec, sql_dump::Format};
+use super::{
+    Done, details, exec,
+    sql_dump::{Format, notes::Notes},
+};
 use crate::volumes::{
     Volumes,
     docker::generate_name,
@@ -45,12 +49,20 @@ impl Volumes {
         }
         let file = path.clone();
         let bytes = blocking(move || remove_marker(&file, &marker)).await?;
+
         let file = path.clone();
-        if let Some(why) = blocking(move || Format::of(&file)?.missing_end(&file)).await? {
+        let examine = move || {
+            let format = Format::of(&file)?;
+            Ok((format.missing_end(&file)?, Notes::of(&file, format)?))
+        };
+        let (missing_end, notes) = blocking(examine).await?;
+        if let Some(why) = missing_end {
             return Err(Status::failed_precondition(why));
         }
+
+        let missing = shortened(&notes.missing);
         *transfer.incoming.lock().await = Incoming::Dump(path);
-        Ok(ResticProgress { done_bytes: bytes, total_bytes: bytes, ..Default::default() })
+        Ok(ResticProgress { done_bytes: bytes, total_bytes: bytes, missing, ..Default::default() })
     }
 }
 

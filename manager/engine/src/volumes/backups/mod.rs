@@ -1,6 +1,5 @@
 //! The commands for backups. restic runs on this machine, and gets its access with each command.
 
-mod changes;
 mod drill;
 mod dump;
 mod exec;

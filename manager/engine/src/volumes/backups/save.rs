@@ -1,25 +1,17 @@
 //! Saves a volume or a host path, its copy, or a dump as a snapshot.
 
-use std::path::{Path, PathBuf};
+use std::{fs::File, path::Path};
 
 use skep_proto::skep::{ResticProgress, VolumeCommand};
 use skep_restic::{Progress, Save, Source};
 use tonic::Status;
 
-use super::{Done, OpenFolder, changes::has_hidden_change, details, refused};
+use super::{Done, OpenFolder, details, refused};
 use crate::volumes::{
     Volumes, marks,
     streams::blocking,
     transfers::{Incoming, lost},
 };
-
-/// What restic reads.
-struct Data {
-    path: PathBuf,
-    source: Source,
-    /// Whether restic may skip the files that look as in the previous snapshot.
-    may_skip: bool,
-}
 
 impl Volumes {
     pub(in crate::volumes) async fn save(
@@ -43,8 +35,13 @@ impl Volumes {
         let path = self.folder(name).await?;
         let folder = OpenFolder::open(path.clone()).await?;
         check_mark(&path, command).await?;
-        let data = Data { path: path.clone(), source: Source::Live, may_skip: true };
-        let saved = self.upload(data, command, progress).await?;
+
+        // A write through a mapping sets the file's time only if its page was clean. A file system
+        // that cannot be synced is still saved.
+        let synced = path.clone();
+        let _ = blocking(move || Ok(rustix::fs::syncfs(File::open(synced)?)?)).await;
+
+        let saved = self.upload(&path, Source::Live, command, progress).await?;
         if !self.still_has(name, &folder).await? {
             return Err(Status::failed_precondition(format!(
                 "volume {name} was removed or replaced during its backup"
@@ -60,40 +57,32 @@ impl Volumes {
     ) -> Done<ResticProgress> {
         // It does not expire while this command has it.
         let transfer = self.transfers.lock().get(&command.name, command.transfer_id)?;
-        let (path, is_dump) = match &*transfer.incoming.lock().await {
-            Incoming::Open(target) => (target.path().to_owned(), false),
-            Incoming::Dump(file) => (file.clone(), true),
+        let path = match &*transfer.incoming.lock().await {
+            Incoming::Open(target) => target.path().to_owned(),
+            Incoming::Dump(file) => file.clone(),
             _ => return Err(lost()),
         };
         let temporary = self.docker.volume(&transfer.temporary_name).await?.ok_or_else(lost)?;
         let folder = OpenFolder::open(temporary.folder()?.to_owned()).await?;
-        let may_skip = !is_dump && self.shows_all_changes(command).await;
-        let saved =
-            self.upload(Data { path, source: Source::Copy, may_skip }, command, progress).await;
+        let saved = self.upload(&path, Source::Copy, command, progress).await;
         // A volume that was pruned meanwhile could look complete.
         if self.still_has(&transfer.temporary_name, &folder).await? { saved } else { Err(lost()) }
     }
 
-    /// Whether restic may skip files with an unchanged size and time. False after any error.
-    async fn shows_all_changes(&self, command: &VolumeCommand) -> bool {
-        let since = command.restic.as_ref().map_or(0, |details| details.previous_at);
-        let Ok(folder) = self.folder(&command.name).await else { return false };
-        since > 0 && !blocking(move || has_hidden_change(&folder, since)).await.unwrap_or(true)
-    }
-
     async fn upload(
         &self,
-        data: Data,
+        path: &Path,
+        source: Source,
         command: &VolumeCommand,
         progress: &Progress,
     ) -> Done<ResticProgress> {
         let details = details(command)?;
         let save = Save {
-            path: &data.path,
-            source: data.source,
+            path,
+            source,
             host: &details.host,
             tags: &details.tags,
-            parent: Some(details.snapshot_id.as_str()).filter(|id| data.may_skip && !id.is_empty()),
+            parent: Some(details.snapshot_id.as_str()).filter(|id| !id.is_empty()),
         };
         self.restic(details).save_folder(&save, progress).await.map_err(refused)
     }

@@ -144,9 +144,8 @@ impl Node {
     }
 
     /// Saves the transfer after a previous snapshot, and reads a file of the new one.
-    async fn save_after(&self, previous: &str, previous_at: i64, path: &str) -> String {
-        let mut command = self.command(TRANSFER, previous);
-        command.restic.as_mut().unwrap().previous_at = previous_at;
+    async fn save_after(&self, previous: &str, path: &str) -> String {
+        let command = self.command(TRANSFER, previous);
         let id = self.save_with(&command).await.unwrap();
         let parts = Restic::new(self.access.clone()).read(&id, path).try_collect::<Vec<_>>();
         String::from_utf8(parts.await.unwrap().concat()).unwrap()
@@ -265,21 +264,12 @@ async fn a_disk_that_fills_up_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_file_of_the_same_size_and_time_is_skipped_only_if_the_original_is_unchanged() {
+async fn a_copied_file_of_the_same_size_and_time_is_read_again() {
     let Some(node) = Node::with_data("new") else { return };
-    let changed_at = node.folder().join("file").metadata().unwrap().ctime();
     node.begin_copy("old").await;
     let previous = node.save(TRANSFER).await.unwrap();
     node.begin_copy("new").await;
-    for (case, previous_at, expected) in [
-        ("unchanged since the previous backup", changed_at + 1, "old"),
-        ("changed since then", changed_at, "new"),
-        ("its time is unknown", 0, "new"),
-    ] {
-        assert_eq!(node.save_after(&previous, previous_at, "_data/file").await, expected, "{case}");
-    }
-    remove(&node.folder());
-    assert_eq!(node.save_after(&previous, changed_at + 1, "_data/file").await, "new");
+    assert_eq!(node.save_after(&previous, "_data/file").await, "new");
 }
 
 #[tokio::test]
@@ -288,7 +278,7 @@ async fn a_dump_of_the_same_size_and_time_is_read_again() {
     node.begin_dump("old").await;
     let previous = node.save(TRANSFER).await.unwrap();
     node.begin_dump("new").await;
-    assert_eq!(node.save_after(&previous, i64::MAX, "file").await, "new");
+    assert_eq!(node.save_after(&previous, "file").await, "new");
 }
 
 #[tokio::test]

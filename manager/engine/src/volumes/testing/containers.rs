@@ -1,7 +1,12 @@
 //! An engine that also creates containers, and runs commands in them. No process is started: a
 //! command fails if it has the word `fail`, and takes ten minutes if it has the word `slow`.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::{
     Json, Router,
@@ -51,6 +56,9 @@ impl Containers {
     }
 
     pub fn start_engine(&self, root: &Path) -> Engine {
+        let folder = root.to_owned();
+        let inspect =
+            move |State(containers), Name(name)| inspect(containers, name, folder.clone());
         let router = Router::new()
             .route("/images/{name}/json", get(async || Json(json!({}))))
             .route("/containers/json", get(list))
@@ -93,14 +101,16 @@ async fn resume(State(containers): State<Containers>, Name(name): Name<String>) 
     containers.resumed.lock().push(name);
 }
 
-/// The folder of each volume is `volumes/NAME`, which does not exist. The name of an anonymous one
-/// is the position of its mount.
-async fn inspect(State(containers): State<Containers>, Name(name): Name<String>) -> Json<Value> {
+/// Each volume gets an empty folder in `root`. The name of an anonymous one is the position of its
+/// mount.
+async fn inspect(containers: Containers, name: String, root: PathBuf) -> Json<Value> {
     let program = containers.program_of(&name);
     let mounts = containers.all.lock()[&name]["HostConfig"]["Mounts"].clone();
     let mounts = mounts.as_array().into_iter().flatten().enumerate().map(|(index, mount)| {
         let name = mount["Source"].as_str().map_or(format!("{index:064x}"), str::to_owned);
-        json!({ "Name": name, "Source": format!("volumes/{name}"), "Destination": mount["Target"] })
+        let folder = root.join(&name);
+        std::fs::create_dir_all(&folder).unwrap();
+        json!({ "Name": name, "Source": folder, "Destination": mount["Target"] })
     });
     let state = json!({
         "Running": matches!(program, Program::Works | Program::Hangs),

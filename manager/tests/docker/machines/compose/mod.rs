@@ -5,6 +5,7 @@ mod adoption;
 mod applications;
 mod databases;
 mod defaults;
+mod dumps;
 pub mod histories;
 mod image;
 mod ipvs;

@@ -14,11 +14,8 @@ use skep_proto::{
 
 use crate::volumes::backups::exec::shell;
 
-/// Where the container has the dump.
-pub const DUMP_PATH: &str = "/.skep-dump";
-
-/// The official images of databases run the scripts in this folder when they create a database.
-const INIT_SCRIPTS: &str = "/docker-entrypoint-initdb.d";
+/// Where the container has the folder with the dump.
+pub const DUMP_FOLDER: &str = "/.skep-dump";
 
 /// Ends a list of commands after a closed pipe. The exit code 126 says that the command has not
 /// run, and so blames no backup.
@@ -63,6 +60,17 @@ impl Check {
         Check { name: "the wait", words: shell(r#"run "$1""#, "exit 1") }
     }
 
+    /// Succeeds once a program listens on a TCP port of all addresses. The temporary server that
+    /// fills a new database listens only on a socket, or on the loopback address.
+    pub fn of_open_port() -> Check {
+        let script = r#"for table in /proc/net/tcp /proc/net/tcp6; do
+  [ ! -e $table ] || while read -r _ address _ state _; do
+    case ${address%:*} in *[!0]*) ;; *) [ "$state" != 0A ] || exit 0 ;; esac
+  done < $table
+done; exit 1"#;
+        Check { name: "the wait for a port", words: shell(r#"run "$1""#, script) }
+    }
+
     /// The health check of the service, or else of its image. The drill runs it itself, because the
     /// engine would wait for its interval.
     pub fn of_health(spec: &ContainerSpec, image: &Value) -> Option<Check> {
@@ -79,21 +87,6 @@ impl Check {
         };
         Some(Check { name: "the health check", words })
     }
-}
-
-/// Gives the container an empty folder in place of the scripts that fill a new database.
-pub fn hide_init_scripts(command: &mut DrillCommand) {
-    let is_script = |path: &str| Path::new(path).starts_with(INIT_SCRIPTS);
-    command
-        .files
-        .retain(|file| !file.target.as_ref().is_some_and(|target| is_script(&target.name)));
-    let mounts = &mut command.container.get_or_insert_default().mounts;
-    mounts.retain(|mount| !is_script(&mount.target));
-    mounts.push(Mount {
-        r#type: Type::Tmpfs.into(),
-        target: INIT_SCRIPTS.into(),
-        ..Default::default()
-    });
 }
 
 /// The same container with new volumes in place of the restored data.
@@ -126,7 +119,8 @@ pub fn of_container(
     let spec = command.container.clone().unwrap_or_default();
     let mut mounts: Vec<Value> =
         spec.mounts.iter().map(|all| mount(all, restored)).collect::<io::Result<_>>()?;
-    mounts.extend(restored.dump.as_deref().map(|dump| bind(dump, DUMP_PATH, true)));
+    let dump_folder = restored.dump.as_deref().and_then(Path::parent);
+    mounts.extend(dump_folder.map(|folder| bind(folder, DUMP_FOLDER, true)));
     let ulimits = spec
         .ulimits
         .iter()

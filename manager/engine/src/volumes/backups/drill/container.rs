@@ -75,9 +75,18 @@ impl Container {
         // The files are written only when the container exists, so that they are removed with it.
         let files = command.files.clone();
         blocking(move || write_files(&folder, &files)).await?;
-        let start = post(&format!("/containers/{name}/start"), &json!({}));
-        docker.0.call(start, CALL_TIMEOUT).await.map_err(failed)?;
+        container.start_program().await?;
         Ok(container)
+    }
+
+    pub async fn restart(&self) -> Done {
+        self.stop().await?;
+        self.start_program().await
+    }
+
+    async fn start_program(&self) -> Done {
+        let start = post(&format!("/containers/{}/start", self.name), &json!({}));
+        self.docker.0.call(start, CALL_TIMEOUT).await.map(drop).map_err(failed)
     }
 
     pub async fn run(&self, words: &[String], stdout: impl AsyncWrite + Unpin) -> Done<Ran> {

@@ -47,6 +47,7 @@ fn service_with_dump(load: &str, command: &str) -> DrillCommand {
     let mut order = service(command);
     order.options.as_mut().unwrap().load = load.into();
     order.backups.push(dump_of(0));
+    order.container.as_mut().unwrap().mounts = vec![volume_mount("", "/data")];
     order
 }
 
@@ -63,6 +64,8 @@ fn summary(outcome: Done<Outcome>) -> String {
     match outcome {
         Ok(Outcome::Passed(_)) => "passed".into(),
         Ok(Outcome::FilesOnly(_)) => "files only".into(),
+        Ok(Outcome::Loaded(_)) => "loaded".into(),
+        Ok(Outcome::Incomplete(why)) => format!("incomplete: {why}"),
         Ok(Outcome::Failed(why)) => format!("failed: {why}"),
         Err(status) => format!("not run: {}", status.message()),
     }
@@ -100,12 +103,12 @@ impl Node {
         fs::write(folder.join("dump"), "rows").unwrap();
         let restored = Restored { data: [(VOLUME.into(), folder.into())].into(), dump };
         let outcome = async {
-            let (health_check, check) = self.volumes.checks(command).await?;
+            let checks = self.volumes.checks(command).await?;
             let transfer = &self.volumes.transfers.lock().begin_again(VOLUME, 1);
             let (volumes, timeout) = (&self.volumes, Duration::from_secs(5));
-            let drill = Drill { volumes, command, transfer, health_check, check, timeout };
+            let drill = Drill { volumes, command, transfer, checks, timeout };
             match restored.dump.clone() {
-                Some(dump) => drill.on_dump(dump, &restored, folder).await,
+                Some(dump) => load::run(&drill, dump, &restored, folder).await,
                 None => drill.on_files(&restored).await,
             }
         };
@@ -186,13 +189,19 @@ async fn a_dump_is_loaded_with_the_given_command() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_load_that_fails_early_is_repeated() {
-    for (load, runs) in [("fail", 3), ("slow; fail", 1)] {
-        let node = Node::new(Works, Works);
-        let outcome = node.drill(&service_with_dump(load, NO_COMMAND)).await;
-        assert_eq!(outcome, "failed: the command that loads the dump exited with code 1");
-        assert_eq!(node.count_runs(load), runs, "{load}");
-    }
+async fn a_load_that_fails_is_not_repeated() {
+    let node = Node::new(Works, Works);
+    let outcome = node.drill(&service_with_dump("fail", NO_COMMAND)).await;
+    assert_eq!(outcome, "failed: the command that loads the dump exited with code 1");
+    assert_eq!(node.count_runs("fail"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loaded_dump_is_checked_in_a_new_container() {
+    let (on_loaded_data, during_load) = (Hangs, Works);
+    let node = Node::new(on_loaded_data, during_load);
+    let outcome = node.drill(&service_with_dump("load", "query")).await;
+    assert!(outcome.starts_with("failed: the health check has not succeeded"), "{outcome}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,7 +221,7 @@ async fn a_restore_takes_only_a_new_volume_at_the_path_of_the_data() {
     let container = Container::start(&node.volumes.docker, &order, &restored, "").await.unwrap();
     let found = [container.folder_at("/data/").await.ok(), container.folder_at("/live").await.ok()];
     container.remove().await.unwrap();
-    assert_eq!(found, [Some(format!("volumes/{:064x}", 2).into()), None]);
+    assert_eq!(found, [Some(node.root.path().join(format!("{:064x}", 2))), None]);
 }
 
 #[tokio::test]

@@ -150,7 +150,8 @@ async fn a_drill_proves_a_dump_and_fails_for_one_that_is_cut() {
             json!({ "skep.volume-backup.command": command, "skep.volume-backup.dump-of": covered }),
         );
     };
-    let load = format!("--load '{}'", scene.psql);
+    // The server has no TCP port, so the load begins when the wait for one has timed out.
+    let load = format!("--check-timeout 20s --load '{}'", scene.psql);
     dump(scene.dump.clone());
     scene.fill();
     scene.back_up();

@@ -1,6 +1,10 @@
 //! What Skep knows of the plain dumps of PostgreSQL, MySQL and MariaDB. `psql` and `mysql` load a
 //! dump that lacks its end without an error, and `psql` exits with 0 after any error.
 
+pub mod errors;
+pub mod notes;
+pub mod rows;
+
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read as _},
@@ -9,8 +13,6 @@ use std::{
 };
 
 use skep_objects::databases::Database;
-
-use super::exec::one_line;
 
 const HEAD_BYTES: u64 = 256;
 /// Longer lines are data, and only their beginning is kept.
@@ -42,14 +44,23 @@ impl Format {
         })
     }
 
-    /// Why the dump is incomplete; `None` if it is complete, or has an unknown format.
+    /// Returns the comment with which a complete dump ends.
+    fn last_line(self) -> Option<&'static str> {
+        match self {
+            Format::PostgresServer => Some("-- PostgreSQL database cluster dump complete"),
+            Format::PostgresDatabase => Some("-- PostgreSQL database dump complete"),
+            Format::MySql => Some("-- Dump completed"),
+            Format::Unknown => None,
+        }
+    }
+
+    pub fn is_postgres(self) -> bool {
+        matches!(self, Format::PostgresServer | Format::PostgresDatabase)
+    }
+
+    /// Says why the dump is incomplete; `None` if it is complete, or has an unknown format.
     pub fn missing_end(self, path: &Path) -> io::Result<Option<String>> {
-        let last = match self {
-            Format::PostgresServer => "-- PostgreSQL database cluster dump complete",
-            Format::PostgresDatabase => "-- PostgreSQL database dump complete",
-            Format::MySql => "-- Dump completed",
-            Format::Unknown => return Ok(None),
-        };
+        let Some(last) = self.last_line() else { return Ok(None) };
         let file = File::open(path)?;
         let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
         if read(&file, start, TAIL_BYTES)?.contains(last) {
@@ -74,45 +85,16 @@ impl Format {
             Format::PostgresDatabase | Format::Unknown => None,
         }
     }
-
-    /// The first error in the output of a load that leaves the database incomplete.
-    pub fn first_error(self, output: impl BufRead) -> io::Result<Option<String>> {
-        for line in output.split(b'\n') {
-            let line = one_line(&line?);
-            if line.split_once("ERROR: ").is_some_and(|(_, text)| self.is_harmful(text.trim())) {
-                return Ok(Some(line));
-            }
-        }
-        Ok(None)
-    }
-
-    fn is_harmful(self, error: &str) -> bool {
-        if matches!(self, Format::MySql | Format::Unknown) {
-            return false;
-        }
-        let is_of_role = error.starts_with("role ");
-        // The image has created its user and its database.
-        if error.ends_with(" already exists") {
-            return !is_of_role && !error.starts_with("database ");
-        }
-        // A dump with `--clean` drops what an empty database lacks. If something is missing because
-        // it could not be created, that was an error of its own. But only `pg_dumpall` creates
-        // roles.
-        if error.ends_with(" does not exist") {
-            return is_of_role && self == Format::PostgresDatabase;
-        }
-        error != "current user cannot be dropped"
-    }
 }
 
 /// Reads a line, or the beginning of a long one. Returns false at the end of the input.
-pub fn read_line_start(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
+fn read_line_start(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
     line.clear();
     Ok(input.take(LINE_BYTES_MAX).read_until(b'\n', line)? > 0)
 }
 
 /// Skips what [`read_line_start`] has left of its line.
-pub fn skip_rest(input: &mut impl BufRead, line: &[u8]) -> io::Result<()> {
+fn skip_rest(input: &mut impl BufRead, line: &[u8]) -> io::Result<()> {
     if line.ends_with(b"\n") { Ok(()) } else { input.skip_until(b'\n').map(drop) }
 }
 
@@ -153,25 +135,6 @@ mod tests {
             std::fs::write(&file, [first, &rows, last].concat()).unwrap();
             let missing = Format::of(file.path()).unwrap().missing_end(file.path()).unwrap();
             assert_eq!(missing.is_some(), is_cut, "{first}{last}");
-        }
-    }
-
-    #[test]
-    fn an_error_of_psql_counts_unless_the_database_is_complete_after_it() {
-        use Format::{PostgresDatabase, PostgresServer};
-        for (format, error, counts) in [
-            (PostgresServer, r#"role "postgres" already exists"#, false),
-            (PostgresServer, r#"database "shop" already exists"#, false),
-            (PostgresServer, r#"relation "orders" already exists"#, true),
-            (PostgresServer, r#"role "app" does not exist"#, false),
-            (PostgresDatabase, r#"role "app" does not exist"#, true),
-            (PostgresDatabase, r#"table "orders" does not exist"#, false),
-            (PostgresServer, "current user cannot be dropped", false),
-            (PostgresServer, r#"extension "vector" is not available"#, true),
-            (Format::Unknown, "anything", false),
-        ] {
-            let output = format!("NOTICE:  a\npsql:<stdin>:14: ERROR:  {error}\n");
-            assert_eq!(format.first_error(output.as_bytes()).unwrap().is_some(), counts, "{error}");
         }
     }
 }

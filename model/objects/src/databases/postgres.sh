@@ -1,0 +1,54 @@
+# shellcheck shell=sh
+
+# The temporary server that fills a new database does not listen on TCP.
+user=$(value POSTGRES_USER)
+PGPASSWORD=$(value POSTGRES_PASSWORD)
+export PGHOST=127.0.0.1 PGUSER="${user:-postgres}" PGPASSWORD
+
+client() { psql -XAqt --no-password -d template1 "$@"; }
+
+answers() { pg_isready -q; }
+
+# The settings and the rules for logins are files in the data folder. They follow as comments.
+dump() {
+  pg_dumpall --no-password
+  client -c "
+    with files as (
+      select name, (pg_stat_file(name)).size > 100000 as is_large
+      from (select pg_ls_dir('.') union select 'conf.d/' || pg_ls_dir('conf.d', true, false)) as found (name)
+      where name ~ '^[A-Za-z0-9][A-Za-z0-9_./-]*[.](conf|crt|crl|key|pem)\$' and name <> 'recovery.conf'
+    )
+    select case when is_large then '-- Skep lacks: the large file ' || name else
+      '-- Skep file: ' || name || E'\n' || regexp_replace(
+        regexp_replace(
+          replace(encode(pg_read_binary_file(name), 'escape'), E'\r', E'\\\\015'),
+          case when name = 'postgresql.conf' then E'^[ \t]*(#.*)?\n' else '' end, '', 'gn'),
+        '^', '-- Skep line:', 'gn')
+    end from files order by name"
+}
+
+# Removes the databases that the image has created, so that the dump creates them as they were.
+clear() {
+  printf '%s\n' "select format('drop database %I', datname) from pg_database
+    where datname not in ('postgres', 'template0', 'template1') \\gexec" | client -v ON_ERROR_STOP=1
+}
+
+query() { client; }
+
+# The restored settings may ask for a standby, or forbid writes.
+load() {
+  export PGOPTIONS="${PGOPTIONS-} -c synchronous_commit=local -c default_transaction_read_only=off"
+  client -d postgres
+}
+
+list_settings() { client -c 'select lower(name) from pg_settings'; }
+
+# Lets the server write the file $1 of its data folder, so that it owns the file. $2 is the content
+# as `dump` has printed it.
+write_file() {
+  printf '%s\n' 'begin read write;' "copy (select where false) to program :'create';" \
+    "select lo_from_bytea(0, decode(:'content', 'escape')) as id \\gset" \
+    "select lo_export(:id, :'name');" 'rollback;' |
+    client -v ON_ERROR_STOP=1 -v name="$1" -v content="$2" \
+      -v create="umask 077; mkdir -p $(dirname "$1"); touch $1"
+}

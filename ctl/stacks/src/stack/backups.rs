@@ -14,7 +14,7 @@ use skep_ctl_operations::{
     repository::{self, failed, runs},
     wait::WaitOptions,
 };
-use skep_objects::{autoscale::replicas, backups::BackupPolicy, volumes::spec_name};
+use skep_objects::{backups::BackupPolicy, volumes::spec_name};
 use skep_proto::{
     skep::{
         BackupRun, DeploymentRequest, StartBackupRunsRequest,
@@ -103,7 +103,7 @@ async fn start(
                 .is_some_and(|last| status.succeeded_at - last.created_at > QUICK_SECONDS_MAX)
         });
 
-        if takes_long || specs.into_iter().any(needs_stop_or_start) {
+        if takes_long || specs.into_iter().any(needs_stop) {
             slow.push(data.name.clone());
         } else {
             volumes.push(data.name.clone());
@@ -113,7 +113,7 @@ async fn start(
     if !slow.is_empty() && !is_quiet {
         let names = one_line(&slow.join(" "));
         eprintln!(
-            "Note: backups that take long, or that stop or start tasks, are not made before a new image; 'skep backup run {names}' makes them"
+            "Note: backups that take long, or that stop tasks, are not made before a new image; 'skep backup run {names}' makes them"
         );
     }
     if volumes.is_empty() {
@@ -124,11 +124,7 @@ async fn start(
     Ok(reply.map_err(failed("start the backup"))?.into_inner().runs)
 }
 
-/// Whether a backup would stop the tasks of a service, or needs a task that it does not have.
-fn needs_stop_or_start(spec: &ServiceSpec) -> bool {
-    match BackupPolicy::with_repository(spec).map(|policy| policy.mode) {
-        Some(Mode::Stop) => true,
-        Some(Mode::Command) => replicas(spec) == Some(0),
-        _ => false,
-    }
+/// Whether a backup would stop the tasks of a service.
+fn needs_stop(spec: &ServiceSpec) -> bool {
+    BackupPolicy::with_repository(spec).is_some_and(|policy| policy.mode == Mode::Stop)
 }

@@ -107,13 +107,20 @@ impl History {
         true
     }
 
-    /// Any of them may be refused.
+    /// Runs a command of the operator, which may be refused. `urgent`: a restore is not refused
+    /// because of a backup.
     async fn command(&mut self) -> Result<(), Violation> {
         let backups = self.production.backups.clone();
         let result = match self.rng.random_range(0..3) {
             0 => backups.start_drills(&StartDrillsRequest::default()).await,
             1 => backups.start(&request(Kind::Cleanup), None).await,
             _ => {
+                if self.rng.random_bool(0.5) {
+                    let volumes = vec!["shop_data".to_owned()];
+                    let backup = StartBackupRunsRequest { volumes, ..request(Kind::Volumes) };
+                    let _ = backups.start(&backup, None).await;
+                    sleep(self.rng.random_range(Duration::ZERO..SCHEDULE_INTERVAL / 2)).await;
+                }
                 let volumes = vec!["shop_data".to_owned()];
                 let together = self.rng.random_bool(0.8);
                 let request =
@@ -124,6 +131,12 @@ impl History {
         let titles =
             result.map(|started| Vec::from_iter(started.runs.iter().map(|run| run.title())));
         timeline::record("operator", format_args!("{titles:?}"));
+        let names_backup =
+            |text: String| text.contains("the backup of") && text.contains("not ended");
+        if titles.as_ref().is_err_and(|error| names_backup(error.to_string())) {
+            return Err(violation!("urgent: {titles:?}"));
+        }
+
         self.interrupt().await;
         self.settle().await?;
         self.check_tasks(true)?;

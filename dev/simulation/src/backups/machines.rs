@@ -199,8 +199,14 @@ impl Machines {
                 });
             }
             Action::Drill => {
-                let drill = Some(self.drill(&restic.drill.unwrap_or_default())?);
-                return Ok(ResticProgress { drill, ..Default::default() });
+                let order = restic.drill.unwrap_or_default();
+                let mut result = self.drill(&order)?;
+                if !order.loaded_path.is_empty() && result.failure.is_empty() {
+                    let loaded = self.storage.download(&order.backups[0].id).map_err(failed)?;
+                    self.disk(node).begin(command, loaded);
+                    result.is_loaded = true;
+                }
+                return Ok(ResticProgress { drill: Some(result), ..Default::default() });
             }
             _ => drop(self.storage.open().map_err(failed)?),
         }

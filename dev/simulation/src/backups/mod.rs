@@ -19,6 +19,7 @@ use skep_ca::Clock;
 use skep_control::control::service as services;
 use skep_objects::{
     containers::{is_running, service, tasks_of},
+    labels,
     time::unix_seconds,
     volumes::spec_name,
 };
@@ -197,7 +198,8 @@ impl History {
         ))
     }
 
-    /// `recovery`: after `skep volume restore --all`, the services with backups of files run again.
+    /// `recovery`: after `skep volume restore --all`, the services with backups run again, also
+    /// a database whose labels say which volume its dump covers.
     async fn lose_machine(&mut self) -> Result<(), Violation> {
         // In half of the histories, the last night has failed in the middle of a run.
         if self.rng.random_bool(0.5) {
@@ -206,7 +208,16 @@ impl History {
             self.night(1).await?;
             self.storage().state().room = None;
         }
-        let name = pick(&mut self.rng, &["shop_db", "media_app"]);
+
+        let view = self.production.store().view();
+        let blog = service(&view, "blog_db").and_then(|service| service.spec.as_ref());
+        let can_load =
+            blog.and_then(|spec| labels::text(spec, labels::VOLUME_BACKUP_DUMP_OF)).is_some();
+        drop(view);
+        let mut saved = vec!["shop_db", "media_app"];
+        saved.extend(can_load.then_some("blog_db"));
+
+        let name = pick(&mut self.rng, &saved);
         let lost = self.node_of(name).ok_or_else(|| violation!("{name} does not run"))?;
         timeline::record("fault", format_args!("{lost} is lost with {name}"));
         self.production.replace_machine(&lost, "node3").await;
@@ -215,9 +226,7 @@ impl History {
         let plan = self.production.backups.restore(&request, None).await.map_err(Violation::new)?;
         timeline::record("operator", format_args!("restore --all: {:?}", plan.warnings));
         self.settle().await?;
-        if let Some(down) =
-            ["shop_db", "media_app"].into_iter().find(|name| self.node_of(name).is_none())
-        {
+        if let Some(down) = saved.into_iter().find(|name| self.node_of(name).is_none()) {
             return Err(violation!("recovery: {down} does not run; {:?}", plan.warnings));
         }
         self.check_tasks(true)

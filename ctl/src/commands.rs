@@ -8,8 +8,8 @@ use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
 };
 use skep_ctl_images as image;
+use skep_ctl_projects::{project, proxy, stack};
 use skep_ctl_services::{certificate, config, container, secret, service, stats, task};
-use skep_ctl_stacks::{project, proxy, stack};
 use skep_ctl_swarm::{
     audit, docker_context, doctor, events, info, network, node, notify, raft, status,
     support_bundle, swarm, user, version, volume,

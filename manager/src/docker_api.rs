@@ -14,13 +14,13 @@ use anyhow::{Context as _, bail};
 use futures::{FutureExt as _, future::BoxFuture};
 use skep_api::{certificate_subject, gateway::NO_LEADER, listener::SocketFile};
 use skep_client::entrance::Entrance;
-use skep_docker::{
-    backend::Replica,
-    server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
-};
 use skep_engine::{
     local_engine::EngineConfig,
     socket_mounts::{self, Sockets},
+};
+use skep_engine_api::{
+    backend::Replica,
+    server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
 };
 use skep_node::{
     access::{engine_guard::EngineGuard, port},

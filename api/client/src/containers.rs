@@ -138,7 +138,8 @@ impl FrameReceiver {
             404 => Code::NotFound,
             _ => Code::InvalidArgument,
         };
-        let error = skep_shapes::json::read::<EngineError>(&self.body().await?).unwrap_or_default();
+        let error =
+            skep_docker_json::json::read::<EngineError>(&self.body().await?).unwrap_or_default();
         Err(Status::new(
             code,
             if error.message.is_empty() {

@@ -7,7 +7,7 @@ use std::{
     path::PathBuf,
 };
 
-use skep_backup::BackupError;
+use skep_backup_file::BackupError;
 use skep_ctl_base::{errors::Failure, session::Session};
 use skep_ctl_operations::backup::{receive, save};
 

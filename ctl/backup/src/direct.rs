@@ -6,12 +6,12 @@ use skep_ctl_base::{
     output::bytes,
 };
 use skep_diagnosis::finding::shortened;
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{Backup, backup::Kind};
 use skep_restic::{
     Restic, ResticError,
     catalog::{Catalog, SWARM_FILE},
 };
-use skep_shapes::time::timestamp;
 
 /// The backups of all swarms in the repository.
 pub async fn catalog(restic: &Restic) -> Result<Catalog, Failure> {

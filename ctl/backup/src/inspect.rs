@@ -48,7 +48,7 @@ impl Verify {
     pub fn run(self) -> Result<(), Failure> {
         let unusable = |error| self.backup.unusable(error);
         let (facts, content) = self.backup.open()?.into_content().map_err(unusable)?;
-        let objects = skep_backup::decode(&facts, &content).map_err(unusable)?;
+        let objects = skep_backup_file::decode(&facts, &content).map_err(unusable)?;
         let is_external = |cluster: &Cluster| {
             let config = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
             config.is_some_and(|config| !config.external_cas.is_empty())

@@ -4,7 +4,7 @@
 //! leader work with it, and `status` and `list` show the results. `direct` reads a repository
 //! without a swarm.
 //!
-//! The crate `skep-backup` has the format of the files. `create` writes what a manager sends,
+//! The crate `skep-backup-file` has the format of the files. `create` writes what a manager sends,
 //! `inspect` reads a file without a daemon, `restore` sends one to a daemon that is in no swarm,
 //! and `selected` restores single objects of a running swarm.
 
@@ -37,7 +37,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use skep_backup::{BackupError, Passphrase, Reader};
+use skep_backup_file::{BackupError, Passphrase, Reader};
 use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,

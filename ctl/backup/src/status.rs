@@ -12,13 +12,13 @@ use skep_ctl_operations::repository::{
     runs::{self, progress},
     summary_with_data,
 };
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{
     BackupRun, BackupStatus, LocalData, RepositorySummary,
     backup_run::Kind,
     backup_status::Verdict,
     local_data::{self, Coverage},
 };
-use skep_shapes::time::timestamp;
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),

@@ -7,7 +7,7 @@ use skep_proto::{
     skep::{LocalVolume, VolumePin},
     swarmkit::{ServiceSpec, StoreSnapshot},
 };
-use skep_resources::Typed as _;
+use skep_records::Typed as _;
 
 /// The slots of a service whose volumes are named.
 const SLOTS_MAX: usize = 100;
@@ -15,7 +15,7 @@ const SLOTS_MAX: usize = 100;
 /// The readable pins in a backup.
 pub fn pins(objects: &StoreSnapshot) -> Vec<VolumePin> {
     let stored = objects.resources.iter().filter(|resource| resource.kind == VolumePin::KIND);
-    stored.filter_map(|resource| skep_resources::decode(resource).ok()).collect()
+    stored.filter_map(|resource| skep_records::decode(resource).ok()).collect()
 }
 
 /// The lines about the pins that come back with the whole swarm, one for each node.

@@ -1,7 +1,7 @@
 //! Formats published ports.
 
+use skep_docker_json as shapes;
 use skep_proto::swarmkit::PortConfig;
-use skep_shapes as shapes;
 
 /// Ports as a listing shows them, those in a row as a range: `*:8080-8082->80-82/tcp`.
 pub fn shown<'p>(ports: impl IntoIterator<Item = &'p PortConfig>) -> String {

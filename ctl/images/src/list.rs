@@ -11,6 +11,7 @@ use skep_ctl_base::{
     stored::all_done,
 };
 use skep_ctl_operations::dry_run::DryRun;
+use skep_docker_json::time::ago;
 use skep_objects::swarm_images::{HOST, Name, shown, size_bytes};
 use skep_oci::digest::short;
 use skep_proto::{
@@ -21,7 +22,6 @@ use skep_proto::{
         SwarmImageSummary,
     },
 };
-use skep_shapes::time::ago;
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),

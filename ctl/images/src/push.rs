@@ -6,9 +6,9 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_docker_json::image::ImageReference;
 use skep_objects::swarm_images::pinned;
 use skep_proto::skep::PutSwarmImageRequest;
-use skep_shapes::image::ImageReference;
 
 use crate::{
     archive::Archive,

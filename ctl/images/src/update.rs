@@ -21,7 +21,7 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use skep_resources::image_updates::{
+use skep_records::image_updates::{
     backups_sentence, has_ended, left_to_user, result_clause, service_names, short_digest, shown,
     way_back,
 };

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use skep_backup::{BackupError, NewFile, Passphrase, Writer};
+use skep_backup_file::{BackupError, NewFile, Passphrase, Writer};
 use skep_ctl_base::{connect::Connection, errors::Failure, output::bytes};
 use skep_proto::skep::{BackupFacts, BackupPart, CreateBackupRequest};
 use tonic::{Request, Streaming};

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, remote::restricted_user, session::Session};
+use skep_docker_json as shapes;
 use skep_objects::{labels, spec_change::stored_spec};
 use skep_proto::{
     roles::Permission,
     skep::SpecChange,
     swarmkit::{Service, ServiceSpec},
 };
-use skep_shapes as shapes;
 
 use crate::{
     diff::{Difference, differences},

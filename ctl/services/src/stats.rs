@@ -12,11 +12,11 @@ use skep_ctl_base::{
     output::{Column, Format, ListOptions, bytes, column},
     session::Session,
 };
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{
     GetUsageHistoryRequest, GetUsageRequest, ResourceUsage, UsageGroup, UsageRow,
     get_usage_history_request::Subject,
 };
-use skep_shapes::time::timestamp;
 
 use crate::container::find_all;
 

@@ -5,8 +5,8 @@ use skep_ctl_base::{
     errors::Failure, name_arg::NameArg, output::InspectOptions, session::Session, stored,
 };
 use skep_ctl_operations::task::{Listing, print, resolve};
+use skep_docker_json as shapes;
 use skep_proto::swarmkit::list_tasks_request::Filters;
-use skep_shapes as shapes;
 
 /// The commands of `skep task`.
 #[derive(Debug, Subcommand)]

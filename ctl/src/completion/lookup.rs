@@ -9,7 +9,7 @@ use skep_ctl_base::{
     target::Choice,
 };
 use skep_ctl_operations::task::{self, name};
-use skep_ctl_stacks::stack;
+use skep_ctl_projects::stack;
 use skep_proto::swarmkit::{Config, Network, Node, Secret, Service, list_tasks_request::Filters};
 use tokio::{runtime::Handle, time::timeout};
 use tonic::Status;

@@ -8,11 +8,11 @@ use skep_ctl_base::{
     output::{Column, Format, ListOptions, column},
     session::Session,
 };
-use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest};
-use skep_shapes::{
+use skep_docker_json::{
     time::timestamp,
     time_arg::{self, TimeArg},
 };
+use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest};
 
 const COLUMNS: &[Column] = &[
     column("Time", "TIME"),

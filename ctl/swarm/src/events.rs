@@ -14,8 +14,8 @@ use skep_ctl_base::{
     resolve::resolve,
     session::Session,
 };
+use skep_docker_json::time_arg::{self, TimeArg};
 use skep_proto::swarmkit::Service;
-use skep_shapes::time_arg::{self, TimeArg};
 
 /// Show changes of the swarm as they are committed
 #[derive(Debug, clap::Args)]

@@ -178,7 +178,7 @@ fn row(receiver: &ReceiverSummary) -> Value {
         "Type": kind(receiver),
         "Host": receiver.host,
         "ProblemsOnly": receiver.problems_only,
-        "LastDelivery": skep_shapes::time::ago_or_nothing(delivered_at.as_ref()),
+        "LastDelivery": skep_docker_json::time::ago_or_nothing(delivered_at.as_ref()),
         "Queued": receiver.queued,
         "Error": receiver.error,
     })

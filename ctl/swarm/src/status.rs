@@ -17,8 +17,8 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::cluster::cluster;
 use skep_diagnosis::{Action, addresses, clones};
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
-use skep_shapes::time::timestamp;
 
 use crate::network::shortages;
 

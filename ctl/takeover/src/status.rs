@@ -9,7 +9,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_diagnosis::finding::counted;
-use skep_shapes::words;
+use skep_docker_json::words;
 
 use crate::{
     observe::{Kind, Local, Node, SwarmView, observe},

@@ -3,11 +3,11 @@
 
 use serde::Serialize;
 use serde_json::Value;
+use skep_docker_json::{self as shapes, with_defaults};
 use skep_proto::swarmkit::{
     GetConfigRequest, GetNetworkRequest, GetSecretRequest, GetServiceRequest, GetTaskRequest,
     ListClustersRequest, ListNodesRequest, control_client::ControlClient,
 };
-use skep_shapes::{self as shapes, with_defaults};
 use skep_testkit::{docker_hosts::DockerHost, wait};
 use tokio::task::block_in_place;
 use tonic::transport::Channel;
@@ -18,7 +18,7 @@ fn text(shape: impl Serialize) -> String {
     serde_json::to_string(&shape).unwrap()
 }
 
-/// The object as `skep-docker` answers it.
+/// The object as `skep-engine-api` answers it.
 async fn own(control: &mut ControlClient<Channel>, kind: &str, id: &str, minor: u32) -> String {
     let id = id.to_owned();
     match kind {

@@ -157,7 +157,7 @@ async fn inspect_shows_the_same_as_docker_inspect() {
     }
 
     let different = exact::differences(engine, &control, &found).await;
-    assert!(different.is_empty(), "- engine, + skep-docker\n{}", different.join("\n"));
+    assert!(different.is_empty(), "- engine, + skep-engine-api\n{}", different.join("\n"));
     let different = taken::differences(engine, &control).await;
-    assert!(different.is_empty(), "- engine, + skep-docker\n{}", different.join("\n"));
+    assert!(different.is_empty(), "- engine, + skep-engine-api\n{}", different.join("\n"));
 }

@@ -5,10 +5,10 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use skep_docker_json::{self as shapes, json::read};
 use skep_proto::swarmkit::{
     GetNetworkRequest, GetServiceRequest, NetworkSpec, ServiceSpec, control_client::ControlClient,
 };
-use skep_shapes::{self as shapes, json::read};
 use skep_testkit::docker_hosts::{DockerHost, IS_NEWER_ENGINE};
 use tokio::net::UnixStream;
 use tonic::transport::Channel;

@@ -16,7 +16,7 @@ use prost::Message;
 use serde_json::{Value, json};
 pub use skep_csi::messages;
 use skep_csi::messages::*;
-use skep_plugins::{Plugin, PluginKind, PluginSource};
+use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use tonic::Status;
 
 pub const GET_SECRET: &str = "/SecretProvider.GetSecret";

@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Deserializer};
 use zeroize::Zeroizing;
 
-use skep_shapes::image::{DOCKER_HUB, ImageReference};
+use skep_docker_json::image::{DOCKER_HUB, ImageReference};
 
 /// Clients write the header with and without padding.
 const BASE64_URL: GeneralPurpose = GeneralPurpose::new(
@@ -50,7 +50,7 @@ impl Credentials {
 
     /// Reads the body of a login; `None` if it has no credentials.
     pub fn from_json(json: &[u8]) -> Option<Credentials> {
-        let read: Credentials = skep_shapes::json::read(json).ok()?;
+        let read: Credentials = skep_docker_json::json::read(json).ok()?;
         let is_empty = read.username.is_empty()
             && read.identitytoken.is_empty()
             && read.registrytoken.is_empty();

@@ -26,7 +26,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use http::StatusCode;
 use reqwest::Url;
-use skep_shapes::image::{DOCKER_HUB, ImageReference};
+use skep_docker_json::image::{DOCKER_HUB, ImageReference};
 use tokio::{sync::OnceCell, time::timeout};
 
 use self::{client::Client, repository::Repository, settings::Settings};

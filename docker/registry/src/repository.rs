@@ -7,7 +7,7 @@ use http::{
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE},
 };
 use reqwest::Url;
-use skep_shapes::image::{DOCKER_HUB, ImageReference};
+use skep_docker_json::image::{DOCKER_HUB, ImageReference};
 
 use crate::{
     Credentials, Distribution, ImageConfig, ImageDetails, RegistryError,

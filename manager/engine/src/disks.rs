@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::Value;
-use skep_docker::server::{
+use skep_engine_api::server::{
     engine::{Engine, get},
     error::ApiError,
 };

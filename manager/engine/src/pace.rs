@@ -5,7 +5,7 @@ use std::{future::ready, pin::pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout_at},

@@ -203,13 +203,13 @@ fn register_manager(
 ) {
     raft(registry, status);
     objects(registry, tables);
-    skep_services::workloads::register_metrics(registry, tables);
+    skep_rpc_workloads::workloads::register_metrics(registry, tables);
     // For the next scrape.
     services.reports.request_samples();
-    skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
+    skep_rpc_node_calls::usage::register_metrics(registry, tables, &services.reports.samples());
     let now = services.https.now();
-    skep_services::volumes::register_metrics(registry, tables, &services.reports.samples(), now);
-    skep_services::https::register_metrics(registry, tables, now);
+    skep_rpc_data::volumes::register_metrics(registry, tables, &services.reports.samples(), now);
+    skep_rpc_workloads::https::register_metrics(registry, tables, now);
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,

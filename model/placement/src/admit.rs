@@ -12,7 +12,7 @@ use skep_proto::{
     skep::{VolumePin, pinned_data::State},
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{ReadError, ReadResult as _, volumes};
+use skep_records::{ReadError, ReadResult as _, volumes};
 use skep_store::Tables;
 
 use crate::{

@@ -1,12 +1,12 @@
 //! Which nodes have a volume, and whether a move has left it there as an old copy.
 
 use skep_proto::{ids::NodeId, skep::VolumeCopy, swarmkit::Node};
-use skep_resources::{ReadError, RecordError, delete, delete_damaged, repair};
+use skep_records::{ReadError, RecordError, delete, delete_damaged, repair};
 use skep_store::{Tables, Tx};
 
 /// The record of a volume on a node.
 pub fn get(tables: &Tables, name: &str, node_id: &str) -> Result<Option<VolumeCopy>, ReadError> {
-    skep_resources::get(tables, &[name, node_id])
+    skep_records::get(tables, &[name, node_id])
 }
 
 /// Whether the node has an old copy of the volume.
@@ -16,12 +16,12 @@ pub fn is_old(tables: &Tables, name: &str, node_id: &str) -> Result<bool, ReadEr
 
 /// The volume and the node of each record, readable or not.
 pub fn keys(tables: &Tables) -> impl Iterator<Item = [String; 2]> {
-    skep_resources::keys::<VolumeCopy>(tables, &[]).filter_map(|key| key.try_into().ok())
+    skep_records::keys::<VolumeCopy>(tables, &[]).filter_map(|key| key.try_into().ok())
 }
 
 /// The nodes that have a volume of this name, apart from those with a known old copy.
 pub fn holders<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t Node> + use<'t> {
-    skep_resources::keys::<VolumeCopy>(tables, &[name]).filter_map(|key| {
+    skep_records::keys::<VolumeCopy>(tables, &[name]).filter_map(|key| {
         let [name, node_id] = key.as_slice() else { return None };
         let node = &**tables.get_text::<Node>(node_id)?;
         (is_old(tables, name, node_id) != Ok(true)).then_some(node)

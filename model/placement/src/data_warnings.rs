@@ -17,7 +17,7 @@ use skep_proto::{
     skep::VolumePin,
     swarmkit::{Node, Service, ServiceSpec, Volume, service_spec::Mode},
 };
-use skep_resources::backups::repository;
+use skep_records::backups::repository;
 use skep_store::{By, Tables};
 
 use crate::{DataWait, pins};

@@ -9,7 +9,7 @@ use skep_objects::{
     volumes::mounts_any,
 };
 use skep_proto::{skep::VolumePin, swarmkit::Service};
-use skep_resources::{ReadError, RecordError, delete, volumes};
+use skep_records::{ReadError, RecordError, delete, volumes};
 use skep_store::{Tables, Tx};
 
 use crate::{copies, pins};
@@ -64,7 +64,7 @@ pub fn nodes_in_use(tables: &Tables, name: &str) -> BTreeSet<String> {
 
 /// The volume and the node of each pin and each copy, readable or not.
 pub fn keys(tables: &Tables) -> BTreeSet<[String; 2]> {
-    let pins = skep_resources::keys::<VolumePin>(tables, &[]).filter_map(|key| key.try_into().ok());
+    let pins = skep_records::keys::<VolumePin>(tables, &[]).filter_map(|key| key.try_into().ok());
     pins.chain(copies::keys(tables)).collect()
 }
 

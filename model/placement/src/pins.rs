@@ -11,7 +11,7 @@ use skep_proto::{
     skep::{StickySlot, VolumePin, pinned_data::State},
     swarmkit::{Service, Task},
 };
-use skep_resources::{
+use skep_records::{
     ReadError, RecordError, Typed as _, delete, delete_damaged, list, list_readable, save, stored,
     volumes::hostname,
 };
@@ -21,7 +21,7 @@ use crate::{pinned_data, sticky_slots};
 
 /// The pin of a volume on a node.
 pub fn get(tables: &Tables, name: &str, node_id: &str) -> Result<Option<VolumePin>, ReadError> {
-    skep_resources::get(tables, &[name, node_id])
+    skep_records::get(tables, &[name, node_id])
 }
 
 /// The pins of a volume, in the order of the slots that have made them.

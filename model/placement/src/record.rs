@@ -18,7 +18,7 @@ use skep_proto::{
     skep::VolumePin,
     swarmkit::{Service, Task, TaskState},
 };
-use skep_resources::RecordError;
+use skep_records::RecordError;
 use skep_store::{Tables, Tx};
 
 use crate::{Members, Question, Subject, copies, locate, paths::is_on_trial, pins, sticky_slots};

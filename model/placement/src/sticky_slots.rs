@@ -2,7 +2,7 @@
 
 use skep_objects::{host_paths::HostPath, names};
 use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Node};
-use skep_resources::{ReadError, RecordError, delete, list_readable, save, volumes::slot_key};
+use skep_records::{ReadError, RecordError, delete, list_readable, save, volumes::slot_key};
 use skep_store::{Tables, Tx};
 
 /// The host paths of earlier specs that a slot remembers, for rollbacks.
@@ -14,20 +14,20 @@ pub fn get(
     service_name: &str,
     slot: u64,
 ) -> Result<Option<StickySlot>, ReadError> {
-    skep_resources::get(tables, &slot_key(service_name, slot))
+    skep_records::get(tables, &slot_key(service_name, slot))
 }
 
 /// The records of a service, by slot.
 pub fn list(tables: &Tables, service_name: &str) -> Result<Vec<StickySlot>, ReadError> {
     let mut slots: Vec<StickySlot> =
-        skep_resources::list(tables, &[&service_name.to_lowercase()]).collect::<Result<_, _>>()?;
+        skep_records::list(tables, &[&service_name.to_lowercase()]).collect::<Result<_, _>>()?;
     slots.sort_by_key(|record| record.slot);
     Ok(slots)
 }
 
 /// The slots of a service that have a record, readable or not, in ascending order.
 pub fn numbers(tables: &Tables, service_name: &str) -> Vec<u64> {
-    skep_resources::numbers::<StickySlot>(tables, &[&service_name.to_lowercase()])
+    skep_records::numbers::<StickySlot>(tables, &[&service_name.to_lowercase()])
 }
 
 /// The readable records of all services.

@@ -3,7 +3,7 @@
 
 use skep_objects::task::status_error;
 use skep_proto::{ids::NodeId, skep::VolumePin, swarmkit::Task};
-use skep_resources::ReadError;
+use skep_records::ReadError;
 
 use crate::{
     Split,

@@ -10,7 +10,7 @@ use skep_proto::{
     sticky::{self as label, pinned_node},
     swarmkit::{Service, Task, TaskState},
 };
-use skep_resources::RecordError;
+use skep_records::RecordError;
 use skep_store::{By, Tables, Tx};
 
 use crate::{Question, Subject, WaitKind, locate, waits_for_data};

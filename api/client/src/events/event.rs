@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
+use skep_docker_json::words;
 use skep_proto::{
     canary::step_message,
     leaving,
@@ -15,7 +16,6 @@ use skep_proto::{
         service_spec::Mode, watch_message::Event,
     },
 };
-use skep_shapes::words;
 
 /// A change of any kind of object, in Docker's terms.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,8 +41,7 @@ impl ObjectEvent {
         let object = event.object.as_ref().and_then(|o| o.object.as_ref())?;
         let ObjectIdentity { kind, mut id, name, meta } = identity(object);
         // A running deployment stores its progress twice a second.
-        if matches!(object, Of::Resource(_) | Of::Extension(_)) && skep_resources::is_reserved(name)
-        {
+        if matches!(object, Of::Resource(_) | Of::Extension(_)) && skep_records::is_reserved(name) {
             return None;
         }
         let mut attributes = BTreeMap::new();

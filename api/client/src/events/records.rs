@@ -10,7 +10,7 @@ use skep_proto::{
         watch_message::Event,
     },
 };
-use skep_resources::{decode, name};
+use skep_records::{decode, name};
 
 use super::{ObjectEvent, volumes};
 

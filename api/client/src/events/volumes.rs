@@ -6,7 +6,7 @@ use skep_proto::{
     skep::{VolumeOperation, VolumePin},
     swarmkit::{WatchActionKind, watch_message::Event},
 };
-use skep_resources::decode;
+use skep_records::decode;
 
 use super::{ObjectEvent, records::resource};
 

@@ -15,7 +15,7 @@ use skep_proto::{
     skep::{BackupRepository, GetKeysRequest, GetStatusResponse, VolumePin},
     swarmkit::{Node, RemoveNodeRequest, StoreSnapshot},
 };
-use skep_resources::Typed as _;
+use skep_records::Typed as _;
 use tonic::Code;
 
 use crate::volumes;

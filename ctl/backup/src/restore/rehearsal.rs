@@ -20,7 +20,7 @@ use skep_proto::{
     skep::{Backup, BackupLineage, BackupStatus, BackupWriters, backup::Kind, backup_run},
     swarmkit::{ServiceSpec, StoreSnapshot, service_spec::Mode},
 };
-use skep_resources::{Typed, backups::slot_of, decode};
+use skep_records::{Typed, backups::slot_of, decode};
 use skep_restic::catalog::Catalog;
 
 use crate::volumes;

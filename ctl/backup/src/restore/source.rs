@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
-use skep_backup::{BackupError, Passphrase, Reader};
+use skep_backup_file::{BackupError, Passphrase, Reader};
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_ctl_operations::repository::rows::age;
 use skep_proto::{
@@ -107,6 +107,7 @@ impl Source {
 
 impl Loaded {
     pub fn objects(&self) -> Result<StoreSnapshot, Failure> {
-        skep_backup::decode(&self.facts, &self.content).map_err(|error| unusable(&self.name, error))
+        skep_backup_file::decode(&self.facts, &self.content)
+            .map_err(|error| unusable(&self.name, error))
     }
 }

@@ -184,7 +184,7 @@ fn call(function: Function, values: &[Value]) -> Result<Value, FieldsError> {
         },
         Function::Lower => text(str::to_lowercase),
         Function::Upper => text(str::to_uppercase),
-        Function::Title => text(skep_shapes::words::capitalized),
+        Function::Title => text(skep_docker_json::words::capitalized),
         Function::Eq => Ok(json!(rest.iter().any(|other| other == first))),
         Function::Ne => Ok(json!(rest.iter().all(|other| other != first))),
         Function::Not => Ok(json!(!holds(first))),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{GetSignInOptionsRequest, Grant, SignOutRequest};
-use skep_shapes::time::timestamp;
 
 use super::{
     contexts::{Context, Contexts, LOCAL},

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skep_docker_json::{self as shapes, time};
 use skep_proto::swarmkit::{Config, Network, Secret, Service, port_config::PublishMode};
-use skep_shapes::{self as shapes, time};
 
 use super::Shown;
 use crate::{

@@ -16,7 +16,7 @@ use skep_proto::{
         object::Object as Of, watch_message::Event,
     },
 };
-use skep_resources::Typed as _;
+use skep_records::Typed as _;
 use tokio::time::sleep;
 use tonic::Status;
 
@@ -178,7 +178,7 @@ fn set(tables: &mut Tables, object: &Of) {
         Of::Config(config) => tables.set(kind, id, version, phase, &rows::config(config)),
         Of::Task(task) => set_task(tables, &TaskSummary::of(task, WatchActionKind::default())),
         Of::Resource(resource) => {
-            if let Ok(deployment) = skep_resources::decode::<Deployment>(resource) {
+            if let Ok(deployment) = skep_records::decode::<Deployment>(resource) {
                 tables.set(kind, id, version, phase, &deployment::row(&deployment));
             }
         }

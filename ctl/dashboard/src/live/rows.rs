@@ -5,6 +5,7 @@
 use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use serde::Serialize;
+use skep_docker_json::words;
 use skep_objects::update_phase::UpdatePhase;
 use skep_proto::{
     lost_nodes::held_reason,
@@ -16,7 +17,6 @@ use skep_proto::{
         TaskSpec, TaskState, service_spec::Mode,
     },
 };
-use skep_shapes::words;
 
 use super::{tables::Phase, unix_ms};
 

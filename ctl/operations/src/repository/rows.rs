@@ -5,11 +5,11 @@ use skep_ctl_base::{
     errors::Failure,
     output::{Column, ListOptions, Output, bytes, column, without_empty_last},
 };
+use skep_docker_json::time::{ago, timestamp};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Backup, backup::Kind},
 };
-use skep_shapes::time::{ago, timestamp};
 
 /// What lists show in place of a volume's name for the state of the swarm.
 pub const SWARM_STATE: &str = "swarm state";

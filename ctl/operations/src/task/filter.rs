@@ -7,12 +7,12 @@ use skep_ctl_base::{
     objects::Stored as _,
     resolve::{resolve, resolve_node},
 };
+use skep_docker_json::words;
 use skep_input::InvalidValue;
 use skep_proto::{
     ids::matches_prefix,
     swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
 };
-use skep_shapes::words;
 
 use super::names::{Names, name};
 

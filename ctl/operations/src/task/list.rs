@@ -7,11 +7,11 @@ use skep_ctl_base::{
     ports,
     session::Session,
 };
+use skep_docker_json::{time, words};
 use skep_proto::{
     moves::TaskMove,
     swarmkit::{Task, list_tasks_request::Filters},
 };
-use skep_shapes::{time, words};
 
 use super::{
     filter::TaskFilter,

@@ -5,8 +5,8 @@ use std::{collections::HashMap, io::Write as _, time::Duration};
 
 use skep_ctl_base::{console::Stream, errors::one_line};
 use skep_deployer::convergence::{Progress, SlotProgress};
+use skep_docker_json::words;
 use skep_proto::swarmkit::TaskState;
-use skep_shapes::words;
 use tokio::time::Instant;
 
 /// More lines than this are of no use to a person; beyond it only the sum is shown.

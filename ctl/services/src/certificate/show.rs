@@ -7,8 +7,8 @@ use skep_ctl_base::{
     session::Session,
     stored::all_done,
 };
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{CertificateSummary, ListCertificatesRequest};
-use skep_shapes::time::timestamp;
 
 use super::{list, named, warn};
 

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use skep_compose::{Search, Source, project_name, service_name};
 use skep_ctl_base::{
     connect::Connection,
     console::is_captured,
@@ -11,7 +12,6 @@ use skep_ctl_base::{
 };
 use skep_objects::labels;
 use skep_proto::swarmkit::Service;
-use skep_stack::{Search, Source, project_name, service_name};
 
 const HEADING: &str = "Project";
 

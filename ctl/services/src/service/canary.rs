@@ -95,8 +95,9 @@ pub fn preview(
         return Err(Failure::Invalid("no canary update is in progress".into()));
     }
     for service in &services {
-        let [stable, canary] = [&service.previous_spec, &service.spec]
-            .map(|spec| spec.as_ref().map(skep_shapes::inspect::service_spec).unwrap_or_default());
+        let [stable, canary] = [&service.previous_spec, &service.spec].map(|spec| {
+            spec.as_ref().map(skep_docker_json::inspect::service_spec).unwrap_or_default()
+        });
         let (verb, found) = match operation {
             Operation::Rollback => ("abort", differences(&canary, &stable)),
             _ => ("promote", differences(&stable, &canary)),

@@ -11,11 +11,11 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::placement::{NODES_SHOWN, placement_lines};
+use skep_docker_json::{time, words};
 use skep_proto::skep::{
     ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, TaskExplanation,
     explain_request,
 };
-use skep_shapes::{time, words};
 
 use super::{Subject, subject};
 

@@ -13,12 +13,12 @@ use skep_ctl_base::{
     stored::{self, Shown as _},
 };
 use skep_ctl_operations::task::{self, Listing, without_digest};
+use skep_docker_json as shapes;
 use skep_objects::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Service, list_service_statuses_response::ServiceStatus,
     list_tasks_request::Filters, service_spec::Mode,
 };
-use skep_shapes as shapes;
 
 use super::old_images::OldImages;
 

@@ -1,12 +1,12 @@
 //! Published ports: `8080:80/tcp`, `8080-8082:80-82` and
 //! `published=8080,target=80,protocol=tcp,mode=host`.
 
+use skep_compose::port::{self, number, protocol};
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
     PortConfig,
     port_config::{Protocol, PublishMode},
 };
-use skep_stack::port::{self, number, protocol};
 
 use super::parse::key_values;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::{errors::one_line, page::Page};
+use skep_docker_json::{time, words};
 use skep_input::{duration::duration_text, quantities};
 use skep_proto::{
     prost_types,
@@ -12,7 +13,6 @@ use skep_proto::{
         service_spec::Mode, update_status::UpdateState,
     },
 };
-use skep_shapes::{time, words};
 
 /// The service; `networks` gives the names of networks by id.
 pub fn lines(service: &Service, networks: &BTreeMap<String, String>) -> Vec<String> {

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_deployer::content::listed;
+use skep_docker_json::image::ImageReference;
 use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec};
-use skep_shapes::image::ImageReference;
 
 pub use self::{
     login::Credentials,

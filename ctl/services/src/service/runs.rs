@@ -14,6 +14,7 @@ use skep_ctl_base::{
     wait::{Messages, Progress},
 };
 use skep_ctl_operations::{task, wait::WaitOptions};
+use skep_docker_json::time;
 use skep_input::duration::duration_text;
 use skep_objects::cron::is_scheduled;
 use skep_proto::{
@@ -21,7 +22,6 @@ use skep_proto::{
     skep::{JobRun, JobRunState, ListRunsRequest, StartRunRequest},
     swarmkit::{Service, list_tasks_request::Filters},
 };
-use skep_shapes::time;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 

@@ -10,8 +10,8 @@ use std::{collections::BTreeMap, error::Error};
 
 use clap::Parser;
 use serde_json::{Value, json};
+use skep_docker_json as shapes;
 use skep_proto::swarmkit::ServiceSpec;
-use skep_shapes as shapes;
 
 use super::{
     create::Create,

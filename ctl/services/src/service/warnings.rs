@@ -13,7 +13,7 @@ use skep_proto::{
     skep::{ListImageUpdatesRequest, ListLocalVolumesRequest, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
-use skep_resources::image_updates::image_of;
+use skep_records::image_updates::image_of;
 use tonic::Code;
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader

@@ -2,8 +2,8 @@
 
 use skep_ctl_base::errors::{advice, one_line};
 use skep_diagnosis::{Finding, Id, Risk, Severity, clones, title};
+use skep_docker_json::words::capitalized;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
-use skep_shapes::words::capitalized;
 
 /// What is wrong with the daemon's state, if anything is.
 pub fn finding(status: &GetStatusResponse) -> Option<Finding> {

@@ -10,9 +10,9 @@ use skep_ctl_base::{
     stored::{self, rows::network_labels},
 };
 use skep_ctl_operations::dry_run::DryRun;
+use skep_docker_json::time_arg::{self, TimeArg};
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Network, RemoveNetworkRequest};
-use skep_shapes::time_arg::{self, TimeArg};
 
 use super::{is_predefined, usage};
 

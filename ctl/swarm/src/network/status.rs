@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_docker_json::network_status_of;
 use skep_proto::{
     network_status,
     swarmkit::{ListNetworksRequest, list_networks_request::Filters},
 };
-use skep_shapes::network_status_of;
 
 /// The status of the networks with these ids, by id; none of those whose managers do not tell it.
 pub async fn of(

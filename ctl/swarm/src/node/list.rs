@@ -17,6 +17,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::{cluster::cluster, moves};
+use skep_docker_json::words;
 use skep_objects::node::desired_role;
 use skep_proto::{
     dead_managers::demoted_after,
@@ -25,7 +26,6 @@ use skep_proto::{
     skep::GetRaftStatusRequest,
     swarmkit::{Node, NodeRole, list_nodes_request::Filters, node_spec::Membership},
 };
-use skep_shapes::words;
 
 use crate::network::shortages;
 

@@ -18,8 +18,8 @@ use skep_ctl_base::{
     session::Session, stored,
 };
 use skep_ctl_operations::moves;
+use skep_docker_json as shapes;
 use skep_proto::swarmkit::Node;
-use skep_shapes as shapes;
 
 use crate::network::shortages;
 

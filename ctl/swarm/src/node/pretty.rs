@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::page::Page;
+use skep_docker_json::words::{self, capitalized};
 use skep_input::quantities::{cpus_text, memory_text};
 use skep_proto::swarmkit::{Node, PluginDescription};
-use skep_shapes::words::{self, capitalized};
 
 /// The node, without its certificates. `waits` says why it waits for an address, `drain` what is
 /// left while it is emptied; both may be empty.

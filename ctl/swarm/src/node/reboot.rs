@@ -14,7 +14,7 @@ use skep_proto::skep::{
     CancelRebootsRequest, GetRebootsRequest, RebootRound, RebootedMachine, StartRebootsRequest,
     reboot_round::Phase,
 };
-use skep_resources::reboots::{current, has_ended};
+use skep_records::reboots::{current, has_ended};
 use tonic::{Code, Status};
 
 const COLUMNS: &[Column] = &[column("Node", "NODE"), column("Action", "ACTION")];

@@ -9,8 +9,8 @@ use skep_ctl_base::{
     objects::{Selection, Stored},
 };
 use skep_ctl_operations::cluster::cluster;
+use skep_docker_json::inspect;
 use skep_proto::swarmkit::{Config, ListTasksRequest, Network, Node, Secret, Service, Task};
-use skep_shapes::inspect;
 use tonic::Status;
 
 use super::{contents::Contents, redact::Redactor};

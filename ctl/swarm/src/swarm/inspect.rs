@@ -2,7 +2,7 @@
 
 use skep_ctl_base::{errors::Failure, output::InspectOptions, session::Session};
 use skep_ctl_operations::cluster::cluster;
-use skep_shapes as shapes;
+use skep_docker_json as shapes;
 
 /// Show details of the swarm, without tokens and keys
 #[derive(Debug, clap::Args)]

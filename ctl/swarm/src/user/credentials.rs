@@ -10,11 +10,11 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, input::wire_duration, remote, session::Session};
+use skep_docker_json::time::timestamp;
 use skep_proto::skep::{
     CreateCertificateRequest, CreateCertificateResponse, CreateTokenRequest, CredentialKind,
     UserCredential,
 };
-use skep_shapes::time::timestamp;
 
 /// What tokens and certificates have in common.
 #[derive(Debug, clap::Args)]

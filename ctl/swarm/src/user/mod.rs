@@ -12,11 +12,11 @@ use skep_ctl_base::{
     remote::commands::{grants_json, grants_text},
     session::Session,
 };
+use skep_docker_json::time;
 use skep_proto::skep::{
     AddGrantRequest, CreateUserRequest, Grant, ListUsersRequest, RemoveCredentialRequest,
     RemoveGrantRequest, RemoveUserRequest, Role, User,
 };
-use skep_shapes::time;
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),

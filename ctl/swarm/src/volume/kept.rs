@@ -7,11 +7,11 @@ use skep_ctl_base::{
     output::{Column, bytes, column},
 };
 use skep_diagnosis::finding::command;
+use skep_docker_json::time::{ago_or_nothing, timestamp};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{KeptData, ListLocalVolumesRequest},
 };
-use skep_shapes::time::{ago_or_nothing, timestamp};
 
 pub const COLUMNS: &[Column] = &[
     column("ID", "ID"),

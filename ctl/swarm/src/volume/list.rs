@@ -12,13 +12,13 @@ use skep_ctl_base::{
     resolve::resolve_node,
     session::Session,
 };
+use skep_docker_json::time::ago;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
         ClusterVolume, KeptData, ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume,
     },
 };
-use skep_shapes::time::ago;
 
 use super::{follow::progress, kept, warn};
 

@@ -10,8 +10,8 @@ use skep_diagnosis::{
     finding::{counted, shortened},
     title,
 };
+use skep_docker_json::time::timestamp;
 use skep_objects::time::unix_seconds;
-use skep_shapes::time::timestamp;
 
 use super::objects;
 use crate::inventory::Inventory;

@@ -10,7 +10,7 @@ use skep_proto::{
     skep::{ClusterSettings, Deployment},
     swarmkit::ListResourcesRequest,
 };
-use skep_resources::{Typed as _, settings};
+use skep_records::{Typed as _, settings};
 use skep_testkit::{
     released::{ReleasedState, previous_release, states},
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
@@ -28,13 +28,13 @@ async fn check_recorded(release: &ReleasedState, old_skep: &Path, manager: &Skep
     let migrated = async |manager: &Skepd| {
         let listed = manager.control_client().list_resources(ListResourcesRequest::default()).await;
         let resources = listed.map_err(|status| status.to_string())?.into_inner().resources;
-        let deployments = resources.iter().filter_map(|found| skep_resources::decode(found).ok());
+        let deployments = resources.iter().filter_map(|found| skep_records::decode(found).ok());
         let deployments = deployments.filter(|found: &Deployment| found.stack == "shop").count();
         let found = resources
             .iter()
             .find(|resource| resource.kind == ClusterSettings::KIND)
             .filter(|_| deployments == 2);
-        found.map(|found| skep_resources::decode(found).unwrap()).ok_or(format!("{resources:?}"))
+        found.map(|found| skep_records::decode(found).unwrap()).ok_or(format!("{resources:?}"))
     };
     let stored: ClusterSettings =
         manager.wait_for("the migration", SETTLE_LIMIT, migrated).await.unwrap();

@@ -2,7 +2,7 @@
 
 use http_body_util::BodyExt as _;
 use prost_reflect::DescriptorPool;
-use skep_docker::server::permissions::ROUTES;
+use skep_engine_api::server::permissions::ROUTES;
 use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest, audit_client::AuditClient};
 
 use super::{

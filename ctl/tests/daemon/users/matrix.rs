@@ -12,7 +12,7 @@ use prost_reflect::{
 };
 use serde_json::json;
 use skep_client::channel::Channel;
-use skep_docker::server::permissions::ROUTES;
+use skep_engine_api::server::permissions::ROUTES;
 use skep_objects::labels::STACK;
 use skep_proto::{
     roles::Permission,

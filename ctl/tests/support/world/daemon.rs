@@ -77,7 +77,7 @@ pub fn backup(world: &World) -> [BackupPart; 2] {
         raft_term: 2,
         version: world.status.version.clone(),
         node_id: world.status.node_id.clone(),
-        objects: skep_backup::objects_by_kind(&objects),
+        objects: skep_backup_file::objects_by_kind(&objects),
         ..BackupFacts::default()
     };
     let content = Snapshot { store: Some(objects), ..Snapshot::default() }.encode_to_vec();

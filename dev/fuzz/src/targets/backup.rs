@@ -4,7 +4,7 @@
 use std::io::Write as _;
 
 use prost::Message as _;
-use skep_backup::{BackupError, Reader, Writer, decode, objects_by_kind};
+use skep_backup_file::{BackupError, Reader, Writer, decode, objects_by_kind};
 use skep_proto::{skep::BackupFacts, swarmkit::Snapshot};
 use skep_store::Store;
 

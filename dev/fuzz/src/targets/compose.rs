@@ -2,14 +2,14 @@
 
 use std::{fs, path::Path};
 
-use skep_stack::{Project, Source, load};
+use skep_compose::{Project, Source, load};
 
 use crate::scratch;
 
 /// What `skep stack config` prints can be read again, and deploys the same.
 pub fn run(input: &[u8]) -> bool {
     let folder = scratch::folder();
-    let read = |text: &[u8]| -> Result<Project, skep_stack::Error> {
+    let read = |text: &[u8]| -> Result<Project, skep_compose::Error> {
         let file = folder.path().join("compose.yaml");
         fs::write(&file, text).unwrap();
         let env = [("A", "1"), ("EMPTY", ""), ("HOME", "/home")];
@@ -27,6 +27,6 @@ pub fn run(input: &[u8]) -> bool {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../stack/tests/files");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compose/files/tests/files");
     fs::read_dir(folder).unwrap().filter_map(|entry| fs::read(entry.unwrap().path()).ok()).collect()
 }

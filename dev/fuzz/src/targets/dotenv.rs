@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use skep_stack::{Source, load};
+use skep_compose::{Source, load};
 
 use crate::scratch;
 

@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use serde::{Serialize, de::DeserializeOwned};
+use skep_docker_json::{self as shapes, json};
 use skep_proto::swarmkit;
-use skep_shapes::{self as shapes, json};
 
 use crate::objects::random;
 

@@ -27,7 +27,7 @@ use skep_proto::skep::{
     AddRepositoryRequest, BackupRun, ResticAccess, RestoreBackupsRequest,
     backup_run::{Mode, Phase},
 };
-use skep_resources::backups::open_runs;
+use skep_records::backups::open_runs;
 use tokio::time::sleep;
 
 use self::{

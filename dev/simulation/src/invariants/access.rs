@@ -2,7 +2,7 @@
 
 use skep_objects::{labels, names};
 use skep_proto::swarmkit::{Service, Task, TaskState};
-use skep_resources::users;
+use skep_records::users;
 use skep_store::Tables;
 
 use super::{

@@ -31,7 +31,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
 
 /// The most canaries of the current step; `None` without a canary update.
 fn share(tables: &Tables, service: &Service) -> Option<usize> {
-    let step = skep_resources::canary::get(tables, service)
+    let step = skep_records::canary::get(tables, service)
         .expect("the simulation stores only readable records")?
         .step as usize;
     let tasks = match mode(service)? {

@@ -7,7 +7,7 @@ use skep_proto::swarmkit::{
     ContainerSpec, Node, Service, Task, TaskSpec, TaskState, Volume, service_spec::Mode,
     task_spec::Runtime,
 };
-use skep_resources::volumes::operations;
+use skep_records::volumes::operations;
 use skep_store::{Object, Tables};
 
 use crate::{timeline, world::World};

@@ -5,7 +5,7 @@ use skep_proto::{
     skep::{Autoscaling, Canary, ClusterVolumeRecord, JobSchedule, ProvenSpec, ServiceRevision},
     swarmkit::{Node, Resource, Service, Task, Volume},
 };
-use skep_resources::Typed as _;
+use skep_records::Typed as _;
 
 use super::change::describe_task;
 use crate::{Violation, world::World};

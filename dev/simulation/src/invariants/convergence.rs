@@ -45,7 +45,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
             .map_err(|what| violation!("service {name}: {what}"))?;
     }
     if let Some(operation) =
-        skep_resources::volumes::active_operation(tables, crate::world::volumes::VOLUME)
+        skep_records::volumes::active_operation(tables, crate::world::volumes::VOLUME)
     {
         return Err(violation!("{} has not ended", operation.purpose()));
     }
@@ -178,7 +178,7 @@ fn check_count(
         Some(Mode::ReplicatedJob(job))
             if !waits_for_room && !labels::has(service, labels::STOP_VOLUME_USERS) =>
         {
-            match skep_resources::job_schedule::get(tables, &service.id)
+            match skep_records::job_schedule::get(tables, &service.id)
                 .expect("the simulation stores only readable records")
                 .runs
                 .iter()

@@ -139,7 +139,7 @@ fn routes(http: &Value) -> Routes {
 }
 
 fn can_be_ordered(tables: &Tables, name: &str) -> bool {
-    let record = skep_resources::https::certificate(tables, name).ok().flatten();
+    let record = skep_records::https::certificate(tables, name).ok().flatten();
     name != UNKNOWN_NAME
         && record
             .is_none_or(|record| record.issued.is_some() || record.attempts.len() < ATTEMPTS_MAX)

@@ -5,7 +5,7 @@ use skep_proto::{
     skep::ServiceRevision,
     swarmkit::{Service, ServiceSpec, TaskSpec},
 };
-use skep_resources::revision::list;
+use skep_records::revision::list;
 use skep_store::Object as _;
 
 use super::change::{Change, task_spec};

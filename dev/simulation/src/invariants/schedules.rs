@@ -8,7 +8,7 @@ use skep_proto::{
     skep::JobSchedule,
     swarmkit::{Resource, Service, Task},
 };
-use skep_resources::{decode, job_schedule};
+use skep_records::{decode, job_schedule};
 
 use super::change::{Change, describe_task};
 use crate::{Violation, operator::specs::CRON_SECONDS};

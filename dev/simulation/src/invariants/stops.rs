@@ -72,7 +72,7 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
     };
     is_outdated(service, task) && may_be_replaced(tables, before, service, node, task)
         || is_surplus(service, before)
-        || skep_resources::canary::is_in_progress(tables, service)
+        || skep_records::canary::is_in_progress(tables, service)
             && canaries::slots(before, service).len() > 1
         || must_leave(node, task)
         || tables

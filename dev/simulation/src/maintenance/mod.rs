@@ -16,7 +16,7 @@ use skep_proto::{
     skep::{StackFile, StackService, deployment_request::Source, image_update::Phase},
     swarmkit::{Mount, Node, Service, ServiceSpec, mount},
 };
-use skep_resources::{image_updates, reboots};
+use skep_records::{image_updates, reboots};
 use skep_store::{By, View};
 
 use self::{computers::Computer, rules::Rules};

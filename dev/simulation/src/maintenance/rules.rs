@@ -7,7 +7,7 @@ use std::{
 
 use skep_agent::simulated::script::CRASHING_DIGEST;
 use skep_proto::swarmkit::{Node, Service, TaskState, node_spec::Availability};
-use skep_resources::image_updates::image_of;
+use skep_records::image_updates::image_of;
 
 use super::{DATABASE, SERVICES, WEB, computers::Computer, tag};
 use crate::{

@@ -11,7 +11,7 @@ use skep_proto::{
     sticky::pinned_node,
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{canary, revision};
+use skep_records::{canary, revision};
 use skep_store::Tables;
 
 use super::{

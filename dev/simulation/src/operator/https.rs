@@ -40,7 +40,7 @@ impl Simulation {
         let leader = leader.ok_or_else(|| violation!("there is no leader"))?;
         let store = leader.leader_services().https.store.clone();
         let stored = self.ask_leader(|_| async move {
-            store.update(|tx| skep_resources::save(tx, &AcmeAccount::default())).await.is_ok()
+            store.update(|tx| skep_records::save(tx, &AcmeAccount::default())).await.is_ok()
         })?;
         stored.then_some(()).ok_or_else(|| violation!("the account was not stored"))
     }
@@ -101,7 +101,7 @@ fn attached(name: &str, mode: Mode, tables: &Tables, rng: &mut StdRng) -> Option
 }
 
 fn records(tables: &Tables) -> impl Iterator<Item = SiteCertificate> {
-    skep_resources::list::<SiteCertificate>(tables, &[]).flatten()
+    skep_records::list::<SiteCertificate>(tables, &[]).flatten()
 }
 
 fn renew(ca: &SimulatedCa, name: &str) -> Call {

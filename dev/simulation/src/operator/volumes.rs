@@ -14,7 +14,7 @@ use skep_proto::{
         Mount, Node, Service, ServiceSpec, Task, mount::Type, restart_policy::RestartCondition,
     },
 };
-use skep_resources::volumes::active_operation;
+use skep_records::volumes::active_operation;
 use skep_store::{By, Tables};
 
 use super::{

@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use skep_compose::{
+    Checkout, ComposeProject, Context, Edit, Edited, FileMerge, Search, Selection, Translation,
+    load_selection,
+};
 use skep_control::control::{errors::ControlError, service as services};
 use skep_deployer::{
     files,
@@ -17,11 +21,7 @@ use skep_proto::{
     },
     swarmkit::{Service, service_spec::Mode},
 };
-use skep_resources::{Typed as _, volumes::active_operation};
-use skep_stack::{
-    Checkout, ComposeProject, Context, Edit, Edited, FileMerge, Search, Selection, Translation,
-    load_selection,
-};
+use skep_records::{Typed as _, volumes::active_operation};
 use tokio::time::sleep;
 
 use super::{
@@ -148,7 +148,7 @@ impl Swarm {
         let volumes = self.volumes.with_data(|_, _| true).await.into_iter().collect();
         let view = self.volumes.store.view();
         let request = GetProjectRequest { stack: STACK.into(), ..Default::default() };
-        let found = skep_stacks::project(&view, &request).map_err(refusal)?;
+        let found = skep_deployments::project(&view, &request).map_err(refusal)?;
         let specs = view.all::<Service>().filter_map(|service| service.spec.clone());
         Ok(Context {
             volumes,
@@ -218,8 +218,7 @@ impl Swarm {
         let key = plan.deployment.clone().unwrap_or_default().key();
         for _ in 0..OUTCOME_TIMEOUT.div_duration_f64(TICK) as u32 {
             sleep(TICK).await;
-            let stored =
-                skep_resources::get_readable::<Deployment>(&self.volumes.store.view(), &key);
+            let stored = skep_records::get_readable::<Deployment>(&self.volumes.store.view(), &key);
             let stored = stored.ok_or_else(|| violation!("ends: deployment {key:?} is gone"))?;
             let mut open = stored.progress.iter().filter(|service| !service.has_converged);
             let outcome = match stored.state() {

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_stack::Checkout;
+use skep_compose::Checkout;
 
 pub const STACK: &str = "shop";
 pub const SERVICES: [&str; 3] = ["web", "worker", "db"];

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_backups::Backups;
 use skep_ca::Clock;
-use skep_findings::Facts;
+use skep_deployments::Deployer;
+use skep_doctor::Facts;
 use skep_maintenance::{Maintenance, Manager, RegistriesHandle};
 use skep_objects::containers::{is_running, service, tasks_of};
 use skep_proto::{
@@ -14,7 +15,6 @@ use skep_proto::{
     swarmkit::Service,
 };
 use skep_raft_group::testing::TestGroup;
-use skep_stacks::Deployer;
 use skep_test_swarm::Leader;
 use skep_volumes::Volumes;
 use tonic::Status;
@@ -135,7 +135,7 @@ impl Manager for Diagnosis {
             tables: Some(&view),
             samples: Some(&samples),
         };
-        Ok(skep_findings::health_with_sites(&facts).unwrap_or_default())
+        Ok(skep_doctor::health_with_sites(&facts).unwrap_or_default())
     }
 
     async fn command(&self, _: &str, _: MachineCommand) -> Result<(), Status> {

@@ -10,7 +10,7 @@ use skep_proto::{
     },
     swarmkit::{Node, ServiceSpec, node_spec::Availability, restart_policy::RestartCondition},
 };
-use skep_resources::revision;
+use skep_records::revision;
 
 use super::{
     observed::Observed,

@@ -61,7 +61,7 @@ impl Observed {
     }
 
     pub fn has_canary(&self) -> bool {
-        skep_resources::canary::is_in_progress(&self.tables, &self.service)
+        skep_records::canary::is_in_progress(&self.tables, &self.service)
     }
 
     /// How many tasks serve with the image of the spec.

@@ -162,7 +162,7 @@ impl Episode {
     }
 
     fn a_working_deployment_completes(&self, now: &Observed) -> bool {
-        let all = skep_resources::list::<Deployment>(&now.tables, &[]).flatten();
+        let all = skep_records::list::<Deployment>(&now.tables, &[]).flatten();
         let last = all.max_by_key(|deployment| deployment.number);
         self.commands != [Command::Deploy]
             || last.is_some_and(|last| last.state() == DeploymentState::Complete)

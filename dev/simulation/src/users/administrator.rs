@@ -6,7 +6,7 @@ use rand::{Rng as _, rngs::StdRng};
 use skep_ca::users::UserToken;
 use skep_client::channel::Channel;
 use skep_proto::skep::{self, Grant, Role, users_client::UsersClient};
-use skep_resources::users;
+use skep_records::users;
 use skep_store::Tables;
 use tonic::Status;
 

@@ -13,7 +13,7 @@ use skep_proto::{
     skep::{GetIdentityRequest, authentication_client::AuthenticationClient},
     swarmkit::Service,
 };
-use skep_resources::users;
+use skep_records::users;
 use skep_store::{By, View};
 use tonic::Status;
 

@@ -9,7 +9,7 @@ use skep_proto::{
     },
     swarmkit::{Mount, Service, ServiceSpec, UpdateConfig, update_config::FailureAction},
 };
-use skep_resources::{canary, revision};
+use skep_records::{canary, revision};
 use skep_store::{By, Tables};
 
 use crate::{

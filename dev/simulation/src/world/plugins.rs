@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use rand::Rng as _;
-use skep_plugins::{Plugin, PluginKind, PluginSource};
+use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use skep_test_storage::Storage;
 use tokio::time::sleep;
 use tonic::{Status, async_trait};

@@ -13,7 +13,7 @@ const ARGUMENTS: &str = r"\(\s*&?[\w.()]*(?:tables|tx|view)(?:[^()]|\((?:[^()]|\
 fn sources() -> Vec<Source> {
     let can_read = |user: &Crate| {
         let mut names = user.dependencies.iter().chain([&user.name]);
-        user.is_shipped() && names.any(|name| name == "skep-resources" || name == "skep-placement")
+        user.is_shipped() && names.any(|name| name == "skep-records" || name == "skep-placement")
     };
     crates().into_iter().filter(can_read).flat_map(|user| user.product_sources()).collect()
 }
@@ -58,7 +58,7 @@ fn an_unreadable_record_is_not_silently_taken_for_an_absent_one() {
 
     let pattern = dropped_error(&Vec::from_iter(names).join("|"));
     let words = [".ok(", "::ok", ".flatten", ".unwrap_or_default", ".is_ok_and", "let Ok(Some("];
-    let found = matches_outside("model/resources/src/read.rs", &words, &pattern);
+    let found = matches_outside("model/records/src/read.rs", &words, &pattern);
     assert!(
         found.is_empty(),
         "return or handle the ReadError. Only if skipping the record is the safe side, use \

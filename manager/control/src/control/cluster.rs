@@ -6,7 +6,7 @@ use skep_proto::swarmkit::{
     Cluster, EncryptionKey, GetClusterRequest, GetClusterResponse, JoinTokens, KeyRotation,
     ListClustersRequest, ListClustersResponse, UpdateClusterRequest, UpdateClusterResponse,
 };
-use skep_resources::settings;
+use skep_records::settings;
 use skep_store::StoreError;
 
 use crate::raft_timing::ticks_fast;

@@ -8,7 +8,7 @@
 
 use skep_objects::{cluster_volumes::EngineTooOld, quote::shown};
 use skep_raft_group::RaftGroupError;
-use skep_resources::{ReadError, RecordError};
+use skep_records::{ReadError, RecordError};
 use skep_store::{Kind, Refusal, StoreError, UpdateError};
 use tonic::{Code, Status};
 

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::RngCore;
-use skep_plugins::Plugins;
+use skep_plugin_client::Plugins;
 use skep_proto::{
     ids::Id,
     swarmkit::{Meta, Version},

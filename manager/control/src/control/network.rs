@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skep_docker_json::LOCAL_PLUGIN_LABEL;
 use skep_objects::{
     encryption,
     network::{PREDEFINED_LABEL, ingress, is_ingress},
@@ -15,7 +16,6 @@ use skep_proto::{
         RemoveNetworkResponse, Service,
     },
 };
-use skep_shapes::LOCAL_PLUGIN_LABEL;
 use skep_store::{By, Kind, Object, Tables, Tx, View};
 use tonic::{Response, Status};
 

@@ -16,7 +16,7 @@ pub fn secret(mut secret: Secret) -> Secret {
 
 /// A resource without its payload, if that has keys or the digests of credentials.
 pub fn resource(mut resource: Resource) -> Resource {
-    resource.payload.take_if(|_| skep_resources::is_confidential(&resource.kind));
+    resource.payload.take_if(|_| skep_records::is_confidential(&resource.kind));
     resource
 }
 

@@ -114,10 +114,10 @@ pub(super) async fn remove(
 
 /// Skep's own objects are written only by the code that keeps their rules.
 pub(super) fn refuse_reserved(name: &str) -> Result<(), ControlError> {
-    if skep_resources::is_reserved(name) {
+    if skep_records::is_reserved(name) {
         Err(ControlError::Denied(format!(
             "kinds and names that begin with {:?} belong to Skep; change its objects with the skep command, and give your own another name",
-            skep_resources::KIND_PREFIX
+            skep_records::KIND_PREFIX
         )))
     } else {
         Ok(())

@@ -48,7 +48,7 @@ fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
         let stable = Service { spec: service.previous_spec.clone(), ..Service::default() };
         stable.matches(&reference) && !service.matches(&reference)
     };
-    let stable = skep_resources::canary::services(tables).filter(is_stable_user);
+    let stable = skep_records::canary::services(tables).filter(is_stable_user);
     current.chain(of_routes).chain(stable).map(|service| {
         let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.map_or(service.id.as_str(), |annotations| &annotations.name)

@@ -19,7 +19,7 @@ use skep_proto::{
         VolumeAttachment, VolumeSpec,
     },
 };
-use skep_resources::cluster_volumes as records;
+use skep_records::cluster_volumes as records;
 use skep_store::{By, StoreError, Tables, Tx};
 
 use super::{
@@ -157,7 +157,7 @@ pub(super) async fn update(
             volume_groups::carry_over(&volume, &mut next);
             volume.spec = Some(next);
             volume.publish_status.iter_mut().for_each(|status| status.message.clear());
-            skep_resources::delete_damaged::<ClusterVolumeRecord>(tx, &[&volume.id])?;
+            skep_records::delete_damaged::<ClusterVolumeRecord>(tx, &[&volume.id])?;
             records::modify(tx, &volume.id, |record| record.error.clear())?;
             Ok(tx.update(volume)?)
         })

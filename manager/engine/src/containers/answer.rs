@@ -15,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde_json::{Value, json};
 use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY, LISTENERS_QUERY};
-use skep_docker::server::{
+use skep_engine_api::server::{
     engine::{self, CONTAINER_HEADERS, Engine},
     error::ApiError,
 };

@@ -8,7 +8,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use serde_json::Value;
-use skep_docker::server::engine::{Engine, post};
+use skep_engine_api::server::engine::{Engine, post};
 use tracing::warn;
 
 /// The engine's error for the counters of a container that has lost its network namespace.

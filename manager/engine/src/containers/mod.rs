@@ -23,7 +23,7 @@ use skep_agent::{
 };
 use skep_api::BULK_ALPN;
 use skep_ca::{PeerName, connect};
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use skep_node::{
     address::AddressState,
     config::Config,

@@ -6,7 +6,7 @@ use http::{
     header::{CONNECTION, CONTENT_TYPE, UPGRADE},
 };
 use serde_json::json;
-use skep_docker::server::engine;
+use skep_engine_api::server::engine;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tonic::Status;
 

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use http::StatusCode;
 use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
-use skep_docker::server::{
+use skep_engine_api::server::{
     engine::{Engine, get},
     error::ApiError,
 };

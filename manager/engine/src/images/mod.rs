@@ -14,7 +14,7 @@ use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use skep_docker::server::{
+use skep_engine_api::server::{
     engine::{Engine, get},
     error::ApiError,
 };

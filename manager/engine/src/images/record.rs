@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
-use skep_docker::shapes::image::ImageReference;
+use skep_engine_api::shapes::image::ImageReference;
 use skep_proto::skep::NodeImage;
 
 use crate::socket_mounts::TASK_LABEL;

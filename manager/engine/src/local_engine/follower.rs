@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 use serde_json::Value;
-use skep_docker::server::engine::{self, Engine};
+use skep_engine_api::server::engine::{self, Engine};
 use skep_node::{
     daemon::{Daemon, State},
     engine::EngineJoinOptions,

@@ -8,7 +8,7 @@ use std::{
 use serde_json::json;
 use skep_ca::Role;
 use skep_client::entrance::Entrance;
-use skep_docker::{
+use skep_engine_api::{
     machines,
     server::engine::{self, Engine},
 };

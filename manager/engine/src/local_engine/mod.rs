@@ -3,7 +3,7 @@
 //!
 //! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not
 //! matter which of them was restarted, started late or was reset. An engine in another swarm is
-//! left alone. The leader's side is in `skep-services`.
+//! left alone. The leader's side is in `skep-membership`.
 
 mod addresses;
 mod follower;
@@ -35,7 +35,7 @@ use std::{
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use skep_node::{
     daemon::{Daemon, State},
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 
 use super::unit;
 

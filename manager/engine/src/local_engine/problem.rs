@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_docker::server::error::ApiError;
+use skep_engine_api::server::error::ApiError;
 use tonic::{Code, Status};
 
 use skep_node::node::NodeError;

@@ -5,7 +5,7 @@ use std::{future::IntoFuture as _, path::Path, sync::Arc};
 use axum::{Json, Router};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::Value;
-use skep_docker::server::engine::{self, Engine};
+use skep_engine_api::server::engine::{self, Engine};
 use skep_host::errln;
 use skep_objects::stop_time::{self, ENGINE_DEFAULT, StopTime};
 use skep_proto::skep::{

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 
 use serde_json::Value;
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 use skep_proto::skep::OverlayProbes;
 
 use crate::local_engine::unit;

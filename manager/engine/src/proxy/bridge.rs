@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use skep_docker::server::{
+use skep_engine_api::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };

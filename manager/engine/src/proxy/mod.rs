@@ -18,7 +18,7 @@ use std::{
 
 use serde_json::Value;
 use skep_client::containers::FrameReceiver;
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 use skep_host::spawn_blocking;
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
 use skep_proto::skep::{NodeReport, ProxyCommand, SharedAddress};

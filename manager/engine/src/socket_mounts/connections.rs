@@ -23,7 +23,7 @@ use rustix::{
     net::{RecvFlags, Shutdown, getpeername, recv, shutdown},
     process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open},
 };
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use skep_host::spawn_blocking;
 use tokio::{
     io::Interest,

@@ -4,7 +4,7 @@ use std::{collections::HashMap, path::PathBuf};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 
 /// A running container.
 #[derive(Debug, Deserialize)]

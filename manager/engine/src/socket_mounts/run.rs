@@ -10,7 +10,7 @@ use std::{
 
 use futures::StreamExt as _;
 use skep_ca::Role;
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use skep_host::spawn_blocking;
 use skep_node::daemon::{Daemon, State};
 use skep_proto::{

@@ -12,13 +12,13 @@ use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use skep_docker::server::{
+use skep_docker_json::image::ImageReference;
+use skep_engine_api::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };
 use skep_objects::data_names;
 use skep_proto::skep::ImageVolumes;
-use skep_shapes::image::ImageReference;
 use tonic::Status;
 
 use super::streams::blocking;

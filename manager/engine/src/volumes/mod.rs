@@ -27,7 +27,7 @@ mod transfers;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use skep_proto::skep::NodeReport;
 use tokio::sync::watch;
 

@@ -17,7 +17,7 @@ use axum::{
 use http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use tokio::net::UnixListener;
 
 use crate::socket_mounts::TASK_LABEL;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use skep_access::{Principal, rules::Need};
 use skep_ca::users::TOKEN_PREFIX;
 use skep_client::{entrance::Entrance, identity::Identity};
-use skep_docker::server::{Admission, EngineCall, Guard};
+use skep_engine_api::server::{Admission, EngineCall, Guard};
 use skep_proto::roles::Permission;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

@@ -26,7 +26,7 @@ use skep_client::identity::Identity;
 use skep_control::failure_throttle::failure_throttle;
 use skep_listener::throttle::Throttle;
 use skep_raft_group::RaftGroup;
-use skep_resources::users;
+use skep_records::users;
 use skep_store::{Store, Tables};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};

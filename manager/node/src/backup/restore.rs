@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use skep_backup::CONTENT_BYTES_MAX;
+use skep_backup_file::CONTENT_BYTES_MAX;
 use skep_proto::skep::{
     BackupFacts, RehearseRestoreResponse, RestoreBackupRequest, RestoreBackupResponse,
     RestoreOptions, restore_server::Restore,

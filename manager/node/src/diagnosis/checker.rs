@@ -52,7 +52,7 @@ impl Checker for RepeatedDiagnosis {
         }
         let began = Instant::now();
         let check =
-            self.service.decide(self.managers.clone(), skep_findings::for_notifications).await;
+            self.service.decide(self.managers.clone(), skep_doctor::for_notifications).await;
         self.check_due = began + (DELAY_FACTOR * began.elapsed()).min(REPORT_INTERVAL);
         check.ok()?
     }

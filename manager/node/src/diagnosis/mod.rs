@@ -5,7 +5,7 @@
 //!                          report: machine, connections, raft, certificate
 //! ```
 //!
-//! `skep-findings` decides, as pure functions of the reports and the stored objects. Nothing here
+//! `skep-doctor` decides, as pure functions of the reports and the stored objects. Nothing here
 //! needs a quorum.
 
 mod checker;

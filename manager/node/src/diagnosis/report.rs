@@ -10,12 +10,13 @@ use skep_api::ChannelPool;
 use skep_backups::state::ScheduleStatus;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
+use skep_membership::gossip::GossipPortHolder;
 use skep_objects::time::unix_seconds;
 use skep_proto::skep::{
     BackupSchedule, DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest,
     GetRaftStatusResponse, ManagerPeer,
 };
-use skep_services::{gossip::GossipPortHolder, networks::shortages};
+use skep_rpc_workloads::networks::shortages;
 use skep_store::Store;
 use tokio::{
     sync::{Semaphore, watch},

@@ -1,6 +1,6 @@
 //! The service. Every daemon has it, with or without a manager.
 
-use skep_findings::{Facts, findings, first_problem, health_with_sites};
+use skep_doctor::{Facts, findings, first_problem, health_with_sites};
 use skep_proto::skep::{
     DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport, DiagnosisReportRequest,
     ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth,

@@ -65,7 +65,7 @@ pub struct EngineHandle {
     /// Reports on the containers that mount a Docker socket.
     pub socket_mounts: SocketMounts,
     /// The engine's plugins.
-    pub plugins: skep_plugins::Plugins,
+    pub plugins: skep_plugin_client::Plugins,
     /// The registries of images.
     pub registries: skep_maintenance::RegistriesHandle,
 }

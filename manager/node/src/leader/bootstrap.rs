@@ -61,7 +61,7 @@ fn write_missing(
         tx.create(defaults::founder(context.node_id, context.availability, port))?;
         wrote = true;
     }
-    skep_resources::settings::reconcile(tx)?;
+    skep_records::settings::reconcile(tx)?;
     wrote |= add_blacklist_expiry(tx)?;
     wrote |= keep_last_manager(tx, context)?;
     wrote |= mark_lost_managers(tx, context)?;

@@ -1,7 +1,9 @@
 //! The list of the leader's control loops.
 
 use skep_control::{prometheus, raft_timing};
-use skep_services::{dead_managers, images, keys, logs, overlay_probes, roles};
+use skep_membership::{dead_managers, keys, roles};
+use skep_rpc_data::images;
+use skep_rpc_node_calls::{logs, overlay_probes};
 
 use super::{LeaderContext, LeaderServices, lifecycle::Loop};
 use crate::backup::former_members;
@@ -37,7 +39,7 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
         Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries(store()))),
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
-        Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
+        Loop::spawned("autoscaler", skep_resource_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
         Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
         Loop::spawned("swarm-images", context.images.clone().lead()),
         Loop::spawned("image-pullers", images::label_pullers(store(), reports.clone())),

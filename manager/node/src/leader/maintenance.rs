@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use skep_maintenance::{Maintenance, Manager, RegistriesHandle};
 use skep_proto::skep::{MachineCommand, ServiceHealth};
-use skep_services::containers::Links;
+use skep_rpc_node_calls::containers::Links;
 use tonic::Status;
 
 use super::ManagerContext;
@@ -69,7 +69,7 @@ impl Manager for ThisManager {
         }
         let members = self.access.group.members();
         let own = members.iter().find(|member| member.raft_id == self.access.group.own_raft_id());
-        let name = |id| skep_resources::volumes::hostname(&self.access.store.view(), id).to_owned();
+        let name = |id| skep_records::volumes::hostname(&self.access.store.view(), id).to_owned();
         let record = Record {
             manager: own.map(|member| name(&member.node_id)).unwrap_or_default(),
             user: AUDIT_USER.to_owned(),

@@ -17,17 +17,18 @@ use rand::RngCore as _;
 use skep_allocator::AllocatorStatus;
 use skep_ca::{Clock, SecurityConfig};
 use skep_control::random::RandomSource;
+use skep_deployments::Deployer;
 use skep_dispatcher::{DispatcherConfig, DispatcherMetrics, DispatcherService};
-use skep_plugins::Plugins;
+use skep_membership::authority;
+use skep_plugin_client::Plugins;
 use skep_proto::{
     ids::{ClusterId, NodeId},
     swarmkit::node_spec,
 };
 use skep_raft_group::RaftGroup;
-use skep_services::{authority, containers::Links, logs::LogBroker};
-use skep_stacks::Deployer;
+use skep_resource_usage::Reports;
+use skep_rpc_node_calls::{containers::Links, logs::LogBroker};
 use skep_store::Store;
-use skep_usage::Reports;
 use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;

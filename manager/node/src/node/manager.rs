@@ -29,9 +29,9 @@ use skep_api::{
 use skep_backups::state::{BackupSource, ScheduleStatus};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_control::control::ControlService;
+use skep_membership::gossip;
 use skep_proto::{skep::GetRaftStatusResponse, swarmkit::Cluster};
 use skep_raft::{Keyring, NodeHandle, RaftId, StopReason};
-use skep_services::gossip;
 use skep_store::{Store, View};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;

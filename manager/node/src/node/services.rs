@@ -10,6 +10,8 @@ use skep_api::{
 };
 use skep_backups::state::BackupService;
 use skep_control::{attachments::AttachmentService, control::ControlService, watch::WatchService};
+use skep_deployments::DeploymentsService;
+use skep_membership::pairing::PairingService;
 use skep_proto::{
     skep::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
@@ -33,19 +35,15 @@ use skep_proto::{
         resource_allocator_server::ResourceAllocatorServer, watch_server::WatchServer,
     },
 };
-use skep_services::{
-    containers::ContainersService,
-    https::CertificatesService,
+use skep_rpc_data::{
     images::{Cleaner, SwarmImagesService},
-    moves::MovesService,
-    networks::NetworksService,
-    pairing::PairingService,
-    scheduling::SchedulingService,
-    usage::StatsService,
     volumes::{RepositoryService, VolumesService},
-    workloads::WorkloadsService,
 };
-use skep_stacks::DeploymentsService;
+use skep_rpc_node_calls::{containers::ContainersService, usage::StatsService};
+use skep_rpc_workloads::{
+    https::CertificatesService, moves::MovesService, networks::NetworksService,
+    scheduling::SchedulingService, workloads::WorkloadsService,
+};
 use tonic::{body::Body, server::NamedService, service::Routes};
 use tower::Service;
 
@@ -65,7 +63,7 @@ pub struct ManagerServices<'a> {
     pub maintenance: &'a skep_maintenance::Maintenance,
     pub former_members: Arc<FormerMembersService>,
     pub backups: Arc<BackupService>,
-    pub history: skep_usage::History,
+    pub history: skep_resource_usage::History,
 }
 
 impl ManagerServices<'_> {

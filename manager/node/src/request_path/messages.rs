@@ -14,7 +14,7 @@ use skep_access::{
 };
 use skep_api::{gateway::MAX_UNARY_BYTES, routes::Route};
 use skep_client::identity::Identity;
-use skep_stacks::REQUEST_BYTES_MAX;
+use skep_deployments::REQUEST_BYTES_MAX;
 use tonic::{Status, body::Body};
 
 use crate::access::Access;

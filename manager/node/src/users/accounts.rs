@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 use skep_ca::users::{CaDigest, UserCa, UserToken};
 use skep_deployer::names::hex;
 use skep_objects::quote::bare;
+use skep_oidc::CLAIM_BYTES_MAX;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{CredentialKind, Grant, IdentityProvider, Role, User, UserAuthority, UserCredential},
 };
-use skep_resources::{Typed, users};
-use skep_services::oidc::CLAIM_BYTES_MAX;
+use skep_records::{Typed, users};
 use skep_store::{Tables, Tx};
 
 use skep_control::control::errors::ControlError;
@@ -66,7 +66,7 @@ pub(super) fn check_stack(stack: &str) -> Result<(), ControlError> {
 
 /// Stores an object, or fails if the stored one cannot be read.
 pub(super) fn save(tx: &mut Tx, object: &impl Typed) -> Result<(), ControlError> {
-    Ok(skep_resources::save(tx, object)?)
+    Ok(skep_records::save(tx, object)?)
 }
 
 pub(super) fn user(tables: &Tables, name: &str) -> Result<User, ControlError> {
@@ -76,7 +76,7 @@ pub(super) fn user(tables: &Tables, name: &str) -> Result<User, ControlError> {
 }
 
 pub(super) fn provider(tables: &Tables, name: &str) -> Result<IdentityProvider, ControlError> {
-    let found = skep_resources::get(tables, &[name])?;
+    let found = skep_records::get(tables, &[name])?;
     found.ok_or_else(|| {
         ControlError::Absent(format!(
             "no such provider: {} (see 'skep user provider ls')",

@@ -12,8 +12,8 @@ mod sign_in;
 use std::sync::Arc;
 
 use skep_control::control::errors::ControlError;
-use skep_services::oidc;
-use skep_stacks::revocation::{self, Revoked};
+use skep_deployments::revocation::{self, Revoked};
+use skep_oidc as oidc;
 use skep_store::{Refusal, Tx, View};
 use tonic::{Response, Status};
 

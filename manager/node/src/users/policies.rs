@@ -8,7 +8,7 @@ use skep_proto::{
     skep::{self, BlockedSpecs, StackPolicy},
     swarmkit::Service,
 };
-use skep_resources::users;
+use skep_records::users;
 use skep_store::{By, Tables, Tx};
 
 use super::accounts::save;
@@ -27,9 +27,9 @@ pub(super) fn update(
     let mut policy = updated(old.clone(), request)?;
     save(tx, &policy)?;
     let blocked = withdrawal::blocked_specs(tx, &old);
-    skep_resources::delete_damaged::<BlockedSpecs>(tx, &[&old.stack])?;
+    skep_records::delete_damaged::<BlockedSpecs>(tx, &[&old.stack])?;
     if blocked.specs.is_empty() {
-        skep_resources::delete::<BlockedSpecs>(tx, &[&old.stack])?;
+        skep_records::delete::<BlockedSpecs>(tx, &[&old.stack])?;
     } else {
         save(tx, &blocked)?;
     }

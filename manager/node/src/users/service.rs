@@ -5,6 +5,7 @@ use std::time::Duration;
 use skep_access::spec::Checker;
 use skep_ca::users::{UserCa, credential_digest};
 use skep_control::control::errors::ControlError;
+use skep_deployments::revocation::Revoked;
 use skep_objects::{labels::STACK, quote::bare};
 use skep_proto::{
     prost_types,
@@ -12,8 +13,7 @@ use skep_proto::{
     skep::{self, CredentialKind, IdentityProvider, User, users_server::Users},
     swarmkit::Service,
 };
-use skep_resources::{ReadError, users};
-use skep_stacks::revocation::Revoked;
+use skep_records::{ReadError, users};
 use skep_store::{BATCH_CHANGES_MAX, Object as _, Tables, Tx};
 use tonic::{Request, Response, Status};
 
@@ -53,9 +53,8 @@ impl Users for UsersService {
         _: Request<skep::ListUsersRequest>,
     ) -> Result<Response<skep::ListUsersResponse>, Status> {
         let view = self.read().await?;
-        let mut users: Vec<User> = skep_resources::list(&view, &[])
-            .collect::<Result<_, _>>()
-            .map_err(ControlError::from)?;
+        let mut users: Vec<User> =
+            skep_records::list(&view, &[]).collect::<Result<_, _>>().map_err(ControlError::from)?;
         users
             .iter_mut()
             .flat_map(|user| &mut user.credentials)
@@ -70,9 +69,9 @@ impl Users for UsersService {
     ) -> Result<Response<skep::RemoveUserResponse>, Status> {
         let request = request.into_inner();
         let remove = |tx: &mut Tx| {
-            if !skep_resources::delete_damaged::<User>(tx, &[&request.name])? {
+            if !skep_records::delete_damaged::<User>(tx, &[&request.name])? {
                 user(tx, &request.name)?;
-                skep_resources::delete::<User>(tx, &[&request.name])?;
+                skep_records::delete::<User>(tx, &[&request.name])?;
             }
             Ok(())
         };
@@ -217,7 +216,7 @@ impl Users for UsersService {
         _: Request<skep::ListProvidersRequest>,
     ) -> Result<Response<skep::ListProvidersResponse>, Status> {
         let view = self.read().await?;
-        let providers = skep_resources::list(&view, &[])
+        let providers = skep_records::list(&view, &[])
             .map(|provider| {
                 Ok(IdentityProvider { client_secret: String::new(), known_keys: None, ..provider? })
             })
@@ -243,7 +242,7 @@ impl Users for UsersService {
 /// The names of providers have the letter case that the provider sends.
 fn case_warning(tables: &Tables, name: &str) -> Option<String> {
     provider_of(name)?;
-    let mut users = skep_resources::list_readable::<User>(tables, &[]);
+    let mut users = skep_records::list_readable::<User>(tables, &[]);
     let other = users.find(|user| user.name != name && user.name.eq_ignore_ascii_case(name))?;
     Some(format!("{} differs in letter case, and is not changed", bare(&other.name)))
 }
@@ -316,17 +315,17 @@ fn remove_part_of_provider(tx: &mut Tx, name: &str) -> Result<bool, ControlError
     /// So many users with all their credentials fit into a transaction.
     const USERS_AT_ONCE: usize = BATCH_CHANGES_MAX / 20;
 
-    if !matches!(skep_resources::get::<IdentityProvider>(tx, &[name]), Err(ReadError::Damaged(_))) {
+    if !matches!(skep_records::get::<IdentityProvider>(tx, &[name]), Err(ReadError::Damaged(_))) {
         accounts::provider(tx, name)?;
     }
     // An unreadable user may be the provider's, and its grants must not pass to a later one.
-    let users = skep_resources::list::<User>(tx, &[])
+    let users = skep_records::list::<User>(tx, &[])
         .filter(|user| user.as_ref().map_or(true, |user| provider_of(&user.name) == Some(name)));
     let users: Vec<User> = users.take(USERS_AT_ONCE).collect::<Result<_, _>>()?;
-    users.iter().try_for_each(|user| skep_resources::delete::<User>(tx, &[&user.name]))?;
+    users.iter().try_for_each(|user| skep_records::delete::<User>(tx, &[&user.name]))?;
     if users.is_empty() {
-        skep_resources::delete_damaged::<IdentityProvider>(tx, &[name])?;
-        skep_resources::delete::<IdentityProvider>(tx, &[name])?;
+        skep_records::delete_damaged::<IdentityProvider>(tx, &[name])?;
+        skep_records::delete::<IdentityProvider>(tx, &[name])?;
     }
     Ok(users.is_empty())
 }

@@ -8,11 +8,11 @@ use skep_client::identity::Identity;
 use skep_control::{control::errors::ControlError, origin::Author};
 use skep_diagnosis::finding::shortened;
 use skep_objects::quote::bare;
+use skep_oidc::{self as oidc, Person};
 use skep_proto::skep::{
     self, CredentialKind, IdentityProvider, User, authentication_server::Authentication,
 };
-use skep_resources::users;
-use skep_services::oidc::{self, Person};
+use skep_records::users;
 use skep_store::Tx;
 use tonic::{Request, Response, Status};
 
@@ -41,7 +41,7 @@ impl Authentication for UsersService {
         _: Request<skep::GetSignInOptionsRequest>,
     ) -> Result<Response<skep::GetSignInOptionsResponse>, Status> {
         let view = self.access.store.view();
-        let providers = skep_resources::list_readable::<IdentityProvider>(&view, &[])
+        let providers = skep_records::list_readable::<IdentityProvider>(&view, &[])
             .filter(|provider| provider.is_interactive);
         Ok(Response::new(skep::GetSignInOptionsResponse {
             ca_digest: users::authority(&view)
@@ -82,7 +82,7 @@ impl Authentication for UsersService {
         } else {
             let provider = oidc::issuer_of(
                 &request.id_token,
-                skep_resources::list_readable(&self.access.store.view(), &[]),
+                skep_records::list_readable(&self.access.store.view(), &[]),
             )?;
             let person = self.providers.accept_id_token(&provider, &request.id_token).await;
             self.store_keys(&provider).await?;
@@ -217,9 +217,9 @@ fn remove_expired(tx: &mut Tx) -> Result<(), ControlError> {
             && user.grants.is_empty()
             && user.credentials.iter().all(|credential| is_expired(credential, tx.now()))
     };
-    let unused: Vec<User> = skep_resources::list_readable::<User>(tx, &[])
+    let unused: Vec<User> = skep_records::list_readable::<User>(tx, &[])
         .filter(is_unused)
         .take(EXPIRED_AT_ONCE)
         .collect();
-    Ok(unused.iter().try_for_each(|user| skep_resources::delete::<User>(tx, &[&user.name]))?)
+    Ok(unused.iter().try_for_each(|user| skep_records::delete::<User>(tx, &[&user.name]))?)
 }

@@ -9,13 +9,13 @@ use anyhow::{Context as _, anyhow, ensure};
 use futures::stream;
 use prost::Message as _;
 use skep_client::backend::Backend;
+use skep_compose::{Context, Objects, Project, ProxyFile, Search, Source, load, load_project};
 use skep_objects::proxy;
 use skep_proto::skep::{
     Deployment, DeploymentRequest, DeploymentRequestPart, DeploymentState, GetProjectRequest,
     ImportCertificateRequest, ProjectNetwork, ProjectRecord, WaitDeploymentRequest,
     deployment_request,
 };
-use skep_stack::{Context, Objects, Project, ProxyFile, Search, Source, load, load_project};
 use time::{Duration, OffsetDateTime};
 
 const FILE: &str = include_str!("compose.yaml");

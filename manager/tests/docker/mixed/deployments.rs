@@ -1,7 +1,7 @@
 //! Skep's own objects pass through stock managers, and stacks are deployed while one of them leads.
 
 use skep_proto::{skep::ClusterSettings, swarmkit::ListResourcesRequest};
-use skep_resources::Typed as _;
+use skep_records::Typed as _;
 use skep_testkit::{skepd_process::Skepd, wait};
 use tokio::task::block_in_place;
 

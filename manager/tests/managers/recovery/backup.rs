@@ -6,7 +6,7 @@ use skep_agent::{
     fleet::{Fleet, FleetOptions},
     simulated::Invariants,
 };
-use skep_backup::{Reader, decode};
+use skep_backup_file::{Reader, decode};
 use skep_proto::{
     ids::TaskId,
     skep::{

@@ -249,7 +249,7 @@ async fn a_released_machine_keeps_its_image_and_the_mark_in_its_pin() {
         let listed = manager.control_client().list_resources(ListResourcesRequest::default()).await;
         let resources = listed.unwrap().into_inner().resources;
         let pin: VolumePin =
-            resources.iter().find_map(|resource| skep_resources::decode(resource).ok()).unwrap();
+            resources.iter().find_map(|resource| skep_records::decode(resource).ok()).unwrap();
         let data = pin.data.unwrap();
         assert!(
             data.state() == State::Matching && !data.id.is_empty() && data.generation > 0,

@@ -19,7 +19,7 @@ use skep_proto::{
     skep::{Deployment, DeploymentState, StickySlot, VolumePin},
     swarmkit::{Service, ServiceSpec, Task},
 };
-use skep_resources::{ReadError, RecordError, deployment, get_readable, numbers};
+use skep_records::{ReadError, RecordError, deployment, get_readable, numbers};
 use skep_store::{By, Tables, Tx};
 
 pub use self::split::Split;

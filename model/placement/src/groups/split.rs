@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_objects::quote::bare;
-use skep_resources::{ReadError, volumes::hostname};
+use skep_records::{ReadError, volumes::hostname};
 use skep_store::Tables;
 
 /// Nodes that a message names.

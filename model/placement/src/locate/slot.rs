@@ -15,7 +15,7 @@ use skep_proto::{
     skep::{StickySlot, VolumePin},
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{ReadError, list_readable};
+use skep_records::{ReadError, list_readable};
 use skep_store::{By, Tables};
 
 use crate::{DataWait, copies, pins, sticky_slots};

@@ -11,7 +11,7 @@ use skep_proto::{
     sticky::required_node,
     swarmkit::{Service, Task},
 };
-use skep_resources::reboots::is_stopped;
+use skep_records::reboots::is_stopped;
 use skep_store::{By, Tables};
 
 /// Whether the tasks of the service stay on this node while it is stopped.

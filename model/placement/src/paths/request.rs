@@ -15,7 +15,7 @@ use skep_proto::{
     sticky::{pin, pinned_node},
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{ReadError, RecordError, blocked};
+use skep_records::{ReadError, RecordError, blocked};
 use skep_store::{Tables, Tx};
 
 use super::{

@@ -17,7 +17,7 @@ use skep_proto::{
     },
     swarmkit::{Service, ServiceSpec, Task, mount::Type},
 };
-use skep_resources::{ReadError, RecordError, volumes::operations};
+use skep_records::{ReadError, RecordError, volumes::operations};
 use skep_store::{Tables, Tx};
 
 use crate::{DataWait, sticky_slots};

@@ -6,7 +6,7 @@ use skep_objects::{
     volumes::{slots, spec_name},
 };
 use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Task};
-use skep_resources::{
+use skep_records::{
     delete_damaged,
     volumes::{self, slot_key},
 };

@@ -13,7 +13,7 @@ use skep_proto::{
     sticky as label,
     swarmkit::{Node, Service, Task},
 };
-use skep_resources::{
+use skep_records::{
     ReadError, RecordError, delete_damaged, list_readable,
     volumes::{self, slot_key},
 };

@@ -10,7 +10,7 @@ mod unreadable;
 mod waiting;
 
 use skep_proto::{ids::NodeId, swarmkit::*};
-use skep_resources::RecordError;
+use skep_records::RecordError;
 use skep_store::{
     Store, Tx,
     solo::{Solo, lead_alone},

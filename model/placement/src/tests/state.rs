@@ -11,7 +11,7 @@ use skep_proto::{
     },
     swarmkit::{mount::Type, service_spec::Mode, task_spec::Runtime},
 };
-use skep_resources::{
+use skep_records::{
     blocked, save,
     testing::{Flaw, store_unreadable},
 };

@@ -21,12 +21,12 @@ use skep_ctl_base::{
     name_arg::NameArg,
     session::Session,
 };
+use skep_docker_json::time_arg::{self, TimeArg};
 use skep_input::InvalidValue;
 use skep_proto::{
     log_notice::is_notice,
     swarmkit::{LogMessage, LogSelector, LogStream as LogStreamKind, LogSubscriptionOptions},
 };
-use skep_shapes::time_arg::{self, TimeArg};
 use tonic::Status;
 
 use self::label::{Labels, Style};

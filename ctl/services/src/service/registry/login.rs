@@ -15,8 +15,8 @@ use base64::{
 };
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, input};
+use skep_docker_json::image::{DOCKER_HUB_LOGIN, ImageReference};
 use skep_proto::swarmkit::{ContainerSpec, container_spec::PullOptions};
-use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
 use tokio::task::JoinError;
 use zeroize::Zeroizing;
 

@@ -9,13 +9,13 @@ use futures::{StreamExt as _, stream};
 use skep_ctl_base::{
     connect::Connection, console::is_captured, errors::Failure, remote::restricted_user,
 };
+use skep_docker_json::image::ImageReference;
 use skep_objects::swarm_images::has_registry;
 use skep_proto::{
     roles::Permission,
     swarmkit::{ContainerSpec, Platform},
 };
 use skep_registry::{Distribution, ImageConfig, ImageDetails, Registry, RegistryError};
-use skep_shapes::image::ImageReference;
 
 use super::{Credentials, login::CredentialsError};
 

@@ -17,7 +17,7 @@ use skep_proto::{
     },
 };
 use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
-use skep_resources::{ReadResult as _, reboots};
+use skep_records::{ReadResult as _, reboots};
 use skep_store::{By, Tables, Tx};
 use tonic::{Response, Status};
 
@@ -153,7 +153,7 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
         tx.get_text::<Node>(node).is_some_and(|node| desired_role(node) == NodeRole::Manager)
     };
     if member.reachable
-        && let Some(image) = skep_resources::swarm_images::only_on(tx, id, stays)?
+        && let Some(image) = skep_records::swarm_images::only_on(tx, id, stays)?
     {
         return Err(ControlError::Precondition(format!(
             "only this manager has the image {}; try again when 'skep image ls' shows another copy",

@@ -3,7 +3,7 @@
 
 use skep_objects::{https_route::claims, labels};
 use skep_proto::swarmkit::{Service, ServiceSpec};
-use skep_resources::https::is_of_dashboard;
+use skep_records::https::is_of_dashboard;
 use skep_store::{By, Tables};
 
 use crate::control::errors::ControlError;

@@ -142,8 +142,8 @@ fn pin_image(
     current: Option<&ServiceSpec>,
     spec: &mut ServiceSpec,
 ) -> Result<(), ControlError> {
-    skep_resources::swarm_images::pin(tables, spec);
-    let checked = skep_resources::swarm_images::check(tables, current, spec);
+    skep_records::swarm_images::pin(tables, spec);
+    let checked = skep_records::swarm_images::check(tables, current, spec);
     checked.map_err(|why| ControlError::Precondition(why.to_string()))
 }
 

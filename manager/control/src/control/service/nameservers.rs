@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use skep_docker_json::nameserver;
 use skep_proto::swarmkit::ServiceSpec;
-use skep_shapes::nameserver;
 
 use crate::control::errors::ControlError;
 
@@ -32,7 +32,8 @@ mod tests {
             let json = format!(
                 r#"{{"TaskTemplate":{{"ContainerSpec":{{"DNSConfig":{{"Nameservers":["{server}"]}}}}}}}}"#
             );
-            let shape: skep_shapes::ServiceSpec = skep_shapes::json::read(json.as_bytes()).unwrap();
+            let shape: skep_docker_json::ServiceSpec =
+                skep_docker_json::json::read(json.as_bytes()).unwrap();
             shape.try_into().unwrap()
         };
         assert!(check_new(None, &spec("fe80::1%eth0")).is_ok());

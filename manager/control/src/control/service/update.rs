@@ -63,7 +63,7 @@ fn return_to_previous(
 ) -> Result<Arc<Service>, ControlError> {
     let next = next_service(tx, old, given, SpecChange::Rollback, tx.version(), tx.now())?;
     // A second rollback must not bring the rejected spec to all tasks.
-    if skep_resources::canary::is_in_progress(tx, old) {
+    if skep_records::canary::is_in_progress(tx, old) {
         canary::abort(tx, old, "a rollback was requested")?;
         return Ok(wanted::<Service>(tx, &old.id)?.clone());
     }

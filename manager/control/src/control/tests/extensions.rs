@@ -132,7 +132,7 @@ async fn a_resource_is_updated_in_parts_and_listed_by_kind() {
 async fn the_objects_of_skep_can_be_read_but_not_written() {
     let h = Harness::new();
     let write =
-        skep_resources::put(&h.store.view(), &skep_proto::skep::Deployment::default()).unwrap();
+        skep_records::put(&h.store.view(), &skep_proto::skep::Deployment::default()).unwrap();
     h.store.update(|tx| write.apply(tx)).await.unwrap();
     let stored = done!(h, list_resources, ListResourcesRequest::default()).resources.remove(0);
     extension(&h, "own").await;
@@ -142,7 +142,7 @@ async fn the_objects_of_skep_can_be_read_but_not_written() {
         resource_version,
         ..Default::default()
     };
-    let extension_id = skep_resources::extension(&stored.kind).id;
+    let extension_id = skep_records::extension(&stored.kind).id;
     let reserved = CreateExtensionRequest { annotations: named("skep.role"), ..Default::default() };
     for (code, _) in [
         refused!(h, create_resource, resource("forged", "SKEP.deployment")),

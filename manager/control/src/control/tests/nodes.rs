@@ -366,7 +366,7 @@ async fn a_new_availability_replaces_a_drain_and_what_a_stop_would_restore() {
         h.put(stopping).await;
         let availability = Availability::Pause.into();
         let stop = MachineStop { node_id: "s".into(), availability, ..Default::default() };
-        h.store.update(|tx| skep_resources::save(tx, &stop)).await.unwrap();
+        h.store.update(|tx| skep_records::save(tx, &stop)).await.unwrap();
         let stored = h.get::<Node>("s").unwrap();
         let mut spec = stored.spec.clone().unwrap();
         spec.set_availability(chosen);
@@ -375,7 +375,7 @@ async fn a_new_availability_replaces_a_drain_and_what_a_stop_would_restore() {
         let request = UpdateNodeRequest { node_id: "s".into(), node_version, spec: Some(spec) };
         let updated = done!(h, update_node, request).node.unwrap();
 
-        let stop: MachineStop = skep_resources::get(&h.store.view(), &["s"]).unwrap().unwrap();
+        let stop: MachineStop = skep_records::get(&h.store.view(), &["s"]).unwrap().unwrap();
         assert_eq!((stop.availability, stop.returned_at == 0), (chosen.into(), is_still_stopped));
         assert_eq!(label(&updated, DRAIN_LABEL), None);
     }

@@ -1,7 +1,7 @@
 //! The image of a container.
 
+use skep_docker_json::image::ImageReference;
 use skep_objects::quote::shown;
-use skep_shapes::image::ImageReference;
 
 use super::{Checked, ensure};
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use skep_client::demux::Demux;
-use skep_docker::server::engine::{get, post, take_hijacked};
+use skep_engine_api::server::engine::{get, post, take_hijacked};
 use skep_proto::swarmkit::LogStream;
 use skep_restic::Progress;
 use tokio::{

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
-use skep_docker::server::engine::{Engine, get};
+use skep_engine_api::server::engine::{Engine, get};
 use tokio::time::{Instant, sleep};
 
 use super::freezer::Freezer;

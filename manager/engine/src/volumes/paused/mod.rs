@@ -17,7 +17,7 @@ use std::{
 use futures::future::join_all;
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
-use skep_docker::server::engine::{Engine, get, post};
+use skep_engine_api::server::engine::{Engine, get, post};
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,

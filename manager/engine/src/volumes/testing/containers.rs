@@ -20,7 +20,7 @@ use http::{
 };
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use skep_docker::server::engine::Engine;
+use skep_engine_api::server::engine::Engine;
 use tokio::time::sleep;
 
 /// What the main process of a container does.

@@ -15,11 +15,11 @@ use skep_backups::{
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_control::random::RandomSource;
 use skep_images::{Images, ImagesConfig};
+use skep_membership::gossip;
 use skep_proto::swarmkit::node_spec::Availability;
 use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
 use skep_relay::{OwnManager, Relay, Term};
-use skep_services::gossip;
 use skep_store::Store;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -205,12 +205,12 @@ impl Frontend {
         let last_seen = skep_notify::LastSeenFile::new(&self.reporter.state_dir);
         let watching = services.notifier.clone().watch_leader(last_seen);
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
-        let history = skep_usage::History::default();
+        let history = skep_resource_usage::History::default();
         let recording =
             history.clone().record(store.clone(), services.reports.clone(), clock.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(recording));
         let (reports, links) = (services.reports.clone(), services.links.clone());
-        let requests = skep_services::usage::request_samples(store.clone(), reports, links);
+        let requests = skep_rpc_node_calls::usage::request_samples(store.clone(), reports, links);
         tokio::spawn(stop.clone().run_until_cancelled_owned(requests));
         let backups = BackupSource {
             raft: raft.clone(),

@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_client::demux::Demux;
-use skep_docker::server::engine::{get, post};
+use skep_engine_api::server::engine::{get, post};
 use skep_proto::skep::{DrillCommand, DrillFile};
 use skep_restic::Progress;
 use tokio::io::AsyncWrite;

@@ -19,7 +19,7 @@ mod tests;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use serde_json::Value;
-use skep_docker::server::engine::get;
+use skep_engine_api::server::engine::get;
 use skep_folder_copy::room;
 use skep_input::duration::duration_text;
 use skep_proto::skep::{

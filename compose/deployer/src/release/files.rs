@@ -1,0 +1,406 @@
+//! Which of the project's files each volume should have.
+//!
+//! A volume gets the files of a deployment before its services change. It keeps them as long as
+//! those services have that release. If they return to another one, so do the files.
+
+use std::collections::{BTreeMap, HashSet};
+
+use prost::Message as _;
+use skep_objects::{
+    labels::FILES_DIGEST, node::stock_manager, settings::ServiceSettings,
+    update_phase::UpdatePhase, volumes::mounts,
+};
+use skep_placement::pins;
+use skep_proto::{
+    skep::{Deployment, FileChange, StackService, VolumeFile, VolumeFiles, volume_file::Kind},
+    swarmkit::{Service, ServiceSpec, TaskSpec},
+};
+use skep_records::{
+    ReadResult as _,
+    image_updates::may_have_migrated,
+    proven_spec,
+    volume_files::{self, is_data},
+};
+use skep_store::{By, Tables};
+
+use super::{
+    packed_paths::{pack, unpacked},
+    with_last_good,
+};
+use crate::{
+    Refused,
+    content::name,
+    history::{History, IMAGE_ORIGIN, Record, is_rollback},
+    names::short_digest,
+    steps::is_step,
+};
+
+/// The files that a deployment gives one volume.
+pub struct Step {
+    /// What the volume is to have.
+    pub wanted: VolumeFiles,
+    /// The paths that change whatever the volume has there.
+    pub forced: Vec<String>,
+}
+
+/// Whether the running deployment of a stack counts as running.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Running {
+    /// As it is stored.
+    Continues,
+    /// Its failure is about to be stored.
+    HasFailed,
+}
+
+/// The label that changes with the files that a container sees in its volumes.
+pub fn label(task: Option<&TaskSpec>) -> Option<&String> {
+    task?.container()?.labels.get(FILES_DIGEST)
+}
+
+/// Whether each manager would change files when it leads. If not, clients must do that themselves.
+pub fn all_managers_can(tables: &Tables) -> bool {
+    stock_manager(tables).is_none()
+}
+
+/// What a deployment has yet to do with files.
+pub fn steps(
+    tables: &Tables,
+    deployment: &Deployment,
+    services: &[StackService],
+) -> Result<Vec<Step>, Refused> {
+    let mut stored = volume_files::of_stack(tables, &deployment.stack)?;
+    let mut steps = Vec::new();
+    for change in &deployment.file_changes {
+        let Some(asked) = &change.wanted else { continue };
+        // A volume gets its first list from MergeFiles, which checks the client's rights to it.
+        let Some(at) = stored.iter().position(|list| list.volume == asked.volume) else { continue };
+        let current = stored.swap_remove(at);
+        let Some(files) = services.iter().find_map(|release| list(release, &asked.volume)) else {
+            continue;
+        };
+        let wanted = if is_rollback(deployment) {
+            of_earlier_release(&current, files)
+        } else {
+            of_release(VolumeFiles { stack: deployment.stack.clone(), ..asked.clone() }, files)
+        };
+        steps.push(Step { wanted, forced: unpacked(change).forced });
+    }
+    Ok(steps)
+}
+
+/// Whether a deployment has files for a volume whose data was replaced since they were compared.
+pub(crate) fn has_replaced_volume(
+    tables: &Tables,
+    deployment: &Deployment,
+) -> Result<bool, Refused> {
+    for asked in deployment.file_changes.iter().flat_map(|change| &change.wanted) {
+        let stored = volume_files::get(tables, &deployment.stack, &asked.volume);
+        if let Some(stored) = stored.unreadable_as_absent()
+            && stored.replaced_at != pins::replaced_at(tables, &asked.volume)?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The indexes of the services that a deployment applies, and that see one of these paths.
+pub fn seeing(
+    deployment: &Deployment,
+    services: &[StackService],
+    volume: &str,
+    paths: &[String],
+) -> Vec<u32> {
+    let sees = |release: &StackService| {
+        mounts(task(release)).iter().filter(|mount| mount.source == volume).any(|mount| {
+            let subpath = mount.volume_options.as_ref().map_or("", |options| &options.subpath);
+            paths.iter().any(|path| std::path::Path::new(path).starts_with(subpath))
+        })
+    };
+    users(deployment, services, volume)
+        .filter(|(_, release)| sees(release))
+        .map(|(index, _)| index)
+        .collect()
+}
+
+/// The lists for the volumes that do not have the files of the releases which their services run.
+pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeFiles>, Refused> {
+    let mut stored = volume_files::of_stack(tables, stack)?;
+    stored.retain(|list| !list.release.is_empty());
+    if stored.is_empty() {
+        return Ok(Vec::new());
+    }
+    let history = History::read(tables, stack)?;
+    let first_active = history.records.iter().rfind(|record| record.is_active());
+    let continuing = first_active.filter(|_| running == Running::Continues);
+    if continuing.is_some_and(|record| !record.deployment.file_changes.is_empty()) {
+        // That deployment changes the files next.
+        return Ok(Vec::new());
+    }
+    let newest = first_active.map_or(u64::MAX, |record| record.deployment.number);
+    let begun: Vec<_> = (history.records.iter())
+        .filter(|record| !record.is_active() || record.deployment.number == newest)
+        .collect();
+    let continuing = continuing.map(|record| record.deployment.number);
+    let mut due = Vec::new();
+    for current in stored {
+        let Some(files) = wanted(tables, &begun, continuing, &current.volume) else { continue };
+        let wanted = of_earlier_release(&current, &files);
+        if wanted.release != current.release {
+            due.push(wanted);
+        }
+    }
+    Ok(due)
+}
+
+/// The files of the newest deployment whose services all run its release. If they run releases of
+/// several, those of the last deployment that has worked. `continuing` is the number of the running
+/// one.
+pub(super) fn wanted(
+    tables: &Tables,
+    begun: &[&Record],
+    continuing: Option<u64>,
+    volume: &str,
+) -> Option<Vec<VolumeFile>> {
+    // An update of images changes no file.
+    for record in begun.iter().filter(|record| record.deployment.origin != IMAGE_ORIGIN) {
+        let (deployment, services) = (&record.deployment, &record.content(tables)?.services);
+        let is_ahead = |index: u32| {
+            continuing == Some(deployment.number)
+                && deployment.applied.iter().all(|applied| applied.index != index)
+        };
+        let mut agreeing = None;
+        for (index, release) in users(deployment, services, volume) {
+            match tables.find_one::<Service>(By::Name(name(release.spec.as_ref()).to_owned())) {
+                _ if is_ahead(index) => agreeing = agreeing.or(Some(release)),
+                Some(live) if runs(tables, live, release) => agreeing = agreeing.or(Some(release)),
+                Some(_) => {
+                    agreeing = None;
+                    break;
+                }
+                // A service that was removed has no say.
+                None => {}
+            }
+        }
+        if let Some(release) = agreeing {
+            return recorded_list(tables, deployment, release, volume);
+        }
+    }
+    let good = begun.iter().find(|record| record.deployment.has_worked)?;
+    let release = good.content(tables)?.services.iter().find(|release| is_user(release, volume))?;
+    recorded_list(tables, &good.deployment, release.last_good.as_deref().unwrap_or(release), volume)
+}
+
+/// Whether the service's tasks start with the files of this release. After a failed update, its
+/// slots return to the spec before.
+pub(super) fn runs(tables: &Tables, service: &Service, release: &StackService) -> bool {
+    let has_gone_back = UpdatePhase::of(service) == UpdatePhase::Failed
+        && ServiceSettings::of_service(service).restores_last_good()
+        && !may_have_migrated(tables, service);
+    if has_gone_back {
+        let good = proven_spec::spec(tables, service);
+        return good.is_some_and(|good| label(good.task.as_deref()) == label(task(release)));
+    }
+    label(service.task_spec()) == label(task(release))
+}
+
+/// All lists that the history has for a volume.
+pub fn earlier(
+    tables: &Tables,
+    stack: &str,
+    volume: &str,
+) -> Result<Vec<Vec<VolumeFile>>, Refused> {
+    let mut lists = Vec::new();
+    for record in &History::read(tables, stack)?.records {
+        let services = record.content(tables).into_iter().flat_map(|content| &content.services);
+        let users = services.flat_map(with_last_good).filter(|release| is_user(release, volume));
+        lists.extend(
+            users.filter_map(|release| recorded_list(tables, &record.deployment, release, volume)),
+        );
+    }
+    lists.dedup();
+    Ok(lists)
+}
+
+/// Moves the files of a request into the releases that mount their volumes.
+pub(crate) fn attach(changes: &mut [FileChange], services: &mut [StackService]) {
+    changes.iter_mut().for_each(pack);
+    for wanted in changes.iter_mut().filter_map(|change| change.wanted.as_mut()) {
+        let files = std::mem::take(&mut wanted.files);
+        for release in services.iter_mut().filter(|release| is_user(release, &wanted.volume)) {
+            release.volume_files.push(bare(&wanted.volume, files.clone()));
+        }
+    }
+}
+
+/// The files that the leader has given the volumes of a spec.
+pub(super) fn in_volumes_of(tables: &Tables, stack: &str, spec: &ServiceSpec) -> Vec<VolumeFiles> {
+    let mut lists: Vec<VolumeFiles> = Vec::new();
+    for mount in mounts(spec.task.as_deref()) {
+        // Without its list, a rollback leaves a volume as it is.
+        let stored = volume_files::get(tables, stack, &mount.source);
+        if let Some(stored) = stored.unreadable_as_absent()
+            && !stored.release.is_empty()
+            && lists.iter().all(|list| list.volume != stored.volume)
+        {
+            lists.push(bare(&stored.volume, settled(stored.files.iter()).collect()));
+        }
+    }
+    lists
+}
+
+/// Other deployments may have changed a volume since the client has read its list. The files that
+/// the client's checkout has no say about stay as they are now.
+pub(super) fn keep_foreign(
+    tables: &Tables,
+    deployment: &Deployment,
+    services: &mut [StackService],
+) -> Result<(), Refused> {
+    if is_rollback(deployment) || deployment.file_changes.is_empty() {
+        return Ok(());
+    }
+    for stored in volume_files::of_stack(tables, &deployment.stack)? {
+        let mut changes = deployment.file_changes.iter();
+        let change =
+            changes.find(|change| change.wanted.iter().any(|it| it.volume == stored.volume));
+        let Some(change) = &change.map(unpacked) else { continue };
+        let lists = services.iter_mut().flat_map(|release| &mut release.volume_files);
+        for list in lists.filter(|list| list.volume == stored.volume) {
+            list.files = with_foreign(change, &stored, std::mem::take(&mut list.files));
+        }
+    }
+    Ok(())
+}
+
+fn with_foreign(
+    change: &FileChange,
+    stored: &VolumeFiles,
+    own: Vec<VolumeFile>,
+) -> Vec<VolumeFile> {
+    if change.keeps_all {
+        return settled(stored.files.iter()).collect();
+    }
+    let [foreign, removed, forced] = [&change.foreign, &change.removed, &change.forced]
+        .map(|paths| paths.iter().collect::<HashSet<_>>());
+    let kinds = change.wanted.as_ref().filter(|asked| !asked.paths.is_empty()).unwrap_or(stored);
+    let is_foreign = |file: &VolumeFile| {
+        foreign.contains(&file.path)
+            || is_data(kinds, &file.path)
+                && file.kind() != Kind::Folder
+                && !forced.contains(&file.path)
+    };
+    let mut now: BTreeMap<String, VolumeFile> =
+        settled(stored.files.iter()).map(|file| (file.path.clone(), file)).collect();
+    let mut files = BTreeMap::new();
+    for seen in own {
+        let file = match now.remove(&seen.path) {
+            Some(file) if is_foreign(&seen) && file.digest != seen.digest => file,
+            None if is_foreign(&seen) && !seen.digest.is_empty() => continue,
+            _ => seen,
+        };
+        files.insert(file.path.clone(), file);
+    }
+    // The client has not seen the others. Code of another commit is no part of this release, but
+    // nobody has agreed to the deletion of untracked files.
+    now.retain(|path, file| {
+        !removed.contains(path) && (file.checkout != 0 || is_data(kinds, path))
+    });
+    files.append(&mut now);
+    files.into_values().collect()
+}
+
+/// Lets a rollback to `target` change the files of its releases' volumes. Returns a warning for
+/// each volume whose files that deployment has not recorded.
+pub(super) fn return_to(
+    tables: &Tables,
+    target: &Deployment,
+    deployment: &mut Deployment,
+    services: &mut [StackService],
+) -> Result<Vec<String>, Refused> {
+    let mut warnings = Vec::new();
+    for VolumeFiles { volume, has_changed, .. } in volume_files::of_stack(tables, &target.stack)? {
+        let mut users: Vec<_> =
+            services.iter_mut().filter(|release| is_user(release, &volume)).collect();
+        let found =
+            users.iter().find_map(|release| recorded_list(tables, target, release, &volume));
+        let Some(files) = found else {
+            if has_changed && !users.is_empty() {
+                warnings.push(format!(
+                    "volume {volume} keeps its newer files: that deployment has no list of its files"
+                ));
+            }
+            continue;
+        };
+        for release in &mut users {
+            release.volume_files.retain(|list| list.volume != volume);
+            release.volume_files.push(bare(&volume, files.clone()));
+        }
+        let wanted = Some(bare(&volume, Vec::new()));
+        deployment.file_changes.push(FileChange { wanted, ..FileChange::default() });
+    }
+    Ok(warnings)
+}
+
+/// Deployments before 0.7 have their lists beside their Compose files.
+fn recorded_list(
+    tables: &Tables,
+    deployment: &Deployment,
+    release: &StackService,
+    volume: &str,
+) -> Option<Vec<VolumeFile>> {
+    if let Some(files) = list(release, volume) {
+        return Some(files.to_vec());
+    }
+    let kept = crate::files::stored(tables, deployment).unreadable_as_absent()?;
+    kept.volume_files.into_iter().find(|list| list.volume == volume).map(|list| list.files)
+}
+
+pub(super) fn list<'r>(release: &'r StackService, volume: &str) -> Option<&'r [VolumeFile]> {
+    release.volume_files.iter().find(|list| list.volume == volume).map(|list| &list.files[..])
+}
+
+/// The services that a deployment applies and that mount the volume, with their indexes.
+pub(super) fn users<'s>(
+    deployment: &Deployment,
+    services: &'s [StackService],
+    volume: &str,
+) -> impl Iterator<Item = (u32, &'s StackService)> {
+    (0..).zip(services).filter(move |(index, release)| {
+        is_user(release, volume) && !deployment.left.contains(index)
+    })
+}
+
+/// A step has the volumes of its service.
+fn is_user(release: &StackService, volume: &str) -> bool {
+    mounts(task(release)).iter().any(|mount| mount.source == volume)
+        && !release.spec.as_ref().is_some_and(is_step)
+}
+
+pub(super) fn task(release: &StackService) -> Option<&TaskSpec> {
+    release.spec.as_ref()?.task.as_deref()
+}
+
+/// The files without the traces of an interrupted change.
+fn settled<'f>(files: impl Iterator<Item = &'f VolumeFile>) -> impl Iterator<Item = VolumeFile> {
+    let known = files.filter(|file| file.pending_digests.is_empty() || !file.digest.is_empty());
+    known.map(|file| VolumeFile { pending_digests: Vec::new(), ..file.clone() })
+}
+
+fn bare(volume: &str, files: Vec<VolumeFile>) -> VolumeFiles {
+    VolumeFiles { volume: volume.to_owned(), files, ..VolumeFiles::default() }
+}
+
+/// The list to store when a volume has got these files.
+fn of_release(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
+    let list = bare("", files.to_vec());
+    let release = short_digest(&list.encode_to_vec()).into();
+    VolumeFiles { files: list.files, release, ..settings }
+}
+
+/// The same when it returns to them.
+fn of_earlier_release(current: &VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
+    VolumeFiles {
+        files: volume_files::with_earlier_code(current, files),
+        ..of_release(current.clone(), files)
+    }
+}

@@ -1,0 +1,238 @@
+//! The other containers and the jobs of this machine that depend on a project.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use skep_compose::{ComposeProject, Objects, shell_word};
+use skep_ctl_base::errors::{Failure, one_line};
+use skep_objects::{
+    labels::{COMPOSE_PROJECT, STACK},
+    volumes::mounts,
+};
+use skep_proto::swarmkit::mount::Type;
+
+use super::{
+    container::{Container, items, text},
+    differences::{Answer, Difference, confirm},
+    machine::Machine,
+    refusal,
+    setup::real_path,
+};
+use crate::stack::RolloutOptions;
+
+/// The files and folders in which a machine has its scheduled commands and its units.
+const JOB_PATHS: [&str; 9] = [
+    "/etc/crontab",
+    "/etc/cron.d",
+    "/etc/cron.hourly",
+    "/etc/cron.daily",
+    "/etc/cron.weekly",
+    "/etc/cron.monthly",
+    "/etc/systemd/system",
+    "/var/spool/cron",
+    "/var/spool/cron/crontabs",
+];
+/// Every engine has these networks, and a service can use or replace them.
+const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
+
+/// Returns the running containers that belong neither to the project nor to its stack.
+fn others<'m>(machine: &'m Machine, stack: &'m str) -> impl Iterator<Item = &'m Container> {
+    machine.containers.iter().filter(move |container| {
+        container.is_running()
+            && container.project() != Some(stack)
+            && container.label(STACK) != stack
+    })
+}
+
+/// Returns the paths that a container has mounted, and whether it can write to each.
+pub(super) fn paths_of(container: &Container) -> impl Iterator<Item = (PathBuf, bool)> {
+    let mounts = container.mounts().iter().filter(|mount| !text(&mount["Source"]).is_empty());
+    mounts.map(|mount| (real_path(Path::new(text(&mount["Source"]))), mount["RW"] == true))
+}
+
+/// Before a first deployment without an adoption: asks if another container writes to a folder of
+/// the project. Two databases on one folder destroy its data.
+pub fn confirm_writers(
+    machine: &Machine,
+    project: &ComposeProject,
+    objects: &Objects,
+    rollout: &RolloutOptions,
+) -> Result<(), Failure> {
+    let answer = Answer { is_yes: rollout.is_yes(), is_dry_run: rollout.is_dry_run() };
+    confirm(&writers(machine, project, objects), answer)
+}
+
+/// Lists the other containers that write to a folder of the project which a service would write to,
+/// or would copy.
+pub(super) fn writers(
+    machine: &Machine,
+    project: &ComposeProject,
+    objects: &Objects,
+) -> Vec<Difference> {
+    let all = objects.services.iter().flat_map(|service| mounts(service.spec.task.as_deref()));
+    let written = all.filter(|mount| mount.r#type() == Type::Bind && !mount.readonly);
+    let written = written.map(|mount| Path::new(&mount.source));
+    let copied = objects.seeds.iter().filter_map(|seed| seed.source.as_deref());
+    let folder = real_path(project.folder());
+    let own =
+        Vec::from_iter(written.chain(copied).map(real_path).filter(|it| it.starts_with(&folder)));
+
+    // A mount of a folder above the project, as a file manager has it, shows no particular use.
+    let is_shared =
+        |path: &PathBuf| path.starts_with(&folder) && own.iter().any(|it| overlap(it, path));
+    let difference = |other: &Container| {
+        let (path, _) = paths_of(other).find(|(path, writes)| *writes && is_shared(path))?;
+        let what = format!("it writes to {}, which this project would use too", path.display());
+        let remedy = match other.project().filter(|_| real_path(other.project_folder()) == folder) {
+            Some(name) => format!("to replace it, run 'skep up --adopt -p {name}'"),
+            None => format!("first run 'docker stop {}'", other.name()),
+        };
+        Some(Difference::new(other.name(), what, remedy))
+    };
+    others(machine, project.name()).filter_map(difference).collect()
+}
+
+/// Returns the other containers that use one of these paths, each with that path. `paths` says for
+/// each whether the project writes to it. A path that nobody writes to does not count.
+pub(super) fn users_of<'a>(
+    machine: &'a Machine,
+    stack: &'a str,
+    paths: &'a [(PathBuf, bool)],
+) -> impl Iterator<Item = (&'a Container, &'a PathBuf)> {
+    others(machine, stack).filter_map(move |other| {
+        // Monitoring services mount the whole machine, or the engine's folder.
+        let mounted = paths_of(other).filter(|(path, _)| !machine.volume_folder.starts_with(path));
+        let mounted = Vec::from_iter(mounted);
+        let is_used = |(path, is_written): &&(PathBuf, bool)| {
+            mounted.iter().any(|(source, writes)| overlap(source, path) && (*writes || *is_written))
+        };
+        Some((other, &paths.iter().find(is_used)?.0))
+    })
+}
+
+/// Whether one path is the other, or is within it.
+pub(super) fn overlap(first: &Path, second: &Path) -> bool {
+    first.starts_with(second) || second.starts_with(first)
+}
+
+/// Refuses an adoption if the project shares a network that exists only on this machine, and prints
+/// the commands that replace it. `external` has the external networks of the file.
+pub(super) async fn check_networks(
+    machine: &Machine,
+    stack: &str,
+    external: &[String],
+) -> Result<(), Failure> {
+    let own = machine.networks(stack).await?;
+    for network in items(&machine.engine.read("networks").await?) {
+        let name = text(&network["Name"]);
+        if network["Scope"] != "local" || PREDEFINED_NETWORKS.contains(&name) {
+            continue;
+        }
+        let members = machine.containers.iter().filter(|it| it.aliases_on(name).is_some());
+        let members = Vec::from_iter(members);
+        let is_own = own.iter().any(|made| made["Id"] == network["Id"]);
+        let stranger = members.iter().find(|member| {
+            // A container of `docker compose run` that has ended needs no network any more.
+            member.label(COMPOSE_PROJECT) != stack
+                || member.project().is_none() && member.is_running()
+        });
+        let cause = match stranger {
+            Some(other) if is_own => format!("container {} uses it too", other.name()),
+            _ if external.iter().any(|external| external == name) => "the project uses it".into(),
+            _ => continue,
+        };
+
+        let cause =
+            format!("tasks cannot join {name}, a network of this machine only, and {cause}");
+        if network["Driver"] != "bridge" {
+            return Err(refusal(format!(
+                "{cause}; create it again with 'docker network create --scope swarm'"
+            )));
+        }
+        eprintln!("These commands replace the network by one of the swarm. No container restarts:");
+        for command in replacement(name, network["Internal"] == true, &members) {
+            eprintln!("  {}", one_line(&command));
+        }
+        return Err(refusal(format!(
+            "{cause}; run the commands above, give the network 'name: {name}' and 'external: true' in each project, and try again"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the commands that move containers from a bridge to an overlay network of the same name.
+fn replacement(network: &str, is_internal: bool, members: &[&Container]) -> Vec<String> {
+    let name = shell_word(network);
+    let internal = if is_internal { " --internal" } else { "" };
+    let disconnect =
+        |member: &&Container| format!("docker network disconnect {name} {}", member.name());
+    let connect = |member: &&Container| {
+        let aliases = member.aliases_on(network).unwrap_or_default().into_iter();
+        let aliases = aliases.filter(|alias| *alias != member.name());
+        let options = String::from_iter(aliases.map(|it| format!(" --alias {}", shell_word(it))));
+        format!("docker network connect{options} {name} {}", member.name())
+    };
+
+    let mut commands = Vec::from_iter(members.iter().map(disconnect));
+    commands.push(format!("docker network rm {name}"));
+    commands.push(format!("skep network create --attachable{internal} {name}"));
+    commands.extend(members.iter().map(connect));
+    commands
+}
+
+/// Lists the cron jobs and units of this machine that name one of the containers, or that run
+/// Compose in the project's folder.
+pub(super) fn jobs(stack: &str, folder: &Path, containers: &[Container]) -> Vec<Difference> {
+    let files = JOB_PATHS.iter().flat_map(|path| match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
+        Err(_) => vec![PathBuf::from(path)],
+    });
+    let names = Vec::from_iter(containers.iter().map(Container::name));
+    let difference = |file: PathBuf| {
+        let what = use_in(&fs::read_to_string(&file).ok()?, &folder.to_string_lossy(), &names)?;
+        let remedy = format!("disable it, or let it run 'skep exec {stack}_SERVICE COMMAND'");
+        Some(Difference::new(&file.to_string_lossy(), what, remedy))
+    };
+    files.filter(|file| file.is_file()).filter_map(difference).collect()
+}
+
+/// Says how the text of a job depends on the containers with these names, or on their folder.
+fn use_in(job: &str, folder: &str, names: &[&str]) -> Option<String> {
+    let lines = Vec::from_iter(job.lines().filter(|line| !line.trim_start().starts_with('#')));
+    let words = |line: &'_ str| -> Vec<String> {
+        let separators = |c: char| c.is_whitespace() || "\"'=;:&|()".contains(c);
+        line.split(separators).map(str::to_owned).collect()
+    };
+
+    let mut with_docker = lines.iter().filter(|line| line.contains("docker"));
+    let named = with_docker.clone().flat_map(|line| words(line)).find(|it| names.contains(&&**it));
+    if let Some(name) = named {
+        return Some(format!("it uses the container {name}, which would no longer exist"));
+    }
+    let has_folder =
+        lines.iter().flat_map(|line| words(line)).any(|it| Path::new(&it).starts_with(folder));
+    (has_folder && with_docker.any(|line| line.contains("compose"))).then(|| {
+        "it runs Docker Compose for this project, which would fail or start it twice".into()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_counts_if_it_names_a_container_or_runs_compose_in_the_folder() {
+        for (job, is_listed) in [
+            ("0 3 * * * root docker exec shop-db pg_dump", true),
+            ("# 0 3 * * * root docker exec shop-db pg_dump", false),
+            ("0 3 * * * root docker exec shop-db-copy pg_dump", false),
+            ("WorkingDirectory=/srv/shop\nExecStart=/usr/bin/docker compose up -d", true),
+            ("@daily cd /srv/shop2 && docker compose pull", false),
+            ("@daily tar -cf /backup.tar /srv/shop", false),
+        ] {
+            assert_eq!(use_in(job, "/srv/shop", &["shop-db"]).is_some(), is_listed, "{job}");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! `skep ps`.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::Stored as _,
+    output::{Column, Format, ListOptions, column, without_empty_last},
+    ports,
+    session::Session,
+};
+use skep_ctl_operations::{
+    repository::{self, rows::age},
+    task::{self, Names, without_digest},
+};
+use skep_ctl_services::service::old_images::OldImages;
+use skep_objects::{
+    auto_update::has_data,
+    backups::{is_declined, unsaved_host_paths},
+    containers::is_running,
+    service::is_job,
+};
+use skep_proto::{
+    skep::{
+        BackupStatus, ListServiceHealthRequest, ServiceHealth, SiteHealth, backup_run::Kind,
+        backup_status::Verdict, service_health::Level,
+    },
+    swarmkit::{PortConfig, Service, Task, list_tasks_request::Filters},
+};
+use skep_records::image_updates::image_of;
+
+use super::choice::{Chosen, ServiceChoice, key};
+
+const COLUMNS: &[Column] = &[
+    column("Service", "SERVICE"),
+    column("Image", "IMAGE"),
+    column("Status", "STATUS"),
+    column("Nodes", "NODES"),
+    column("Ports", "PORTS"),
+    column("Sites", "SITES"),
+    column("Backup", "BACKUP"),
+    column("Updates", "UPDATES"),
+];
+/// More nodes of a service are only counted.
+const NODES_MAX: usize = 3;
+
+/// Show what runs of a project, its sites and its backups
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep ps\n  skep ps -p shop --format json")]
+pub struct Ps {
+    #[command(flatten)]
+    options: ListOptions,
+    /// Accepted for scripts of Compose; stopped services are listed anyway
+    #[arg(short, long, hide = true)]
+    all: bool,
+    #[command(flatten)]
+    choice: ServiceChoice,
+}
+
+impl Ps {
+    /// Prints a row for each service.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let connection = &session.connection;
+        let Chosen { stack, services, .. } = self.choice.find(connection).await?;
+        let service_ids = services.iter().map(|service| service.id.clone()).collect();
+        let (health, tasks, names, old_images) = tokio::try_join!(
+            health(connection),
+            task::list(connection, Filters { service_ids, ..Filters::default() }),
+            Names::all(connection),
+            OldImages::of(connection, &services),
+        )?;
+        // Without a repository, the call fails.
+        let backups = repository::summary(connection).await.unwrap_or_default().statuses;
+        let row = |service: &Service| {
+            let health = health.iter().find(|health| health.service_id == service.id);
+            let health = health.cloned().unwrap_or_default();
+            let wanted = image_of(service.task_spec());
+            let old = old_images.get(&service.id);
+            let mut image = without_digest(wanted).to_owned();
+            if let Some(old) = old.filter(|_| self.options.format == Format::Table) {
+                image += &format!(" ({})", old.note(wanted, true));
+            }
+            json!({
+                "ID": service.id,
+                "Name": service.name(),
+                "Service": key(&stack, service.name()),
+                "Image": image,
+                "OldImages": old.map(OldImages::names).unwrap_or_default(),
+                "Status": status(service, &health),
+                "Nodes": nodes(service, &tasks, &names),
+                "Ports": ports::shown(published(service)),
+                "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
+                "Backup": backup(service, &backups),
+                "Updates": health.updates,
+            })
+        };
+        let rows: Vec<Value> = services.iter().map(row).collect();
+        session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)?;
+        if self.options.format == Format::Table && !self.options.quiet {
+            point_to_causes(&services, &health);
+        }
+        Ok(())
+    }
+}
+
+pub async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
+    let request = connection.request(ListServiceHealthRequest::default());
+    let reply = connection.diagnosis().list_service_health(request).await;
+    Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner().services)
+}
+
+fn point_to_causes(services: &[Service], health: &[ServiceHealth]) {
+    for service in services {
+        let own = health.iter().find(|health| health.service_id == service.id);
+        let state = match own {
+            Some(health) if health.level() == Level::Problem => "has a problem",
+            Some(health) if health.running_tasks < health.desired_tasks && !is_job(service) => {
+                "lacks tasks"
+            }
+            _ => continue,
+        };
+        let name = one_line(service.name());
+        eprintln!("Note: {name} {state}; see 'skep service explain {name}' and 'skep doctor'");
+    }
+}
+
+pub fn status(service: &Service, health: &ServiceHealth) -> String {
+    let ServiceHealth { summary, running_tasks, desired_tasks, .. } = health;
+    if is_job(service) || *desired_tasks == 0 {
+        summary.clone()
+    } else {
+        format!("{summary} ({running_tasks}/{desired_tasks})")
+    }
+}
+
+/// Also those in mode `host`, which `service ls` leaves out.
+fn published(service: &Service) -> impl Iterator<Item = &PortConfig> {
+    let ports = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    ports.filter(|port| port.published_port != 0)
+}
+
+fn nodes(service: &Service, tasks: &[Task], names: &Names) -> String {
+    let running = tasks.iter().filter(|task| task.service_id == service.id && is_running(task));
+    let nodes = BTreeSet::from_iter(running.map(|task| names.of(&task.node_id)));
+    match nodes.len() {
+        ..=NODES_MAX => Vec::from_iter(nodes).join(", "),
+        count => format!("{count} nodes"),
+    }
+}
+
+fn site(site: &SiteHealth) -> String {
+    let SiteHealth { name, path, summary, .. } = site;
+    let state =
+        if site.level() == Level::Running { String::new() } else { format!(" ({summary})") };
+    format!("https://{name}{path}{state}")
+}
+
+/// The worst state of the service's backups, and the age of the oldest.
+fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
+    let own = statuses
+        .iter()
+        .filter(|status| status.kind() == Kind::Volumes && status.service_name == service.name());
+    let worst = own.max_by_key(|status| (status.verdict(), -status.succeeded_at));
+    let needs_one = service.spec.as_ref().is_some_and(|spec| has_data(spec) && !is_declined(spec));
+    let state = match worst {
+        Some(status) if status.verdict() == Verdict::Ok => age(status.succeeded_at),
+        Some(status) => status.verdict().word().to_owned(),
+        None if needs_one => return "none".to_owned(),
+        None => return String::new(),
+    };
+    let unsaved = service.spec.as_ref().map(unsaved_host_paths).unwrap_or_default();
+    if unsaved.is_empty() { state } else { format!("{state}, without {}", unsaved.join(", ")) }
+}

@@ -1,0 +1,120 @@
+//! The Compose files that a command is given.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use skep_compose::{Project, Source, grouped, load, load_uploaded};
+use skep_ctl_base::{
+    console::uploads,
+    errors::{Failure, one_line},
+    input::variables,
+};
+use skep_proto::skep::{ProjectFiles, VolumeFiles};
+
+const HEADING: &str = "Compose file";
+
+/// Options that name files.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Files {
+    /// Compose file; '-' reads standard input. Later files change earlier ones
+    #[arg(
+        short = 'c',
+        short_alias = 'f',
+        long = "compose-file",
+        help_heading = HEADING,
+        visible_alias = "file",
+        value_name = "FILE",
+        value_delimiter = ',',
+        required = true
+    )]
+    files: Vec<PathBuf>,
+    /// File with variables for the Compose file [default: .env beside it]
+    #[arg(long, help_heading = HEADING, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Include services of this profile
+    #[arg(long, help_heading = HEADING, value_name = "NAME")]
+    profile: Vec<String>,
+    /// Fail if the file has fields or labels that a swarm ignores
+    #[arg(long, help_heading = HEADING)]
+    pub strict: bool,
+}
+
+impl Files {
+    pub(crate) fn only(file: PathBuf) -> Files {
+        Files { files: vec![file], ..Files::default() }
+    }
+
+    /// Reads the files. Says which fields a swarm ignores.
+    pub(crate) fn read(self) -> Result<Project, Failure> {
+        let project = self.load(BTreeMap::new())?;
+        self.check_notes(&project).map(|()| project)
+    }
+
+    /// `stored` has the variables of the stack.
+    pub(super) fn load(&self, stored: BTreeMap<String, String>) -> Result<Project, Failure> {
+        let source = Source {
+            files: self.files.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            stored,
+            ..Source::default()
+        };
+        let project = match uploads() {
+            Some(files) => load_uploaded(&source, files),
+            None => load(&Source { env: variables(), ..source }),
+        };
+        project.map_err(invalid)
+    }
+
+    /// Prints the warnings, or fails for them.
+    pub(super) fn check_notes(&self, project: &Project) -> Result<(), Failure> {
+        if self.strict && !project.notes().is_empty() {
+            let notes = project.notes().iter().map(|note| one_line(&note.to_string()));
+            return Err(Failure::Several(notes.map(Failure::Invalid).collect()));
+        }
+        warn_of_files(project);
+        Ok(())
+    }
+}
+
+/// Prints the notes of the files, and the profiles that they do not have.
+pub fn warn_of_files(project: &Project) {
+    for note in grouped(project.notes().iter().cloned()) {
+        eprintln!("Warning: {}", one_line(&note.to_string()));
+    }
+    for profile in project.unused_profiles() {
+        eprintln!("Warning: no service has the profile {}", one_line(profile));
+    }
+}
+
+/// What the swarm keeps of a project whose objects were built, with the fields of `--ignore`.
+pub fn kept_files(
+    project: &Project,
+    ignored_fields: Vec<String>,
+    volume_files: Vec<VolumeFiles>,
+) -> ProjectFiles {
+    for path in project.unread_files() {
+        eprintln!("Warning: the project does not use the file {}", one_line(&path));
+    }
+    let files = skep_deployer::files::within_limit(ProjectFiles {
+        ignored_fields,
+        volume_files,
+        ..project.kept_files()
+    });
+    if let Some(why) = skep_deployer::files::omission(&files) {
+        eprintln!("Warning: the swarm does not keep the Compose files for later edits: {why}");
+    }
+    files
+}
+
+/// Refuses the `option` that removes services if a profile may be mistyped.
+pub fn check_prune(project: &Project, option: &str) -> Result<(), Failure> {
+    let Some(profile) = project.unused_profiles().first() else { return Ok(()) };
+    Err(Failure::Invalid(one_line(&format!(
+        "{option} with the unknown profile {profile} could remove the wrong services; correct or omit the profile"
+    ))))
+}
+
+/// Converts the error of a Compose file.
+pub fn invalid(error: skep_compose::Error) -> Failure {
+    Failure::Invalid(error.to_string())
+}

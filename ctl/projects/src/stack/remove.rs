@@ -1,0 +1,306 @@
+//! `skep stack rm`. After an interruption, the same command removes the rest.
+//!
+//! 1. Cancel the stack's deployments.
+//! 2. Remove its services, and wait until their tasks have stopped.
+//! 3. Remove its secrets, configs and networks, each when nothing uses it; then its history.
+
+use std::time::Duration;
+
+use skep_ctl_base::{
+    connect::Connection,
+    console::was_interrupted,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    objects::{Selection, Stored},
+    remote,
+    session::Session,
+    stored::all_done,
+    wait::{Messages, Progress, Stop, Wait},
+};
+use skep_ctl_operations::{dry_run::DryRun, payloads, task};
+use skep_deployer::{history::is_copy, payload::Kind};
+use skep_docker_json::words;
+use skep_input::duration::duration;
+use skep_proto::{
+    roles::Permission,
+    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
+};
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::{
+    deployments,
+    follow::PAYLOAD_LINES_MAX,
+    left_data,
+    list::{of_stack, services},
+};
+
+/// Time for which a secret, config or network may stay in use after its services were removed,
+/// because the tasks stop asynchronously.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Remove stacks: services, networks, secrets, configs and history
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep stack rm --dry-run shop")]
+pub struct Remove {
+    /// Exit without waiting until all tasks have stopped
+    #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    detach: Option<bool>,
+    /// Timeout for tasks to stop; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "detach")]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    dry_run: DryRun,
+    /// Names of stacks
+    #[arg(required = true, add = NameArg::OF_GROUP)]
+    stacks: Vec<String>,
+}
+
+impl Remove {
+    /// Removes the stacks. One that fails does not keep the others.
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let removal = Removal {
+            is_dry_run: self.dry_run.is_asked(),
+            is_detached: self.detach == Some(true),
+            wait: self.wait,
+            names_left_data: true,
+        };
+        let mut failures = Vec::new();
+        for stack in &self.stacks {
+            if let Err(failure) = removal.remove(&mut session, stack).await {
+                failures.push(failure);
+            }
+            if was_interrupted() {
+                break;
+            }
+        }
+        all_done(failures)
+    }
+}
+
+/// How a stack is removed.
+pub struct Removal {
+    pub is_dry_run: bool,
+    pub is_detached: bool,
+    /// The timeout for the tasks to stop.
+    pub wait: Option<Duration>,
+    /// Whether to say where the data of the services stays.
+    pub names_left_data: bool,
+}
+
+impl Removal {
+    /// It waits until the tasks have stopped, and does not speak of their data.
+    pub const WHOLE: Removal =
+        Removal { is_dry_run: false, is_detached: false, wait: None, names_left_data: false };
+
+    /// Like [`Removal::remove`], and a stack that is not there is no error.
+    pub async fn remove_if_present(
+        &self,
+        session: &mut Session,
+        stack: &str,
+    ) -> Result<(), Failure> {
+        match self.remove(session, stack).await {
+            Err(Failure::NotFound { noun: "stack", .. }) => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Removes the services, networks, secrets, configs and history of a stack.
+    pub async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
+        let Session { connection, output } = session;
+        let cancelled = if self.is_dry_run {
+            Vec::new()
+        } else {
+            check_permission(connection, stack).await?;
+            deployments::cancel(connection, stack).await?
+        };
+        let services = services(connection, stack).await?;
+        let mut payloads = payloads::list(connection, Kind::Secret, of_stack(stack)).await?;
+        payloads.extend(payloads::list(connection, Kind::Config, of_stack(stack)).await?);
+        let networks = Network::list(connection, of_stack(stack)).await;
+        let networks = networks.map_err(Failure::call("list networks"))?;
+        if services.is_empty() && payloads.is_empty() && networks.is_empty() && cancelled.is_empty()
+        {
+            return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
+        }
+        if self.is_dry_run {
+            let objects = payloads.iter().map(|stored| [stored.id.as_str(), &stored.payload.name]);
+            let objects = Vec::from_iter(
+                objects.chain(networks.iter().map(|network| [network.id.as_str(), network.name()])),
+            );
+            warn_of_other_users(connection, &services, &objects).await?;
+            for service in &services {
+                if self.names_left_data {
+                    skep_ctl_services::service::remove::preview(session, service).await?;
+                } else {
+                    session
+                        .output
+                        .line(format!("Would remove service {}", one_line(service.name())))?;
+                }
+            }
+            let payloads =
+                payloads.iter().map(|stored| [stored.payload.kind.noun(), &stored.payload.name]);
+            let mut others =
+                payloads.chain(networks.iter().map(|network| ["network", network.name()]));
+            others.try_for_each(|[noun, name]| {
+                session.output.line(format!("Would remove {noun} {}", one_line(name)))
+            })?;
+            if self.names_left_data {
+                left_data::warn(&session.connection, stack, &services).await;
+            }
+            return Ok(());
+        }
+        if self.names_left_data {
+            left_data::warn(connection, stack, &services).await;
+        }
+        for service in &services {
+            output.line(format!("Removing service {}", one_line(service.name())))?;
+            let remove = async || {
+                ignore_missing(Service::remove(connection, &service.id, false).await)
+                    .map_err(Failure::call(format!("remove service {}", service.name())))
+            };
+            Wait::new(None, false).retry(remove).await?;
+        }
+        let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
+        if !self.is_detached && !ids.is_empty() {
+            self.wait_for_tasks(connection, stack, ids).await?;
+        }
+        // The history goes last.
+        payloads.sort_by_key(|stored| is_copy(&stored.payload));
+        let has_many =
+            payloads.iter().filter(|stored| !is_copy(&stored.payload)).count() > PAYLOAD_LINES_MAX;
+        if has_many {
+            output.line(format!("Removing {} configs and secrets", payloads.len()))?;
+        }
+        for stored in &payloads {
+            let noun = stored.payload.kind.noun();
+            let name = one_line(&stored.payload.name);
+            if !has_many {
+                output.line(format!("Removing {noun} {name}"))?;
+            }
+            let remove = async || payloads::remove(connection, stored).await;
+            when_released(stack, &format!("remove {noun} {name}"), remove).await?;
+        }
+        for network in &networks {
+            let name = one_line(network.name());
+            output.line(format!("Removing network {name}"))?;
+            let remove = async || Network::remove(connection, &network.id, false).await;
+            when_released(stack, &format!("remove network {name}"), remove).await?;
+        }
+        deployments::clear(connection, stack).await
+    }
+
+    async fn wait_for_tasks(
+        &self,
+        connection: &Connection,
+        stack: &str,
+        service_ids: Vec<String>,
+    ) -> Result<(), Failure> {
+        let mut left = 0;
+        let poll = async || {
+            let filters = Filters { service_ids: service_ids.clone(), ..Filters::default() };
+            let mut tasks = task::list(connection, filters).await?;
+            if !tasks.is_empty() {
+                let nodes = Node::list(connection, Selection::default()).await;
+                let nodes = nodes.map_err(Failure::call("list nodes"))?;
+                // What runs on a node that is down stops when the node comes back.
+                let is_down = |task: &Task| {
+                    let node = nodes.iter().find(|node| node.id == task.node_id);
+                    node.is_some_and(|node| words::node_state(node) == "down")
+                };
+                tasks.retain(|task| !is_down(task));
+            }
+            left = tasks.len();
+            Ok(if left == 0 { Progress::Done(()) } else { Progress::Running(String::new()) })
+        };
+        let stopped = Wait::new(self.wait, false).poll(poll).await;
+        // No poll may have been answered.
+        let count = if left == 0 { "the".to_owned() } else { left.to_string() };
+        let timed_out = format!("{count} tasks of stack {stack} did not stop");
+        stopped.map_err(|stop| unfinished(stop, stack, timed_out))
+    }
+}
+
+fn unfinished(stop: Stop, stack: &str, timed_out: String) -> Failure {
+    let hint = format!("run 'skep stack rm {stack}' again to remove the rest");
+    stop.into_failure(Messages { timed_out, interrupted: format!("interrupted; {hint}"), hint })
+}
+
+/// Names the services outside the stack that use its `objects`, given by ID and name.
+async fn warn_of_other_users(
+    connection: &Connection,
+    removed: &[Service],
+    objects: &[[&str; 2]],
+) -> Result<(), Failure> {
+    let all = Service::list(connection, Selection::default()).await;
+    for service in all.map_err(Failure::call("list services"))? {
+        let task = service.task_spec();
+        let Some(task) = task.filter(|_| removed.iter().all(|removed| removed.id != service.id))
+        else {
+            continue;
+        };
+        let mut used = Vec::from_iter(task.networks.iter().map(|network| network.target.as_str()));
+        if let Some(container) = task.container() {
+            used.extend(container.secrets.iter().map(|secret| secret.secret_id.as_str()));
+            used.extend(container.configs.iter().map(|config| config.config_id.as_str()));
+        }
+        for [_, name] in objects.iter().filter(|[id, _]| used.contains(id)) {
+            let text = format!("{name} cannot be removed while service {} uses it", service.name());
+            eprintln!("Warning: {}", one_line(&text));
+        }
+    }
+    Ok(())
+}
+
+/// An operator may cancel deployments, which is the first step, and nothing after it. So it is
+/// refused beforehand, by the last step.
+async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Failure> {
+    match remote::identity(connection).await {
+        Ok(identity)
+            if !identity
+                .grants
+                .iter()
+                .any(|grant| grant.gives(Permission::Deploy, Some(stack))) =>
+        {
+            deployments::check_reachable(connection).await?;
+            deployments::clear(connection, stack).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Removes an object as soon as nothing uses it. A removal by ID is safe to repeat.
+async fn when_released(
+    stack: &str,
+    doing: &str,
+    remove: impl AsyncFn() -> Result<(), Status>,
+) -> Result<(), Failure> {
+    let mut used_since = None;
+    let poll = async || match ignore_missing(remove().await) {
+        Ok(()) => Ok(Progress::Done(Ok(()))),
+        Err(status)
+            if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) =>
+        {
+            if used_since.get_or_insert_with(Instant::now).elapsed() < RELEASE_TIMEOUT {
+                Ok(Progress::Running(String::new()))
+            } else {
+                Ok(Progress::Done(Err(status)))
+            }
+        }
+        Err(status) => {
+            // The tasks get the whole time again after an outage.
+            used_since = None;
+            Err(Failure::call(doing)(status))
+        }
+    };
+    let removed = Wait::new(None, false).poll(poll).await;
+    let removed = removed.map_err(|stop| unfinished(stop, stack, format!("cannot {doing}")))?;
+    removed.map_err(Failure::call(doing))
+}
+
+fn ignore_missing(removed: Result<(), Status>) -> Result<(), Status> {
+    match removed {
+        Err(status) if status.code() == Code::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,133 @@
+//! When an update may begin, and which other services it watches. Pure.
+
+use skep_deployer::history::is_unfinished;
+use skep_objects::{https::is_proxy, labels, warnings::MAY_LOSE_DATA};
+use skep_placement::data_warnings::DataWarnings;
+use skep_proto::{
+    skep::{
+        Deployment, ImageUpdate, MachineStop, ServiceHealth, image_update::Phase,
+        reboot_round::Phase as RoundPhase, service_health::Level,
+    },
+    swarmkit::Service,
+};
+use skep_records::{
+    ReadResult as _,
+    image_updates::{has_ended, service_names, updates},
+    list_readable, reboots,
+};
+use skep_store::Tables;
+
+/// The updates that run at a time, each in another stack.
+const RUNNING_MAX: usize = 4;
+
+/// The other work that the update waits for.
+pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<String> {
+    // A round that cannot be read reboots nothing.
+    let is_restarting =
+        reboots::round(tables).unreadable_as_absent().phase() == RoundPhase::Restarting;
+    let mut stops = list_readable::<MachineStop>(tables, &[]);
+    if is_restarting || stops.any(|stop| stop.returned_at == 0 && reboots::is_on_time(&stop, now)) {
+        return Some("a machine is restarting".to_owned());
+    }
+    let mut running = updates(tables);
+    running.retain(|other| !has_ended(other) && other.phase() != Phase::Waiting);
+    let is_full = running.len() >= RUNNING_MAX;
+    if let Some(other) = running.iter().find(|other| is_full || share_sites(tables, update, other))
+    {
+        return Some(format!("{} is being updated", service_names(other)));
+    }
+    let mut deployments = list_readable::<Deployment>(tables, &[&update.stack]);
+    deployments.find(is_unfinished).map(|_| format!("stack {} is being deployed", update.stack))
+}
+
+/// Whether two updates can break the same site. They must not run together, because a site that
+/// fails must show which update has broken it.
+fn share_sites(tables: &Tables, one: &ImageUpdate, other: &ImageUpdate) -> bool {
+    let is_same_stack = !one.stack.is_empty() && one.stack == other.stack;
+    is_same_stack || is_of_proxy(tables, one) || is_of_proxy(tables, other)
+}
+
+/// Whether the update changes the service, or another service of its stack.
+pub fn is_involved(update: &ImageUpdate, service: &Service) -> bool {
+    update.services.iter().any(|updated| updated.id == service.id)
+        || labels::stack(service) == Some(&update.stack)
+}
+
+/// Why the update could take a service away from its data: its new task may get another node.
+pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
+    for service in update.services.iter().filter(|service| service.has_data) {
+        if let Some(stored) = tables.get_text::<Service>(&service.id)
+            && let Some(spec) = &stored.spec
+            && DataWarnings::new(tables, []).may_lose_data(spec)
+        {
+            return Some(format!("service {}: {MAY_LOSE_DATA}", service.name));
+        }
+    }
+    None
+}
+
+/// Why a service is in no state for the update.
+pub fn unready_service(update: &ImageUpdate, health: &[ServiceHealth]) -> Option<String> {
+    for service in &update.services {
+        let Some(health) = health.iter().find(|health| health.service_id == service.id) else {
+            continue;
+        };
+        let must_wait = match health.level() {
+            Level::Changing => true,
+            // A broken service gets a new image only on request.
+            Level::Problem => update.is_automatic,
+            _ => false,
+        };
+        if must_wait {
+            return Some(format!("service {}: {}", service.name, health.summary));
+        }
+    }
+    None
+}
+
+/// The other services whose sites work now: those of the stack, and for a proxy all.
+pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) -> Vec<String> {
+    let is_of_proxy = is_of_proxy(tables, update);
+    let mut watched = Vec::new();
+    for health in health {
+        let service = tables.get_text::<Service>(&health.service_id);
+        let is_in_stack = service.and_then(|service| labels::stack(service)) == Some(&update.stack);
+        let may_depend_on_update = is_of_proxy || is_in_stack;
+        let has_working_sites = health.level() == Level::Running && !health.sites.is_empty();
+        let is_updated = update.services.iter().any(|updated| updated.id == health.service_id);
+        if may_depend_on_update && has_working_sites && !is_updated {
+            watched.push(health.service_id.clone());
+        }
+    }
+    watched
+}
+
+/// Whether all sites depend on the update.
+pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
+    let mut services =
+        update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
+    services.any(|service| is_proxy(service.task_spec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::skep::UpdatedService;
+
+    use super::*;
+
+    #[test]
+    fn an_update_waits_for_a_changing_service_and_only_an_automatic_one_for_a_broken_service() {
+        for (level, is_automatic, waits) in [
+            (Level::Running, true, false),
+            (Level::Changing, false, true),
+            (Level::Problem, true, true),
+            (Level::Problem, false, false),
+        ] {
+            let services = vec![UpdatedService::default()];
+            let update = ImageUpdate { services, is_automatic, ..Default::default() };
+            let health = [ServiceHealth { level: level.into(), ..Default::default() }];
+            let obstacle = unready_service(&update, &health);
+            assert_eq!(obstacle.is_some(), waits, "{level:?} {is_automatic}");
+        }
+    }
+}

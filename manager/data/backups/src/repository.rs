@@ -1,0 +1,319 @@
+//! The operator's calls about the repository and its content.
+
+use std::collections::BTreeSet;
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::join_all,
+    stream::{self, BoxStream},
+};
+use prost::Message as _;
+use skep_cron::Schedule;
+use skep_objects::{
+    backup_verdict::judge, backups::Retention, node::is_down_or_removed, quote::bare,
+};
+use skep_proto::{
+    backups::SHORT_ID_DIGITS,
+    skep::{
+        AddRepositoryRequest, Backup, BackupRepository, BackupStatus, ListBackupsRequest,
+        ReadBackupResponse, RepositorySettings, RepositorySummary, ResticAccess, ResticCommand,
+        ResticProgress, VolumeCommand, backup, backup_run::Kind, volume_command::Action,
+    },
+};
+use skep_records::{
+    Typed as _,
+    backups::{lineage, open_runs, repository, statuses},
+    delete, delete_damaged, save,
+};
+use skep_restic::{
+    Snapshot,
+    catalog::{self, Catalog, DUMP_FILE, SWARM_FILE},
+    shown_url, validate,
+};
+use skep_store::{Tables, Tx};
+use skep_volumes::{Result, Rights, VolumeError, listing, refuse, why_silent};
+
+use crate::{
+    Backups, keys, local_data, maintenance::record_damage, runs, sources, stored_repository,
+    swarm_name, writers,
+};
+
+const SCHEDULE_DEFAULT: &str = "@hourly";
+const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
+const CHECK_SCHEDULE_DEFAULT: &str = "0 6 * * 0";
+/// After the default time of backups, and before that of the check.
+pub const CLEANUP_SCHEDULE_DEFAULT: &str = "30 5 * * *";
+/// In place of the schedule of cleanups.
+pub const OFF: &str = "off";
+/// The nodes that try a new repository.
+const PROBED_MAX: usize = 20;
+/// Keeps a reply below the limit for a message.
+const LISTED_MAX: usize = 10_000;
+const PART_BYTES: usize = 256 << 10;
+
+impl Backups {
+    /// Opens or initializes a repository, and stores it. A replacement without an access keeps the
+    /// stored one, and changes only the settings.
+    pub async fn add(&self, request: AddRepositoryRequest) -> Result<RepositorySummary> {
+        let store = &self.volumes.store;
+        let lock_owner = swarm_name(&store.view())?;
+        let before = replaced(&store.view(), request.replace)?;
+        let access = match request.access {
+            None if request.replace => ResticAccess { key_id: String::new(), ..self.access()? },
+            given => given.unwrap_or_default(),
+        };
+        let access = ResticAccess { lock_owner, ..access };
+        validate(&access).or_else(|error| refuse(error.to_string()))?;
+        let old = before.as_ref().and_then(|before| before.settings.clone());
+        let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
+        let mut prepared = self.repositories.prepare(access).await?;
+        for access in [&mut prepared.access, &mut prepared.node_access] {
+            access.lock_owner.clear();
+        }
+        let add = |tx: &mut Tx| -> Result<_> {
+            let old = replaced(tx, request.replace)?;
+            // The new record has parts of the one that was read before the storage was opened.
+            if old.as_ref().map(chosen_by_operator) != before.as_ref().map(chosen_by_operator) {
+                return refuse("the repository was changed meanwhile; repeat the command");
+            }
+            let new = BackupRepository {
+                id: prepared.id,
+                key_holders: keys::holders_after(old.as_ref(), &prepared.access),
+                access: Some(prepared.access),
+                node_access: Some(prepared.node_access),
+                settings: Some(settings),
+            };
+            if old.as_ref().is_some_and(|old| old.id != new.id) {
+                forget_results(tx)?;
+            }
+            save(tx, &new)?;
+            Ok((old, new))
+        };
+        let (old, new) = store.update(add).await?;
+        let mut warnings = Vec::from_iter(self.remove_old_keys(old, &new).await);
+        warnings.extend(self.probe_nodes().await);
+        Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
+    }
+
+    /// The repository without its secrets, and the results of its runs.
+    pub fn summary(&self) -> Result<RepositorySummary> {
+        let mut summary = summary(&self.volumes.store.view())?;
+        judge(&mut summary.statuses, self.now());
+        Ok(summary)
+    }
+
+    /// All data that tasks keep on nodes.
+    pub async fn local_data(&self) -> Result<Vec<skep_proto::skep::LocalData>> {
+        let view = self.volumes.store.view();
+        let samples = self.volumes.reports.samples();
+        let list = move || local_data::all(&view, &samples, &listing::all(&view, &samples));
+        skep_host::spawn_blocking(list).await.or_else(|error| refuse(error.to_string()))
+    }
+
+    /// Removes the record of the repository, also a damaged one.
+    pub async fn remove(&self) -> Result<RepositorySummary> {
+        let remove = |tx: &mut Tx| -> Result<RepositorySummary> {
+            let key = BackupRepository::default().key();
+            let mut removed = RepositorySummary::default();
+            if !delete_damaged::<BackupRepository>(tx, &key)? {
+                removed = summary(tx)?;
+                delete::<BackupRepository>(tx, &key)?;
+            }
+            forget_results(tx).map(|()| removed)
+        };
+        Ok(self.volumes.store.update(remove).await?)
+    }
+
+    /// The backups in the repository, in the order in which a restore prefers them.
+    pub async fn list(
+        &self,
+        request: &ListBackupsRequest,
+        rights: Option<&dyn Rights>,
+    ) -> Result<Vec<Backup>> {
+        let catalog = self.catalog_for(rights).await?;
+        let swarms = lineage(&self.volumes.store.view())?;
+        let is_other = |backup: &&Backup| {
+            backup.is_foreign || request.all_swarms && !swarms.contains(&backup.swarm)
+        };
+        let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_other));
+        let name = skep_objects::data_names::normalized(&request.volume);
+        let listed = all.filter(|backup| name.is_empty() || backup.volume == name);
+        let short = |backup: &Backup| Backup { history: Vec::new(), ..backup.clone() };
+        Ok(listed.take(LISTED_MAX).map(short).collect())
+    }
+
+    /// The content of a dump, or of a swarm's state.
+    pub async fn read(&self, id: &str) -> Result<BoxStream<'static, Result<ReadBackupResponse>>> {
+        let catalog = self.catalog().await?;
+        let backup = find(&catalog, id)?;
+        let file = match backup.kind() {
+            backup::Kind::Dump => DUMP_FILE,
+            backup::Kind::Swarm => SWARM_FILE,
+            backup::Kind::Files => return refuse("that backup has files, and is no dump"),
+        };
+        let parts = self.repositories.read(self.access()?, &backup.id, file).map_ok(|data| {
+            let parts = data.chunks(PART_BYTES).map(|part| data.slice_ref(part));
+            let part = |data| Ok(ReadBackupResponse { data, is_end: false });
+            stream::iter(Vec::from_iter(parts.map(part)))
+        });
+        let end = Ok(ReadBackupResponse { is_end: true, ..Default::default() });
+        let store = self.volumes.store.clone();
+        let id = backup.short_id().to_owned();
+        let parts = parts.err_into::<VolumeError>().or_else(move |error| {
+            let store = store.clone();
+            let cause = format!("backup {id} cannot be read: {error}");
+            async move {
+                if let VolumeError::Backup(skep_proto::skep::BackupFailure::Damage, _) = error {
+                    store.update(|tx| record_damage(tx, &cause)).await?;
+                }
+                Err(error)
+            }
+        });
+        Ok(parts.try_flatten().chain(stream::iter([end])).boxed())
+    }
+
+    pub(crate) fn access(&self) -> Result<ResticAccess> {
+        let lock_owner = swarm_name(&self.volumes.store.view())?;
+        Ok(ResticAccess { lock_owner, ..self.repository()?.access.unwrap_or_default() })
+    }
+
+    pub(crate) async fn catalog(&self) -> Result<Catalog> {
+        self.catalog_of(&self.repositories.snapshots(self.access()?).await?)
+    }
+
+    /// The catalog, with marks on the foreign and the proven backups, and none on an accepted size.
+    pub(crate) fn catalog_of(&self, snapshots: &[Snapshot]) -> Result<Catalog> {
+        let view = self.volumes.store.view();
+        let mut catalog = Catalog::new(snapshots);
+        writers::mark_foreign(&view, &mut catalog)?;
+        let (drills, others): (Vec<_>, Vec<_>) =
+            statuses(&view).into_iter().partition(|status| status.kind() == Kind::Drill);
+        let last = others.iter().flat_map(|status| &status.last);
+        let accepted = BTreeSet::from_iter(
+            last.filter(|last| last.shrunk_from_bytes == 0).map(|last| &last.id),
+        );
+        for backup in &mut catalog.backups {
+            backup.is_proven = drills.iter().any(|drill| has_proven(drill, backup));
+            if accepted.contains(&backup.id) {
+                backup.shrunk_from_bytes = 0;
+            }
+        }
+        Ok(catalog)
+    }
+
+    /// Checks that restic on a node can write to the repository. Returns whether that is on the
+    /// same disk as this data, or else as the node's volumes.
+    pub(crate) async fn probe(&self, node_id: &str, volume_names: Vec<String>) -> Result<bool> {
+        let access = Some(self.access_for_node(node_id).await?);
+        let restic = Some(ResticCommand { access, ..Default::default() });
+        let command =
+            VolumeCommand { restic, volume_names, ..VolumeCommand::new(Action::Probe, "probe", 0) };
+        let answer = self.volumes.ask(node_id, command).await?;
+        Ok(ResticProgress::decode_length_delimited(&*answer).is_ok_and(|all| all.is_on_same_disk))
+    }
+
+    /// Why nodes cannot use the repository. A probe gives a node the keys, so only those with
+    /// labelled volumes are asked, and the machines of managers.
+    async fn probe_nodes(&self) -> Vec<String> {
+        let node_ids: Vec<String> = {
+            let view = self.volumes.store.view();
+            let samples = self.volumes.reports.samples();
+            let labelled = sources::all(&view).into_iter().map(|source| source.run.node_id);
+            let reporting = keys::machines_of_managers(&view)
+                .filter(|node| why_silent(&samples, node).is_none());
+            let mut seen = BTreeSet::new();
+            let all = labelled.chain(reporting.map(|node| node.id.clone()));
+            let present = all.filter(|id| !is_down_or_removed(&view, id));
+            present.filter(|id| seen.insert(id.clone())).take(PROBED_MAX).collect()
+        };
+        let results = join_all(node_ids.iter().map(|id| self.probe(id, Vec::new()))).await;
+        let view = self.volumes.store.view();
+        let warning = |(node_id, result): (&String, Result<bool>)| {
+            match result {
+            Ok(is_on_same_disk) => is_on_same_disk.then(|| {
+                format!(
+                    "the repository is on the disk that has the volumes of {}, so both would be lost together",
+                    skep_records::volumes::hostname(&view, node_id)
+                )
+            }),
+            Err(error) => Some(error.to_string()),
+        }
+        };
+        node_ids.iter().zip(results).filter_map(warning).collect()
+    }
+}
+
+/// The backup with this ID, of any swarm.
+pub fn find<'c>(catalog: &'c Catalog, id: &str) -> Result<&'c Backup> {
+    match catalog.find(id).filter(|_| id.len() >= SHORT_ID_DIGITS) {
+        Some(backup) => Ok(backup),
+        None => refuse(format!("no backup has the ID {}; see 'skep backup ls'", bare(id))),
+    }
+}
+
+/// A drill proves only the backups that it has restored. It may have left out others of their run.
+fn has_proven(drill: &BackupStatus, backup: &Backup) -> bool {
+    let is_of_proven_run = drill.last.as_ref().is_some_and(|last| last.run() == backup.run());
+    is_of_proven_run && drill.drilled_volumes.contains(&backup.volume)
+}
+
+fn chosen_by_operator(
+    repository: &BackupRepository,
+) -> (&Option<ResticAccess>, &Option<RepositorySettings>) {
+    (&repository.access, &repository.settings)
+}
+
+fn replaced(tables: &Tables, may_replace: bool) -> Result<Option<BackupRepository>> {
+    let old = repository(tables)?;
+    if old.is_some() && !may_replace {
+        return refuse("the swarm has a repository; --replace changes it, or its keys or settings");
+    }
+    Ok(old)
+}
+
+/// Deletes the statuses, which say nothing about another repository. Fails while a run is open.
+fn forget_results(tx: &mut Tx) -> Result<()> {
+    if let Some(run) = open_runs(tx).first() {
+        return runs::busy(run);
+    }
+    statuses(tx).iter().try_for_each(|status| Ok(delete::<BackupStatus>(tx, &status.key())?))
+}
+
+fn merged(given: RepositorySettings, old: RepositorySettings) -> Result<RepositorySettings> {
+    let choose = |given: String, old: String, default: &str| {
+        [given, old].into_iter().find(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned())
+    };
+    let new = RepositorySettings {
+        schedule: choose(given.schedule, old.schedule, SCHEDULE_DEFAULT),
+        keep: choose(given.keep, old.keep, KEEP_DEFAULT),
+        check_schedule: choose(given.check_schedule, old.check_schedule, CHECK_SCHEDULE_DEFAULT),
+        cleanup_schedule: match given.cleanup_schedule {
+            text if text.trim().eq_ignore_ascii_case(OFF) => OFF.to_owned(),
+            text => choose(text, old.cleanup_schedule, CLEANUP_SCHEDULE_DEFAULT),
+        },
+    };
+    let cleanup = Some(&new.cleanup_schedule).filter(|text| *text != OFF);
+    let errors = [
+        ("--schedule", Schedule::from_text(&new.schedule).err()),
+        ("--keep", Retention::parse(&new.keep).err()),
+        ("--check-schedule", Schedule::from_text(&new.check_schedule).err()),
+        ("--cleanup-schedule", cleanup.and_then(|text| Schedule::from_text(text).err())),
+    ];
+    match errors.into_iter().find_map(|(option, error)| Some((option, error?))) {
+        Some((option, error)) => refuse(format!("invalid {option}: {error}")),
+        None => Ok(new),
+    }
+}
+
+fn summary(tables: &Tables) -> Result<RepositorySummary> {
+    let BackupRepository { id, access, settings, key_holders, .. } = stored_repository(tables)?;
+    Ok(RepositorySummary {
+        url: shown_url(&access.unwrap_or_default().url),
+        id,
+        host: catalog::host(&swarm_name(tables)?),
+        settings,
+        key_holders,
+        statuses: statuses(tables),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,300 @@
+//! Takes one operation from its stored phase to its end.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use skep_input::duration::duration_text;
+use skep_objects::{
+    service::is_being_updated,
+    task::{is_alive, is_of_job, is_on_lost_node, is_on_worker},
+    volumes::service_name,
+};
+use skep_placement::pins;
+use skep_proto::{
+    skep::{
+        VolumeOperation,
+        volume_operation::{Kind, Phase},
+    },
+    swarmkit::{Service, update_status::UpdateState},
+};
+use skep_records::{Typed as _, get, get_readable, save};
+use skep_store::{Store, Tables, Tx};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::info;
+
+use super::{job, tasks_on, transitions};
+use crate::{
+    Volumes,
+    error::{Result, VolumeError, refuse},
+};
+
+/// The interval between looks at the store while tasks stop or start.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval at all other times.
+pub const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long an operation waits for an update or a job on its volumes.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const MAX_DOWNTIME_DEFAULT: Duration = Duration::from_secs(15 * 60);
+
+pub struct Runner {
+    pub volumes: Volumes,
+    /// As it was written last.
+    pub operation: VolumeOperation,
+    pub rng: StdRng,
+    /// How often the copy has begun.
+    pub copies: u32,
+}
+
+impl Runner {
+    pub fn new(volumes: Volumes, operation: VolumeOperation, rng: StdRng) -> Runner {
+        Runner { volumes, operation, rng, copies: 0 }
+    }
+
+    /// Does all steps except the end, unless the operation is cancelled.
+    pub async fn attempt(&mut self) -> Result<()> {
+        let cancelled = cancelled(self.volumes.store.clone(), self.operation.key());
+        tokio::select! {
+            biased;
+            () = cancelled => Err(VolumeError::Cancelled),
+            result = self.steps() => result,
+        }
+    }
+
+    async fn steps(&mut self) -> Result<()> {
+        self.reset().await?;
+        let is_resumed = self.operation.phase() == Phase::Starting;
+        if !is_resumed {
+            match self.operation.kind() {
+                Kind::Move | Kind::Snapshot => self.copy().await?,
+                Kind::Import => self.import().await?,
+                Kind::Job => self.run_job().await?,
+            }
+            self.advance(transitions::start).await?;
+        }
+        self.await_start(is_resumed).await
+    }
+
+    /// An interrupted copy begins again, and the tasks run meanwhile.
+    pub async fn reset(&mut self) -> Result<()> {
+        self.write(|tx, operation| match (operation.kind(), operation.phase()) {
+            (Kind::Move | Kind::Snapshot, Phase::Copying | Phase::Stopping | Phase::Stopped) => {
+                transitions::unlock(tx, operation, Phase::Preparing)
+            }
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    /// Stores the result, and lets the tasks start.
+    pub async fn end(&mut self, result: Result<()>) -> Result<()> {
+        if result.is_err() && self.operation.kind() == Kind::Job {
+            self.stop_job().await?;
+        }
+        self.write(|tx, operation| {
+            let Err(error) = &result else {
+                return transitions::unlock(tx, operation, Phase::Done);
+            };
+            let message = format!("{error}{}", whereabouts(tx, operation));
+            job::fail_waiting_tasks(tx, operation, &message)?;
+            transitions::await_whole_import(tx, operation)?;
+            let phase =
+                if *error == VolumeError::Cancelled { Phase::Cancelled } else { Phase::Failed };
+            transitions::unlock(tx, operation, phase)?;
+            operation.message = message;
+            Ok(())
+        })
+        .await?;
+        let VolumeOperation { volumes, message, .. } = &self.operation;
+        let (kind, phase) = (self.operation.kind(), self.operation.phase());
+        info!(
+            kind = kind.word(),
+            ?volumes,
+            result = phase.word(),
+            reason = message,
+            "a volume operation has ended"
+        );
+        if (kind, phase) != (Kind::Snapshot, Phase::Done) {
+            self.discard().await;
+        }
+        Ok(())
+    }
+
+    /// Locks the volumes when no job and no update is in the way, and waits until no task runs.
+    pub async fn stop_tasks(&mut self) -> Result<()> {
+        let since = Instant::now();
+        while self.operation.phase() < Phase::Stopping {
+            let obstacle = obstacle(&self.volumes.store.view(), &self.operation);
+            match obstacle {
+                Some(what) if since.elapsed() >= BUSY_TIMEOUT => {
+                    return refuse(format!("{what} has not ended"));
+                }
+                Some(what) => {
+                    self.show(&format!("waiting for {what}")).await?;
+                    sleep(IDLE_INTERVAL).await;
+                }
+                None => {
+                    self.volumes.check_store(&self.operation).await?;
+                    self.advance(transitions::stop).await?;
+                }
+            }
+        }
+        if self.operation.phase() == Phase::Stopping {
+            self.deadline().await?.limit(self.until_stopped()).await?;
+            self.advance(transitions::stopped).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn until_stopped(&self) -> Result<()> {
+        let VolumeOperation { volumes, node_id, hostname, .. } = &self.operation;
+        loop {
+            let view = self.volumes.store.view();
+            match tasks_on(&view, volumes, node_id).find(|task| is_on_worker(task)) {
+                Some(task) if is_on_lost_node(&view, task) => {
+                    return Err(VolumeError::Interrupted(format!("node {hostname} is down")));
+                }
+                Some(_) => {}
+                None => return Ok(()),
+            }
+            drop(view);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The end of the allowed downtime. It counts from the stored stop, so that a change of leader
+    /// does not extend it.
+    pub async fn deadline(&mut self) -> Result<Deadline> {
+        self.write(|tx, operation| {
+            let allowed = operation
+                .max_downtime
+                .and_then(|limit| limit.try_into().ok())
+                .unwrap_or(MAX_DOWNTIME_DEFAULT);
+            let passed =
+                tx.now().seconds.saturating_sub(operation.stopped_at.unwrap_or_default().seconds);
+            Ok(Deadline {
+                allowed,
+                left: allowed.saturating_sub(Duration::from_secs(passed.try_into().unwrap_or(0))),
+            })
+        })
+        .await
+    }
+
+    pub async fn show(&mut self, message: &str) -> Result<()> {
+        self.set(|operation| message.clone_into(&mut operation.message)).await
+    }
+
+    pub async fn set(&mut self, change: impl FnOnce(&mut VolumeOperation)) -> Result<()> {
+        self.write(|_, operation| {
+            change(operation);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Goes to the next phase, unless the operation is cancelled.
+    async fn advance(
+        &mut self,
+        transition: fn(&mut Tx, &mut VolumeOperation) -> Result<()>,
+    ) -> Result<()> {
+        self.write(|tx, operation| {
+            if operation.is_cancelled {
+                Err(VolumeError::Cancelled)
+            } else {
+                transition(tx, operation)
+            }
+        })
+        .await
+    }
+
+    /// Runs a transaction on the stored operation.
+    pub async fn write<T>(
+        &mut self,
+        change: impl FnOnce(&mut Tx, &mut VolumeOperation) -> Result<T>,
+    ) -> Result<T> {
+        let written = self.volumes.store.update(|tx| {
+            let stored = get::<VolumeOperation>(tx, &self.operation.key())?;
+            let Some(old) = stored.filter(|stored| !stored.has_ended()) else {
+                return refuse("the operation has ended");
+            };
+            let mut new = old.clone();
+            let value = change(tx, &mut new)?;
+            if new != old {
+                save(tx, &new)?;
+            }
+            Ok((new, value))
+        });
+        let value;
+        (self.operation, value) = written.await?;
+        Ok(value)
+    }
+}
+
+pub struct Deadline {
+    allowed: Duration,
+    left: Duration,
+}
+
+impl Deadline {
+    pub async fn limit<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let exceeded = |_| {
+            refuse(format!(
+                "it needs more than the allowed downtime of {}",
+                duration_text(self.allowed)
+            ))
+        };
+        timeout(self.left, work).await.unwrap_or_else(exceeded)
+    }
+}
+
+async fn cancelled(store: Store, key: Vec<String>) {
+    while !get_readable::<VolumeOperation>(&store.view(), &key)
+        .is_some_and(|operation| operation.is_cancelled)
+    {
+        sleep(IDLE_INTERVAL).await;
+    }
+}
+
+/// A job or an update that uses the volumes, and that will end by itself.
+fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<String> {
+    let mut tasks = tasks_on(tables, &operation.volumes, &operation.node_id)
+        .filter(|task| is_alive(task) && is_on_worker(task));
+    tasks.find_map(|task| {
+        if is_of_job(task) {
+            return Some(format!("job {}", service_name(task)));
+        }
+        let service = tables
+            .get_text::<Service>(&task.service_id)
+            .filter(|service| is_being_updated(service))?;
+        let is_running = matches!(
+            service.update_status.as_ref()?.state(),
+            UpdateState::Updating | UpdateState::RollbackStarted
+        );
+        is_running.then(|| format!("the update of {}", service_name(task)))
+    })
+}
+
+/// What has become of the data, for the message of a failure.
+fn whereabouts(tables: &Tables, operation: &VolumeOperation) -> String {
+    let is_on_source = |name: &String| pins::is_pinned_on(tables, name, &operation.node_id);
+    match (operation.kind(), operation.phase()) {
+        (Kind::Move, _) if operation.volumes.iter().all(is_on_source) => {
+            format!("; the data and its tasks stay on {}", operation.hostname)
+        }
+        (Kind::Move, _) => format!(
+            "; the data is on {} now, and may have changed there; 'skep volume move --replace' brings it back",
+            operation.to_hostname
+        ),
+        (Kind::Import, Phase::Starting) => "; the volume has the imported data".to_owned(),
+        (Kind::Import, Phase::Stopped)
+            if !operation.changes_node() && operation.volumes.len() > 1 =>
+        {
+            "; some volumes may have the new data, so their tasks wait for another restore"
+                .to_owned()
+        }
+        (Kind::Import, Phase::Stopped) if !operation.changes_node() => {
+            "; the volume has either all of the old data or all of the new".to_owned()
+        }
+        (Kind::Import, _) => "; the volume is unchanged".to_owned(),
+        (Kind::Snapshot | Kind::Job, _) => String::new(),
+    }
+}

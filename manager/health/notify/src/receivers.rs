@@ -1,0 +1,59 @@
+//! The stored receivers.
+
+use skep_proto::skep::{NotificationFormat, NotificationReceiver as Receiver};
+use skep_records::{RecordError, Typed as _};
+use skep_store::{Event, Kind, Selector, Store, UpdateError};
+
+/// The receivers that can be read, and a future that ends when one of them changes.
+pub fn watch(store: &Store) -> (Vec<Receiver>, impl Future<Output = ()> + use<>) {
+    let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Resource]));
+    let changed = async move {
+        while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(is_of_receiver)) {}
+    };
+    (skep_records::list_readable(&view, &[]).collect(), changed)
+}
+
+/// Whether the receiver gets messages, and not only heartbeats.
+pub fn gets_messages(receiver: &Receiver) -> bool {
+    receiver.format() != NotificationFormat::Heartbeat
+}
+
+fn is_of_receiver(event: &Event) -> bool {
+    let Event::Resource(change) = event else { return false };
+    change.object().is_some_and(|resource| resource.kind == Receiver::KIND)
+}
+
+/// What all versions of one receiver have in common. A name may be removed and added again.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id {
+    pub name: String,
+    url: String,
+    created_at: i64,
+}
+
+pub fn id(receiver: &Receiver) -> Id {
+    Id { name: receiver.name.clone(), url: receiver.url.clone(), created_at: receiver.created_at }
+}
+
+/// The current version of a receiver, if it can be read.
+pub fn find(store: &Store, wanted: &Id) -> Option<Receiver> {
+    let stored = skep_records::get_readable(&store.view(), &[&wanted.name]);
+    stored.filter(|receiver| id(receiver) == *wanted)
+}
+
+/// Changes a receiver, unless it was removed.
+pub async fn modify(
+    store: &Store,
+    receiver: &Receiver,
+    change: impl FnOnce(&mut Receiver),
+) -> Result<(), UpdateError<RecordError>> {
+    let written = store.update(|tx| {
+        let stored = skep_records::get(tx, &[&receiver.name])?;
+        let Some(mut stored) = stored.filter(|stored| id(stored) == id(receiver)) else {
+            return Ok(());
+        };
+        change(&mut stored);
+        skep_records::save(tx, &stored)
+    });
+    written.await
+}

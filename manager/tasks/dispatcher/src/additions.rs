@@ -1,0 +1,52 @@
+//! What an engine needs to create a container, and the stored spec does not have: the daemon's
+//! socket, a pull token, the stop time and the host name. [`super::sent_task`] decides when they
+//! are sent.
+
+use skep_objects::{
+    host_names,
+    stop_time::{self, StopTime},
+    swarm_images::Name,
+};
+use skep_proto::{pairing::mounts_docker_socket, swarmkit::Task};
+use skep_store::Tables;
+
+use super::docker_socket;
+
+/// Whether the task may get additions. This depends only on what never changes: its spec, and
+/// the labels that its service had when it was created.
+pub fn apply_to(task: &Task) -> bool {
+    task.spec.as_deref().is_some_and(|spec| {
+        mounts_docker_socket(spec) || Name::of_task(spec).is_some() || StopTime::of(spec).is_some()
+    }) || host_names::of_task(task).is_some()
+}
+
+/// Writes the additions into the task's spec.
+pub fn add(tables: &Tables, task: &mut Task) {
+    docker_socket::redirect(tables, task);
+    add_pull_token(tables, task);
+    add_stop_time(task);
+    if let Some(name) = host_names::of_task(task)
+        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
+    {
+        container.hostname = name;
+    }
+}
+
+/// Only the assignment has the token for an image of the swarm, so no spec shows it, and the
+/// service keeps its login for a registry.
+fn add_pull_token(tables: &Tables, task: &mut Task) {
+    if task.spec.as_deref().and_then(Name::of_task).is_some()
+        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
+    {
+        container.pull_options = skep_records::swarm_images::pull_options(tables, container);
+    }
+}
+
+/// Writes the time that the task needs to stop on its container.
+fn add_stop_time(task: &mut Task) {
+    if let Some(time) = task.spec.as_deref().and_then(StopTime::of)
+        && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())
+    {
+        container.labels.insert(stop_time::LABEL.to_owned(), time.to_string());
+    }
+}

@@ -115,9 +115,9 @@ async fn every_served_metric_is_documented() {
     let code = concat!(
         include_str!("../node/src/metrics.rs"),
         include_str!("../services/src/workloads/metrics.rs"),
-        include_str!("../services/src/usage/metrics.rs"),
+        include_str!("../rpc/node-calls/src/usage/metrics.rs"),
         include_str!("../services/src/https/metrics.rs"),
-        include_str!("../services/src/volumes/metrics.rs")
+        include_str!("../rpc/data/src/volumes/metrics.rs")
     );
     let stale: Vec<_> = documented
         .difference(&served)

@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     future::poll_fn,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     pin::pin,
     time::{Duration, UNIX_EPOCH},

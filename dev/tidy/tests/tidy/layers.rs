@@ -4,14 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::workspace::{Crate, cargo, crates, read};
 
-/// The layer of each folder in the table of crates, whose rows start with ``| 3 | `folder` |``.
-fn documented_layers() -> BTreeMap<String, u32> {
-    let row = |line: &str| {
-        let mut cells = line.strip_prefix("| ")?.split(" | ");
-        let layer = cells.next()?.parse().ok()?;
-        Some((cells.next()?.trim_matches(['`', '/']).to_owned(), layer))
-    };
-    read("ARCHITECTURE.md").lines().filter_map(row).collect()
+/// Returns the position of each folder in the tables of crates, whose rows start with
+/// ``| `folder/` | skep``.
+fn documented_order() -> BTreeMap<String, usize> {
+    let folder = |line: &str| Some(line.strip_prefix("| `")?.split_once("/` | skep")?.0.to_owned());
+    read("ARCHITECTURE.md").lines().filter_map(folder).zip(0..).collect()
 }
 
 /// Each direct dependency for which `is_wrong(user, used)` holds.
@@ -29,13 +26,13 @@ fn dependencies_where(is_wrong: impl Fn(&Crate, &Crate) -> bool) -> Vec<String> 
 #[test]
 fn the_table_has_every_crate() {
     let folders: BTreeSet<String> = crates().into_iter().map(|one| one.folder).collect();
-    assert_eq!(documented_layers().into_keys().collect::<BTreeSet<_>>(), folders);
+    assert_eq!(documented_order().into_keys().collect::<BTreeSet<_>>(), folders);
 }
 
 #[test]
-fn a_crate_uses_only_lower_layers() {
-    let layers = documented_layers();
-    let upward = dependencies_where(|user, used| layers[&used.folder] >= layers[&user.folder]);
+fn a_crate_uses_only_those_in_earlier_rows() {
+    let order = documented_order();
+    let upward = dependencies_where(|user, used| order[&used.folder] >= order[&user.folder]);
     assert_eq!(upward, [""; 0]);
 }
 

@@ -5,7 +5,10 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use rand::{Rng as _, SeedableRng, rngs::StdRng};
 use skep_ca::backoff::{Backoff, Policy};
-use skep_proto::swarmkit::{Node, NodeDescription, SessionMessage};
+use skep_proto::{
+    reason::Reason,
+    swarmkit::{Node, NodeDescription, SessionMessage},
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +54,8 @@ pub struct AgentState {
     pub node: Option<Arc<Node>>,
     /// Why the last session ended or failed; `None` once a session has started.
     pub last_error: Option<String>,
+    /// The typed reason of that error, if a manager has sent one.
+    pub last_reason: Option<Reason>,
     /// If that error says that this machine is a clone, the address of the original.
     pub original: Option<String>,
 }
@@ -78,6 +83,7 @@ impl SessionContext {
         self.state.send_modify(|state| {
             state.session_id = Some(session_id.to_owned());
             state.last_error = None;
+            state.last_reason = None;
             state.original = None;
         });
     }
@@ -168,6 +174,7 @@ impl Agent {
                     self.context.state.send_modify(|state| {
                         state.session_id = None;
                         state.last_error = Some(error.to_string());
+                        state.last_reason = error.reason();
                         state.original = error.original().map(str::to_owned);
                     });
                 }

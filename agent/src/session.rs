@@ -6,6 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use skep_ca::error_text;
 use skep_proto::{
     ids::TaskId,
+    reason::Reason,
     swarmkit::{
         Assignment, AssignmentsMessage, AssignmentsRequest, EncryptionKey, HeartbeatRequest, Node,
         NodeDescription, SessionMessage, SessionRequest, UpdateTaskStatusRequest,
@@ -69,6 +70,14 @@ pub enum SessionError {
 }
 
 impl SessionError {
+    /// Returns the reason with which a manager has refused the call.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        match self {
+            SessionError::Refused { status, .. } => Reason::of(status),
+            _ => None,
+        }
+    }
+
     /// Returns the address of the original, if the leader has refused this machine as a clone.
     pub(crate) fn original(&self) -> Option<&str> {
         match self {

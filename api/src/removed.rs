@@ -6,6 +6,7 @@
 //! - Its **node** was removed from the cluster: every call is refused with the same words. See
 //!   [`RefusalReason`](crate::raft_transport::RefusalReason) for what follows from that.
 
+use skep_proto::reason::Reason;
 use tonic::{Code, Status};
 
 const TEXT: &str = "raft: member was removed from the cluster";
@@ -26,7 +27,7 @@ pub(crate) fn is_signal(status: &Status) -> bool {
 
 /// Whether a manager refuses this node because the node was removed from the cluster.
 pub fn is_node_refusal(status: &Status) -> bool {
-    status.code() == Code::PermissionDenied && status.message().contains(NODE_REMOVED)
+    Reason::NodeRemoved.is_in(status)
 }
 
 #[cfg(test)]

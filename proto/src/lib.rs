@@ -32,6 +32,7 @@ pub mod network;
 pub mod network_status;
 pub mod pairing;
 mod parts;
+pub mod reason;
 mod redacted;
 pub mod role_constraint;
 pub mod roles;

@@ -3,7 +3,7 @@
 //! Peers match on the texts of [`StoreError`], which are SwarmKit's, letter for letter. So the
 //! object is in the fields, not in the text.
 
-use skep_proto::ids::InvalidId;
+use skep_proto::{ids::InvalidId, reason::Reason};
 
 use crate::{Kind, Refusal};
 
@@ -53,6 +53,15 @@ pub enum UpdateError<E> {
 }
 
 impl<E> UpdateError<E> {
+    /// Returns the reason that the caller of the write gets with its error.
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            UpdateError::Aborted(_) => None,
+            UpdateError::Refused(refusal) => refusal.reason(),
+            UpdateError::Unknown => Some(Reason::OutcomeUnknown),
+        }
+    }
+
     /// Whether the write may still be committed.
     pub fn may_commit(&self) -> bool {
         matches!(self, UpdateError::Unknown)

@@ -1,6 +1,7 @@
 //! The [`Proposer`] trait: replicates the store's log entries.
 
 use bytes::Bytes;
+use skep_proto::reason::Reason;
 
 use crate::Tables;
 
@@ -22,6 +23,18 @@ pub enum Refusal {
     /// This manager is stopping.
     #[error("this manager is shutting down")]
     ShuttingDown,
+}
+
+impl Refusal {
+    /// Returns the reason that the caller of the write gets with its error.
+    pub fn reason(self) -> Option<Reason> {
+        match self {
+            Refusal::NotLeader | Refusal::StaleEpoch | Refusal::ShuttingDown => {
+                Some(Reason::NotLeader)
+            }
+            Refusal::TooLarge | Refusal::Busy => None,
+        }
+    }
 }
 
 /// Replicates the entries of a leader's transactions, in the order of their tickets. The committed

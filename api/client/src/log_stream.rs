@@ -5,6 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use skep_proto::{
     log_notice::is_notice,
     prost_types::Timestamp,
+    reason::Reason,
     swarmkit::{
         LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest,
     },
@@ -132,5 +133,5 @@ fn is_transient(status: &Status) -> bool {
         status.code(),
         Code::Unavailable | Code::Aborted | Code::Cancelled | Code::Unknown
     );
-    transient && !status.message().contains(INCOMPLETE)
+    transient && !Reason::IncompleteLogs.is_in(status)
 }

@@ -6,7 +6,10 @@
 //! the original caller is checked too. And SwarmKit accepts a manager's certificate until it
 //! expires, even if the node was demoted; here the node's current role counts.
 
-use skep_proto::access::Access;
+use skep_proto::{
+    access::Access,
+    reason::{self, Reason},
+};
 use tonic::Status;
 
 use crate::{
@@ -51,9 +54,20 @@ pub enum Denied {
     ForwardedCluster(String),
 }
 
+impl Denied {
+    fn reason(&self) -> Option<Reason> {
+        match self {
+            Denied::Removed(_) => Some(Reason::NodeRemoved),
+            Denied::Forwarder(denied) | Denied::Peer(denied) => denied.reason(),
+            _ => None,
+        }
+    }
+}
+
 impl From<Denied> for Status {
     fn from(denied: Denied) -> Status {
-        Status::permission_denied(format!("Permission denied: {denied}"))
+        let message = format!("Permission denied: {denied}");
+        reason::status(tonic::Code::PermissionDenied, message, denied.reason())
     }
 }
 

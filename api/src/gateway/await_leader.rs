@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_proto::reason::Reason;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -36,7 +37,7 @@ pub(super) async fn await_leader(
         let changed = route.changed();
         match route.leader() {
             Leader::Unknown { for_ticks } if for_ticks > LOST_QUORUM_TICKS => {
-                return Err(Status::unavailable(NO_LEADER));
+                return Err(Reason::NoLeader.attach(Status::unavailable(NO_LEADER)));
             }
             Leader::Unknown { .. } => {}
             known => return Ok(known),

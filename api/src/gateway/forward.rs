@@ -26,6 +26,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, Uri, Version};
 use http_body_util::{BodyExt as _, Full, Limited};
+use skep_proto::reason::Reason;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, body::Body, transport::Channel};
@@ -203,7 +204,8 @@ fn answer(
 /// circulate for ever.
 fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
     match redirects(headers) {
-        Some(from) => Err(Status::resource_exhausted(format!("{REDIRECTED}{from}"))),
+        Some(from) => Err(Reason::SecondRedirect
+            .attach(Status::resource_exhausted(format!("{REDIRECTED}{from}")))),
         None => Ok(()),
     }
 }
@@ -211,9 +213,8 @@ fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
 /// Whether the receiving manager refused to forward the call again, which means that no one has
 /// executed it.
 fn was_redirected_again(response: &Response<Body>) -> bool {
-    Status::from_header_map(response.headers()).is_some_and(|status| {
-        status.code() == Code::ResourceExhausted && status.message().starts_with(REDIRECTED)
-    })
+    Status::from_header_map(response.headers())
+        .is_some_and(|status| Reason::SecondRedirect.is_in(&status))
 }
 
 /// Whether the leader is a stock manager that does not support the service, and any manager can
@@ -328,11 +329,12 @@ fn ended(context: &GatewayState, addr: &str) -> impl Future<Output = Status> + S
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Status {
         match failure {
-            Failure::NotSent(status) | Failure::Unknown(status) => status,
-            Failure::Deadline => Status::deadline_exceeded(
+            Failure::NotSent(status) => status,
+            Failure::Unknown(status) => Reason::OutcomeUnknown.attach(status),
+            Failure::Deadline => Reason::OutcomeUnknown.attach(Status::deadline_exceeded(
                 "the leader did not answer before the caller's deadline; \
                  the call may or may not have been carried out",
-            ),
+            )),
         }
     }
 }

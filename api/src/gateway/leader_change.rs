@@ -8,6 +8,7 @@ use futures::{
 };
 use http::{HeaderMap, Response};
 use parking_lot::Mutex;
+use skep_proto::reason::Reason;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, body::Body};
 
@@ -80,21 +81,11 @@ pub(super) async fn leader_replaced(route: Arc<dyn LeaderRoute>, probe: LeaderPr
     }
 }
 
-/// Endings of the errors with which a manager refuses a write or read because it does not lead or
-/// is stopping. Earlier releases use the same texts.
-const REFUSALS: [&str; 4] = [
-    "this manager is not the leader of the raft group",
-    "the write was built on one that was refused; try again",
-    "this manager is shutting down",
-    "this manager does not lead any more",
-];
-
 /// The status of a response that says that nothing was done because the manager does not lead. The
 /// call can be sent to the next leader.
 pub(super) fn refused_for_leadership(response: &Response<Body>) -> Option<Status> {
     let status = Status::from_header_map(response.headers())?;
-    let refused = status.code() == Code::Unavailable
-        && REFUSALS.iter().any(|refusal| status.message().ends_with(refusal));
+    let refused = status.code() == Code::Unavailable && Reason::NotLeader.is_in(&status);
     refused.then_some(status)
 }
 

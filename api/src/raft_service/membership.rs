@@ -2,9 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use skep_proto::swarmkit::{
-    JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember,
-    raft_membership_server::RaftMembership,
+use skep_proto::{
+    reason::Reason,
+    swarmkit::{
+        JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember,
+        raft_membership_server::RaftMembership,
+    },
 };
 use skep_raft::{Member, MembershipError, RaftId};
 use tonic::{Request, Response, Status, async_trait};
@@ -13,7 +16,7 @@ use super::{RaftServices, clones};
 use crate::{Caller, ManagerProcess};
 
 /// SwarmKit's error if leadership was lost before or during a change.
-pub const LOST_LEADERSHIP: &str = "raft: failed to process the request: node lost leader status";
+const LOST_LEADERSHIP: &str = "raft: failed to process the request: node lost leader status";
 
 #[async_trait]
 impl RaftMembership for RaftServices {
@@ -100,11 +103,14 @@ fn joiners_addr(addr: &str, remote: Option<IpAddr>) -> Result<String, Status> {
 fn status(error: MembershipError) -> Status {
     let text = error.to_string();
     match error {
-        MembershipError::NotLeader => Status::failed_precondition(LOST_LEADERSHIP),
-        MembershipError::Unhealthy { .. }
-        | MembershipError::ChangeInProgress
-        | MembershipError::UnknownOutcome
-        | MembershipError::Stopped => Status::unavailable(text),
+        MembershipError::NotLeader => {
+            Reason::NotLeader.attach(Status::failed_precondition(LOST_LEADERSHIP))
+        }
+        MembershipError::Unhealthy { .. } => {
+            Reason::JoinerUnreachable.attach(Status::unavailable(text))
+        }
+        MembershipError::UnknownOutcome => Reason::OutcomeUnknown.attach(Status::unavailable(text)),
+        MembershipError::ChangeInProgress | MembershipError::Stopped => Status::unavailable(text),
         MembershipError::QuorumLoss { .. }
         | MembershipError::JoinQuorumLoss { .. }
         | MembershipError::Full(_)

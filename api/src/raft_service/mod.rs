@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 pub use dial_back::{FAILURE_KEPT, SUCCESS_KEPT};
-pub use membership::LOST_LEADERSHIP;
 pub use port::RaftPort;
 pub use receiver::VOTES_MAX;
 

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use skep_proto::skep::{DaemonState, GetStatusResponse};
+use skep_proto::{
+    reason::Reason,
+    skep::{DaemonState, GetStatusResponse},
+};
 use tonic::{Code, Status};
 
 /// Exit code of a command that failed.
@@ -317,8 +320,7 @@ fn remedy(error: &str) -> Option<&'static str> {
 
 /// Whether an update failed because of a conflicting update of the same object.
 pub fn is_out_of_sequence(status: &Status) -> bool {
-    // The text is what every implementation of the interface sends; the code alone says "unknown".
-    status.message().contains("update out of sequence")
+    Reason::VersionConflict.is_in(status)
 }
 
 /// Puts untrusted text on one line, and removes control characters.

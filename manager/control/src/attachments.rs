@@ -17,6 +17,7 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::{Id, NodeId, TaskId},
+    reason::{self, Reason},
     swarmkit::{
         Annotations, AttachNetworkRequest, AttachNetworkResponse, DetachNetworkRequest,
         DetachNetworkResponse, Network, NetworkAttachmentConfig, NetworkAttachmentSpec, Node, Task,
@@ -64,10 +65,10 @@ impl AttachmentService {
     ) -> Result<R, Status> {
         self.store.update(transaction).await.map_err(|error| match error {
             UpdateError::Aborted(status) => status,
-            UpdateError::Refused(why) => Status::unavailable(format!("nothing was written: {why}")),
-            UpdateError::Unknown => Status::unknown(
+            UpdateError::Refused(why) => reason::status(tonic::Code::Unavailable, format!("nothing was written: {why}"), why.reason()),
+            UpdateError::Unknown => Reason::OutcomeUnknown.attach(Status::unknown(
                 "leadership was lost while the attachment was written: it may or may not have been made",
-            ),
+            )),
         })
     }
 }

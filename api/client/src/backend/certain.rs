@@ -4,15 +4,11 @@
 //! retried, because the answer shows the outcome of the first attempt: a name is taken, an object
 //! is gone, or a version is old. The stored objects then show whether the write succeeded.
 
-use skep_proto::swarmkit;
+use skep_proto::{reason::Reason, swarmkit};
 use tonic::{Code, Response, Status};
 
 use super::Swarm;
 
-/// How managers say that a write may have been carried out.
-const UNCERTAIN: &str = "may or may not have been";
-/// How they say that an object has changed since it was read.
-pub const OUT_OF_SEQUENCE: &str = "update out of sequence";
 /// Attempts for a write. Each waits for a leader; more than one is seldom lost at a time.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -37,9 +33,10 @@ where
     Outcome { answer: write().await, is_repeated: true }
 }
 
+/// Returns whether the write may have been carried out. A timeout is not retried.
 fn is_uncertain(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unknown)
-        && status.message().contains(UNCERTAIN)
+        && Reason::OutcomeUnknown.is_in(status)
 }
 
 /// Defines methods that shadow those of the generated client.
@@ -136,7 +133,7 @@ impl Swarm {
         };
         let stale = match repeat(write).await {
             Outcome { answer: Err(status), is_repeated: true }
-                if status.message().contains(OUT_OF_SEQUENCE) =>
+                if Reason::VersionConflict.is_in(&status) =>
             {
                 status
             }
@@ -175,7 +172,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_write_that_may_have_been_carried_out_is_repeated() {
         let lost = (Code::Unavailable, "it may or may not have been carried out");
-        let stale = (Code::Unknown, OUT_OF_SEQUENCE);
+        let stale = (Code::Unknown, "update out of sequence");
         let late = (Code::DeadlineExceeded, "it may or may not have been carried out");
         for (answers, expected) in [
             (&[][..], (None, false, 1)),

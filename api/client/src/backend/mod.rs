@@ -28,7 +28,6 @@ use tonic::{
 };
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
-pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use direct::DirectCall;
 pub use pages::{FindObjects, FirstPage, Found, PAGE_OBJECTS_MAX, Paged, Pages};
 pub use replica::{LEADER_TIMEOUT, Replica, StoreVersion};

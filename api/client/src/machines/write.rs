@@ -3,12 +3,12 @@
 use skep_proto::{
     dead_managers::DEMOTED_LABEL,
     pairing::keep_pair_labels,
+    reason::Reason,
     swarmkit::{Node, NodeRole, NodeSpec, RemoveNodeRequest, UpdateNodeRequest, Version},
 };
 use tonic::Status;
 
 use super::{StoredNodes, read::Machine};
-use crate::backend::OUT_OF_SEQUENCE;
 
 /// Attempts to write a node that the leader changes at the same time.
 const ATTEMPTS_MAX: usize = 10;
@@ -23,7 +23,7 @@ pub async fn update(api: &mut impl StoredNodes, request: UpdateNodeRequest) -> R
         spec.annotations.get_or_insert_default().labels.remove(DEMOTED_LABEL);
         if daemon.spec.is_some_and(|spec| spec.desired_role != role) {
             if request.node_version != version(&node) {
-                return Err(Status::unknown(OUT_OF_SEQUENCE));
+                return Err(version_conflict());
             }
             // The role comes first, because it may be refused. The leader then changes the engine's
             // labels and version.
@@ -55,11 +55,11 @@ pub async fn modify_stored(
         let request =
             UpdateNodeRequest { node_version: version(&node), node_id: node.id, spec: Some(spec) };
         match api.update_stored(request).await {
-            Err(status) if status.message().contains(OUT_OF_SEQUENCE) => {}
+            Err(status) if Reason::VersionConflict.is_in(&status) => {}
             result => return result,
         }
     }
-    Err(Status::unknown(OUT_OF_SEQUENCE))
+    Err(version_conflict())
 }
 
 fn version(node: &Node) -> Option<Version> {
@@ -88,9 +88,15 @@ pub async fn remove(
             && daemon.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager);
         if force || !node.is_ready() || is_manager {
             api.remove_stored(request(&daemon, true)).await.map_err(|status| {
-                Status::new(status.code(), status.message().replace(&daemon.id, &node.id))
+                let message = status.message().replace(&daemon.id, &node.id);
+                Status::with_metadata(status.code(), message, status.metadata().clone())
             })?;
         }
     }
     api.remove_stored(request(&node, force)).await
+}
+
+/// Builds the error for a stale version. Docker's clients search for its message.
+fn version_conflict() -> Status {
+    Reason::VersionConflict.attach(Status::unknown("update out of sequence"))
 }

@@ -12,6 +12,7 @@ use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_deployer::content::listed;
 use skep_proto::{
     pairing::partner_id,
+    reason::Reason,
     skep::{ContainerCall, ContainerOperation, GetUsageRequest, UsageGroup, UsageRow},
     swarmkit::list_nodes_request::Filters,
 };
@@ -49,14 +50,13 @@ pub async fn warn(connection: &Connection, stack: &str) {
     }
 }
 
-/// Any other refusal is from the manager, or shows that the node is there.
+/// Returns whether the `skepd` on a task's node does not answer. Any other error is from the
+/// manager, or shows that the node is there.
 async fn is_silent(connection: &Connection, task_id: &str) -> bool {
     let call = ContainerCall::new(task_id, ContainerOperation::State);
     match timeout(ANSWER_TIMEOUT, containers::ask(&connection.backend(), call)).await {
         Ok(Ok(_)) => false,
-        Ok(Err(status)) => {
-            ["is not connected", "does not answer"].iter().any(|why| status.message().contains(why))
-        }
+        Ok(Err(status)) => Reason::NodeUnreachable.is_in(&status),
         Err(_) => true,
     }
 }

@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Serialize;
+use skep_proto::reason::Reason;
 use tonic::{Code, Status};
 
 use super::reply::Json;
@@ -70,7 +71,7 @@ impl From<Status> for ApiError {
     fn from(status: Status) -> ApiError {
         // A manager that is being demoted returns this error shortly before the daemon's status
         // changes.
-        if status.message().starts_with("This node is not a swarm manager") {
+        if Reason::NotManager.is_in(&status) {
             return ApiError::unavailable(status.message());
         }
         let http = http_status(status.code());

@@ -80,7 +80,9 @@ impl Deployer {
             let volume = &step.wanted.volume;
             match merge(volumes, step, options).await {
                 Ok(merged) => Ok(merged),
-                Err(VolumeError::Interrupted(_)) if may_wait => Err(NoFiles::Later),
+                Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) if may_wait => {
+                    Err(NoFiles::Later)
+                }
                 Err(error) if is_partial => {
                     if !dry_run {
                         warnings.push(format!("volume {volume} keeps its newer files: {error}"));
@@ -166,7 +168,9 @@ impl Deployer {
                         warn!(stack, warning, "a volume keeps files of another release");
                     }
                 }
-                Err(VolumeError::Interrupted(_)) => must_retry = true,
+                Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) => {
+                    must_retry = true
+                }
                 Err(error) => {
                     warn!(stack, volume, %error, "a volume keeps files of another release")
                 }

@@ -1,5 +1,6 @@
 //! The error of requests and orders.
 
+use skep_proto::reason::Reason;
 use skep_records::{ReadError, RecordError};
 use skep_store::UpdateError;
 use tonic::Status;
@@ -28,6 +29,9 @@ pub enum HttpsError {
     /// The leadership has ended, or the operator has replaced the certificate.
     #[error("{0}")]
     Interrupted(String),
+    /// Like `Interrupted`, but a write was in flight, and may have been committed.
+    #[error("{0}")]
+    OutcomeUnknown(String),
     #[error(transparent)]
     Record(#[from] RecordError),
 }
@@ -53,6 +57,7 @@ impl From<UpdateError<HttpsError>> for HttpsError {
     fn from(error: UpdateError<HttpsError>) -> Self {
         match error {
             UpdateError::Aborted(error) => error,
+            UpdateError::Unknown => Self::OutcomeUnknown(error.to_string()),
             error => Self::Interrupted(error.to_string()),
         }
     }
@@ -63,6 +68,9 @@ impl From<HttpsError> for Status {
         match error {
             HttpsError::NotFound(_) => Status::not_found(error.to_string()),
             HttpsError::Interrupted(_) => Status::aborted(error.to_string()),
+            HttpsError::OutcomeUnknown(_) => {
+                Reason::OutcomeUnknown.attach(Status::aborted(error.to_string()))
+            }
             _ => Status::failed_precondition(error.to_string()),
         }
     }

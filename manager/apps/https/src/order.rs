@@ -43,7 +43,7 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
             };
             modify(&https.store, &record, store).await.map(drop)
         }
-        Err(error @ HttpsError::Interrupted(_)) => Err(error),
+        Err(error @ (HttpsError::Interrupted(_) | HttpsError::OutcomeUnknown(_))) => Err(error),
         Err(error) => {
             if matches!(error, HttpsError::Busy { .. }) {
                 info!(name = record.name, %error, "the order of a certificate is delayed");

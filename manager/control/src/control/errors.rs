@@ -7,6 +7,7 @@
 //! version is Unknown with the text "update out of sequence".
 
 use skep_objects::{cluster_volumes::EngineTooOld, quote::shown};
+use skep_proto::reason::{self, Reason};
 use skep_raft_group::RaftGroupError;
 use skep_records::{ReadError, RecordError};
 use skep_store::{Kind, Refusal, StoreError, UpdateError};
@@ -61,8 +62,13 @@ pub enum ControlError {
     )]
     Unknown,
     /// The raft group did not confirm that this manager is up to date.
-    #[error("this manager cannot read the swarm's state now: {0}")]
-    Unreadable(String),
+    #[error("this manager cannot read the swarm's state now: {message}")]
+    Unreadable {
+        /// The error of the raft group.
+        message: String,
+        /// Whether the cause is that another manager is the leader.
+        is_not_leader: bool,
+    },
     /// Something that the cluster cannot be without is missing.
     #[error("{0}")]
     Internal(String),
@@ -89,6 +95,16 @@ impl ControlError {
         ControlError::NotFound { kind, key }
     }
 
+    fn reason(&self) -> Option<Reason> {
+        match self {
+            ControlError::Store(StoreError::OutOfSequence { .. }) => Some(Reason::VersionConflict),
+            ControlError::Refused(refusal) => refusal.reason(),
+            ControlError::Unreadable { is_not_leader: true, .. } => Some(Reason::NotLeader),
+            ControlError::Unknown => Some(Reason::OutcomeUnknown),
+            _ => None,
+        }
+    }
+
     fn code(&self) -> Code {
         match self {
             ControlError::Invalid(Invalid::Argument(_)) => Code::InvalidArgument,
@@ -103,7 +119,7 @@ impl ControlError {
             ControlError::Store(StoreError::OutOfSequence { .. }) => Code::Unknown,
             ControlError::Store(_) => Code::InvalidArgument,
             ControlError::Refused(Refusal::TooLarge) => Code::ResourceExhausted,
-            ControlError::Refused(_) | ControlError::Unreadable(_) => Code::Unavailable,
+            ControlError::Refused(_) | ControlError::Unreadable { .. } => Code::Unavailable,
             ControlError::Unknown => Code::Unknown,
             ControlError::Internal(_) => Code::Internal,
         }
@@ -167,7 +183,8 @@ impl From<UpdateError<ControlError>> for ControlError {
 
 impl From<RaftGroupError> for ControlError {
     fn from(error: RaftGroupError) -> ControlError {
-        ControlError::Unreadable(error.to_string())
+        let is_not_leader = matches!(error, RaftGroupError::NotLeader);
+        ControlError::Unreadable { message: error.to_string(), is_not_leader }
     }
 }
 
@@ -179,7 +196,7 @@ impl From<ControlError> for Status {
                 (0..=STATUS_TEXT_MAX).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
             text.truncate(end);
         }
-        Status::new(error.code(), text)
+        reason::status(error.code(), text, error.reason())
     }
 }
 

@@ -61,7 +61,7 @@ impl Runner {
             self.copy().await?;
         }
         let uploaded = self.upload().await;
-        if matches!(uploaded, Err(VolumeError::Interrupted(_))) {
+        if matches!(uploaded, Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_))) {
             self.set(|run| enter(run, Phase::Waiting)).await?;
         }
         uploaded

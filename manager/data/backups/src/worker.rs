@@ -112,7 +112,9 @@ impl Worker for Runner {
             self.interruptions.reset();
         }
         let next = match result {
-            Err(VolumeError::Interrupted(why)) if self.interruptions.may_retry() => {
+            Err(VolumeError::Interrupted(why) | VolumeError::OutcomeUnknown(why))
+                if self.interruptions.may_retry() =>
+            {
                 let shown = self.set(|run| run.message = format!("retrying: {why}")).await;
                 shown.map(|()| Next::AfterBackoff)
             }

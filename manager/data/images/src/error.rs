@@ -3,6 +3,7 @@
 use std::io;
 
 use skep_oci::{InvalidImage, digest::short, piece::DamagedPiece};
+use skep_proto::reason::Reason;
 use skep_raft_group::RaftGroupError;
 use skep_records::{ReadError, RecordError};
 use skep_store::{StoreError, UpdateError};
@@ -34,6 +35,9 @@ pub enum ImageError {
     /// A repetition may succeed.
     #[error("{0}")]
     Interrupted(String),
+    /// Like `Interrupted`, but a write was in flight, and may have been committed.
+    #[error("{0}")]
+    OutcomeUnknown(String),
 }
 
 impl From<ImageError> for Status {
@@ -47,6 +51,9 @@ impl From<ImageError> for Status {
                 Status::failed_precondition(text)
             }
             ImageError::Interrupted(_) => Status::unavailable(text),
+            ImageError::OutcomeUnknown(_) => {
+                Reason::OutcomeUnknown.attach(Status::unavailable(text))
+            }
         }
     }
 }
@@ -94,6 +101,7 @@ impl From<UpdateError<ImageError>> for ImageError {
     fn from(error: UpdateError<ImageError>) -> ImageError {
         match error {
             UpdateError::Aborted(error) => error,
+            UpdateError::Unknown => Self::OutcomeUnknown(error.to_string()),
             error => ImageError::Interrupted(error.to_string()),
         }
     }

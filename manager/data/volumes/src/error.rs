@@ -1,6 +1,6 @@
 //! The error of requests and operations.
 
-use skep_proto::{skep::BackupFailure, swarmkit::Volume};
+use skep_proto::{reason::Reason, skep::BackupFailure, swarmkit::Volume};
 use skep_records::{ReadError, RecordError};
 use skep_restic::ResticError;
 use skep_store::{By, StoreError, Tables, UpdateError};
@@ -24,6 +24,9 @@ pub enum VolumeError {
     /// A node or the leader was away, so another attempt may succeed.
     #[error("{0}")]
     Interrupted(String),
+    /// Like `Interrupted`, but a write was in flight, and may have been committed.
+    #[error("{0}")]
+    OutcomeUnknown(String),
     /// The swarm has no repository for backups.
     #[error(
         "the swarm has no repository for backups; add one with 'skep backup repository add --password-file FILE URL'"
@@ -85,6 +88,7 @@ impl From<UpdateError<VolumeError>> for VolumeError {
     fn from(error: UpdateError<VolumeError>) -> Self {
         match error {
             UpdateError::Aborted(error) => error,
+            UpdateError::Unknown => Self::OutcomeUnknown(error.to_string()),
             error => Self::Interrupted(error.to_string()),
         }
     }
@@ -98,6 +102,9 @@ impl From<VolumeError> for Status {
             }
             VolumeError::Denied(_) => Status::permission_denied(error.to_string()),
             VolumeError::Interrupted(_) => Status::aborted(error.to_string()),
+            VolumeError::OutcomeUnknown(_) => {
+                Reason::OutcomeUnknown.attach(Status::aborted(error.to_string()))
+            }
             _ => Status::failed_precondition(error.to_string()),
         }
     }

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use reqwest::Url;
-use skep_proto::skep::{
-    AddReceiverRequest, ListReceiversRequest, ListReceiversResponse, Notification,
-    NotificationFormat as Format, NotificationReceiver as Receiver, ReceiverRequest,
-    ReceiverSummary, notifications_server::Notifications,
+use skep_proto::{
+    reason,
+    skep::{
+        AddReceiverRequest, ListReceiversRequest, ListReceiversResponse, Notification,
+        NotificationFormat as Format, NotificationReceiver as Receiver, ReceiverRequest,
+        ReceiverSummary, notifications_server::Notifications,
+    },
 };
 use skep_store::{Tables, Tx, UpdateError, View};
 use tokio::time::timeout;
@@ -105,7 +108,7 @@ impl Notifier {
     ) -> Result<(), Status> {
         self.store.update(change).await.map_err(|error| match error {
             UpdateError::Aborted(status) => status,
-            error => Status::aborted(error.to_string()),
+            error => reason::status(tonic::Code::Aborted, error.to_string(), error.reason()),
         })
     }
 

@@ -6,6 +6,7 @@ use skep_api::Caller;
 use skep_objects::cluster;
 use skep_proto::{
     ids::{Id, NodeId},
+    reason,
     swarmkit::{
         Certificate, IssueNodeCertificateRequest, IssueNodeCertificateResponse, Node,
         NodeCertificateStatusRequest, NodeCertificateStatusResponse, issuance_status::State,
@@ -207,6 +208,6 @@ fn status(error: UpdateError<Failed>) -> Status {
         UpdateError::Refused(Refusal::TooLarge) => {
             Status::invalid_argument("the request is too large to be stored")
         }
-        error => Status::unavailable(error.to_string()),
+        error => reason::status(tonic::Code::Unavailable, error.to_string(), error.reason()),
     }
 }

@@ -6,6 +6,7 @@ use skep_api::{Caller, CallerKind};
 use skep_ca::{Csr, key::CsrError, token};
 use skep_proto::{
     ids::NodeId,
+    reason::Reason,
     swarmkit::{
         Annotations, Certificate, Cluster, IssuanceStatus, IssueNodeCertificateRequest, Node,
         NodeRole, NodeSpec, issuance_status::State, node_spec,
@@ -34,7 +35,8 @@ impl From<Refused> for Status {
     fn from(refused: Refused) -> Status {
         let text = refused.to_string();
         match refused {
-            Refused::UnknownNode(_) => Status::not_found(text),
+            Refused::UnknownNode(_) => Reason::UnknownNode.attach(Status::not_found(text)),
+            Refused::Token => Reason::NeedsJoinToken.attach(Status::invalid_argument(text)),
             _ => Status::invalid_argument(text),
         }
     }

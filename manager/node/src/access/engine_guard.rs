@@ -9,7 +9,7 @@ use skep_access::{Principal, rules::Need};
 use skep_ca::users::TOKEN_PREFIX;
 use skep_client::{entrance::Entrance, identity::Identity};
 use skep_engine_api::server::{Admission, EngineCall, Guard};
-use skep_proto::roles::Permission;
+use skep_proto::{reason::Reason, roles::Permission};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -110,8 +110,9 @@ impl Guard for EngineGuard {
             {
                 return Ok(Admission { is_admin: identity == Identity::Root, identity });
             }
-            let access = Access::of(&self.daemon)
-                .ok_or_else(|| Status::unavailable("This node is not a swarm manager."))?;
+            let access = Access::of(&self.daemon).ok_or_else(|| {
+                Reason::NotManager.attach(Status::unavailable("This node is not a swarm manager."))
+            })?;
             let admitted = access
                 .admit(&identity, self.entrance.remote_addr(), Need::Somewhere(permission))
                 .await;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use skep_client::identity::Identity;
-use skep_proto::skep::AuditRecord;
+use skep_proto::{reason::Reason, skep::AuditRecord};
 use tonic::{Code, Status};
 
 use crate::daemon::Daemon;
@@ -59,7 +59,7 @@ impl Outcome {
         }
     }
 
-    /// Of a call that a service has answered with this status, or without one.
+    /// Classifies a finished call by its gRPC status. No status means success.
     pub fn of(status: Option<&Status>) -> Outcome {
         let Some(status) = status.filter(|status| status.code() != Code::Ok) else {
             return Outcome::Ok;
@@ -67,8 +67,8 @@ impl Outcome {
         match status.code() {
             Code::PermissionDenied | Code::Unauthenticated => Outcome::refusal(status),
             Code::DeadlineExceeded | Code::Cancelled => Outcome::Unknown,
-            _ if status.message().contains("may or may not have been") => Outcome::Unknown,
-            _ if status.message().contains("update out of sequence") => {
+            _ if Reason::OutcomeUnknown.is_in(status) => Outcome::Unknown,
+            _ if Reason::VersionConflict.is_in(status) => {
                 Outcome::Failed("VersionConflict".to_owned())
             }
             code => Outcome::Failed(format!("{code:?}")),

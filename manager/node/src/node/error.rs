@@ -1,5 +1,6 @@
 //! Errors of a node, and their gRPC codes.
 
+use skep_proto::reason::{self, Reason};
 use skep_raft::{MembershipError, StartError, TransferError};
 use tonic::{Code, Status};
 
@@ -129,6 +130,12 @@ impl From<NodeError> for Status {
             | NodeError::Raft(_)
             | NodeError::Ended(_) => Code::Internal,
         };
-        Status::new(code, error.to_string())
+        let reason = match &error {
+            NodeError::NotManager => Some(Reason::NotManager),
+            NodeError::Membership(MembershipError::NotLeader) => Some(Reason::NotLeader),
+            NodeError::Membership(MembershipError::UnknownOutcome) => Some(Reason::OutcomeUnknown),
+            _ => None,
+        };
+        reason::status(code, error.to_string(), reason)
     }
 }

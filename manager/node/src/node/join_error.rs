@@ -1,26 +1,21 @@
 //! Errors of a join: which of them are retried, and what the operator is told.
 //!
 //! The leader answers with a gRPC status. Several errors share a code, and a stock leader uses
-//! codes of its own, so the text decides where the code does not.
+//! codes of its own, so the reason decides where the code does not.
 
-use skep_api::raft_service::LOST_LEADERSHIP;
+use skep_proto::reason::Reason;
 use tonic::{Code, Status};
 
 use super::NodeError;
-
-/// Part of the leader's text when it cannot reach this manager at the advertised address.
-const UNREACHABLE_JOINER: &str = "at the address it gave";
-/// Part of a stock manager's text while there is no leader.
-const NO_LEADER: &str = "does not have a leader";
 
 /// Whether to retry a join that was answered with this status. All other errors are final.
 pub fn is_transient(status: &Status) -> bool {
     match status.code() {
         // The leader could not dial back. That is a matter of this manager's address, and a retry
         // does not change it.
-        Code::Unavailable => !status.message().contains(UNREACHABLE_JOINER),
-        Code::Unknown => status.message().contains(NO_LEADER),
-        Code::FailedPrecondition => status.message() == LOST_LEADERSHIP,
+        Code::Unavailable => !Reason::JoinerUnreachable.is_in(status),
+        Code::Unknown => Reason::NoLeader.is_in(status),
+        Code::FailedPrecondition => Reason::NotLeader.is_in(status),
         // Another manager may answer.
         Code::Aborted | Code::ResourceExhausted | Code::Cancelled | Code::DeadlineExceeded => true,
         _ => false,

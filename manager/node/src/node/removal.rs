@@ -4,18 +4,17 @@
 use std::sync::Arc;
 
 use skep_agent::AgentState;
-use skep_api::removed::{self, NODE_REMOVED};
+use skep_api::removed::NODE_REMOVED;
 use skep_ca::{
     SecurityConfig,
     enroll::{self, EnrollError, Managers},
 };
 use skep_objects::node::desired_role;
-use skep_proto::swarmkit::{Node, NodeRole};
+use skep_proto::{
+    reason::Reason,
+    swarmkit::{Node, NodeRole},
+};
 use tokio::sync::watch;
-use tonic::Code;
-
-/// The words by which the CA refuses a request that proves nothing (SwarmKit's text).
-const NEEDS_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 /// Resolves when a manager refuses this node's session because it was removed, and the CA confirms
 /// it.
@@ -25,9 +24,7 @@ pub(super) async fn removed_from_cluster(
     security: &SecurityConfig,
 ) -> String {
     loop {
-        let refused = |state: &AgentState| {
-            state.last_error.as_ref().is_some_and(|error| error.contains(NODE_REMOVED))
-        };
+        let refused = |state: &AgentState| state.last_reason == Some(Reason::NodeRemoved);
         if session.wait_for(refused).await.is_err() {
             return std::future::pending().await;
         }
@@ -70,15 +67,11 @@ pub(super) async fn removal_reason(
     security: &SecurityConfig,
 ) -> Option<String> {
     let gone = match enroll::renew(managers, security, true).await {
-        Err(EnrollError::Refused(status)) => {
-            let text = status.message();
-            match status.code() {
-                Code::NotFound => text.contains("not found when attempting to renew"),
-                // The CA treats a removed node as an unknown one, and asks for a token.
-                Code::InvalidArgument => text.contains(NEEDS_TOKEN),
-                _ => removed::is_node_refusal(&status),
-            }
-        }
+        // The CA treats a removed node as an unknown one, and may ask for a token.
+        Err(EnrollError::Refused(status)) => matches!(
+            Reason::of(&status),
+            Some(Reason::UnknownNode | Reason::NeedsJoinToken | Reason::NodeRemoved)
+        ),
         Err(EnrollError::Removed(_)) => true,
         // An unused certificate is harmless: the next renewal replaces it.
         Ok(_) | Err(_) => false,

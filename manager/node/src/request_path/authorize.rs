@@ -22,7 +22,7 @@ use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
 use skep_control::audit_summary;
-use skep_proto::{roles::Permission, skep::SignInRequest};
+use skep_proto::{reason::Reason, roles::Permission, skep::SignInRequest};
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
@@ -92,7 +92,8 @@ where
                 return call.run(request, inner).map(Ok).boxed();
             }
             _ if is_root => return inner.oneshot(request).boxed(),
-            (None, _) => Status::unavailable("This node is not a swarm manager; call another one"),
+            (None, _) => Reason::NotManager
+                .attach(Status::unavailable("This node is not a swarm manager; call another one")),
             (_, None) => Status::unimplemented("unknown method"),
         };
         std::future::ready(Ok(refusal.into_http())).boxed()
@@ -316,7 +317,8 @@ impl Call {
         if ![Code::NotFound, Code::AlreadyExists, Code::PermissionDenied].contains(&status.code()) {
             self.access.with_scope(principal, |scope| scope.scrub(&mut text));
         }
-        (text != status.message()).then(|| Status::new(status.code(), text))
+        let metadata = status.metadata().clone();
+        (text != status.message()).then(|| Status::with_metadata(status.code(), text, metadata))
     }
 
     fn filtered(

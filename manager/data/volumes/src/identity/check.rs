@@ -67,7 +67,7 @@ impl Volumes {
                 }
                 Step::Mark(mark) => match self.mark(node_id, name, found.mark, mark).await {
                     // Another check may have been first.
-                    Ok(()) | Err(VolumeError::Interrupted(_)) => {}
+                    Ok(()) | Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) => {}
                     Err(error) => return self.without_answer(&pin, error).await,
                 },
             }
@@ -78,7 +78,7 @@ impl Volumes {
     /// A node that cannot take a mark must not keep tasks waiting for one.
     async fn without_answer(&self, pin: &VolumePin, error: VolumeError) -> Result<Checked> {
         debug!(%error, volume = pin.name, "cannot identify the data of a volume");
-        if matches!(error, VolumeError::Interrupted(_)) {
+        if matches!(error, VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) {
             return Ok(Checked::NoAnswer);
         }
         let Some(data) = &pin.data else { return Ok(Checked::Unsupported) };

@@ -81,7 +81,7 @@ impl Runner {
                 Ok(found) if !found.exists || found.is_empty => {
                     return refuse(format!("the job has left volume {name} empty"));
                 }
-                Err(error @ VolumeError::Interrupted(_))
+                Err(error @ (VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)))
                     if has_skepd(&self.volumes.store.view(), &node_id) =>
                 {
                     return Err(error);

@@ -68,14 +68,16 @@ impl OperationWorker {
 
     async fn store(&mut self, result: error::Result<()>) -> Result<Next, Failure> {
         let result = match result {
-            Err(VolumeError::Interrupted(why)) if self.may_retry() => {
+            Err(VolumeError::Interrupted(why) | VolumeError::OutcomeUnknown(why))
+                if self.may_retry() =>
+            {
                 let prepared = self.prepare_retry(&why).await;
                 prepared.map_err(|error| {
                     Failure::new("cannot restart an operation; retrying", error)
                 })?;
                 return Ok(Next::AfterBackoff);
             }
-            Err(VolumeError::Interrupted(why)) => refuse(why),
+            Err(VolumeError::Interrupted(why) | VolumeError::OutcomeUnknown(why)) => refuse(why),
             result => result,
         };
         let ended = self.runner.end(result).await;

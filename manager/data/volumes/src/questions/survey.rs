@@ -96,7 +96,9 @@ async fn ask(volumes: &Volumes, node: Arc<Node>, paths: &[String]) -> (String, A
                 .map(|found| Vec::from_iter(found.states()))
                 .filter(|states| states.len() == paths.len())
                 .map_or(Answer::Unknown, Answer::Has),
-            Err(_) | Ok(Err(VolumeError::Interrupted(_))) => Answer::Silent,
+            Err(_) | Ok(Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_))) => {
+                Answer::Silent
+            }
             // Its skepd is too old, or cannot see the host's files.
             Ok(Err(_)) => Answer::Unknown,
         }

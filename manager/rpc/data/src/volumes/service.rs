@@ -12,18 +12,21 @@ use skep_access::spec::Checker;
 use skep_ca::Clock;
 use skep_control::{audit_summary, query::QueryPool};
 use skep_csi::members;
-use skep_proto::skep::{
-    AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest,
-    ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
-    ListNodeDataRequest, ListNodeDataResponse, ListStackObstaclesRequest,
-    ListStackObstaclesResponse, ListStackVolumesRequest, ListStackVolumesResponse,
-    ListUnusedVolumesRequest, ListVolumeOperationsRequest, MergeFilesRequest, MergedFiles,
-    MoveVolumesRequest, PinVolumeRequest, PruneStickySlotsRequest, PruneStickySlotsResponse,
-    RemoveLocalVolumeRequest, RemoveStackVolumesRequest, RemoveStackVolumesResponse,
-    RestoreFilesRequest, RestoreFilesResponse, RestoreVolumeRequest, RestoreVolumeResponse,
-    SeedVolumeRequest, SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes,
-    UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
-    local_volumes_server::LocalVolumes,
+use skep_proto::{
+    reason,
+    skep::{
+        AcceptVolumeRequest, CancelVolumeOperationsRequest, DetachVolumeRequest,
+        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ListLocalVolumesRequest,
+        ListLocalVolumesResponse, ListNodeDataRequest, ListNodeDataResponse,
+        ListStackObstaclesRequest, ListStackObstaclesResponse, ListStackVolumesRequest,
+        ListStackVolumesResponse, ListUnusedVolumesRequest, ListVolumeOperationsRequest,
+        MergeFilesRequest, MergedFiles, MoveVolumesRequest, PinVolumeRequest,
+        PruneStickySlotsRequest, PruneStickySlotsResponse, RemoveLocalVolumeRequest,
+        RemoveStackVolumesRequest, RemoveStackVolumesResponse, RestoreFilesRequest,
+        RestoreFilesResponse, RestoreVolumeRequest, RestoreVolumeResponse, SeedVolumeRequest,
+        SnapshotVolumeRequest, UnpinVolumeRequest, UnusedVolumes, UploadVolumeRequest,
+        UploadVolumeResponse, VolumeChange, VolumeOperations, local_volumes_server::LocalVolumes,
+    },
 };
 use skep_raft_group::RaftGroup;
 use skep_records::volumes::operations;
@@ -160,7 +163,9 @@ impl LocalVolumes for VolumesService {
         match self.volumes.store.update(|tx| skep_csi::detach(tx, request.get_ref())).await {
             Ok(change) => Ok(Response::new(change)),
             Err(UpdateError::Aborted(error)) => Err(error.into()),
-            Err(error) => Err(Status::aborted(error.to_string())),
+            Err(error) => {
+                Err(reason::status(tonic::Code::Aborted, error.to_string(), error.reason()))
+            }
         }
     }
 

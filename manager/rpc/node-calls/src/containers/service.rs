@@ -10,6 +10,7 @@ use skep_objects::{
 };
 use skep_proto::{
     containers::Method,
+    reason::Reason,
     skep::{
         ContainerCall, ContainerFrame, ListContainersRequest, ListContainersResponse, NodeCommand,
         TaskContainer, container_frame::Kind, containers_server::Containers,
@@ -57,21 +58,21 @@ impl ContainersService {
         let host = names::hostname(&node).to_owned();
         let input = frames.take_while(|frame| ready(frame.is_ok())).boxed();
         let command = NodeCommand { call: Some(call), container_id, ..Default::default() };
-        let open =
-            self.links.call(reporter(&node), command, input).await.map_err(
-                |error| match error {
-                    CallError::NoLink => Status::failed_precondition(format!(
-                        "node {host} cannot be reached: {}",
-                        skep_resource_usage::why_unlinked(&node)
-                    )),
-                    CallError::TooMany => Status::resource_exhausted(format!(
-                        "node {host} has too many open calls; end some"
-                    )),
-                    CallError::TimedOut => Status::unavailable(format!(
-                        "skepd on node {host} does not answer; check the node and its network"
-                    )),
-                },
-            )?;
+
+        let describe = |error| match error {
+            CallError::NoLink => {
+                let why = skep_resource_usage::why_unlinked(&node);
+                let message = format!("node {host} cannot be reached: {why}");
+                Reason::NodeUnreachable.attach(Status::failed_precondition(message))
+            }
+            CallError::TooMany => {
+                Status::resource_exhausted(format!("node {host} has too many open calls; end some"))
+            }
+            CallError::TimedOut => Reason::NodeUnreachable.attach(Status::unavailable(format!(
+                "skepd on node {host} does not answer; check the node and its network"
+            ))),
+        };
+        let open = self.links.call(reporter(&node), command, input).await.map_err(describe)?;
         Ok(Response::new(output(open, host)))
     }
 

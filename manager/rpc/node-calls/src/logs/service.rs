@@ -7,6 +7,7 @@ use prost::Message as _;
 use skep_dispatcher::calling_node;
 use skep_proto::{
     ids::{Id, NodeId},
+    reason::Reason,
     swarmkit::{
         ListenSubscriptionsRequest, PublishLogsMessage, PublishLogsResponse, SubscribeLogsMessage,
         SubscribeLogsRequest, SubscriptionMessage, log_broker_server, logs_server,
@@ -89,7 +90,10 @@ impl ClientStream {
                 // A node may be done before its last messages are read.
                 Err(missing) => match self.queued.try_recv() {
                     Ok(first) => return Some(Ok(self.message(first))),
-                    Err(_) => return missing.map(|text| Err(Status::unknown(text))),
+                    Err(_) => {
+                        return missing
+                            .map(|text| Err(Reason::IncompleteLogs.attach(Status::unknown(text))));
+                    }
                 },
             };
             let wait = deadline.map(|until| until.saturating_sub(self.term.now()));
@@ -204,7 +208,7 @@ pub(super) async fn publish(
         let message = tokio::select! {
             message = messages.next() => message,
             () = term.over.cancelled() => {
-                return Err(Status::unavailable("this manager does not lead any more"));
+                return Err(Reason::NotLeader.attach(Status::unavailable("this manager does not lead any more")));
             }
         };
         let message = match message {

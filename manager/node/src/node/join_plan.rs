@@ -1,0 +1,48 @@
+//! The validated arguments of `skep swarm join`.
+
+use skep_ca::JoinToken;
+use skep_input::InvalidValue;
+
+/// The largest number of manager addresses that a join accepts.
+const REMOTES_MAX: usize = 64;
+
+/// The managers to join, and the parsed join token.
+#[derive(Clone, Debug)]
+pub struct JoinPlan {
+    /// `host:port` of managers, tried in order.
+    pub remotes: Vec<String>,
+    /// The join token.
+    pub token: JoinToken,
+}
+
+impl JoinPlan {
+    /// Checks the number of addresses, and parses the token.
+    pub fn new(remotes: Vec<String>, token: &str) -> Result<JoinPlan, InvalidValue> {
+        if remotes.is_empty() || remotes.len() > REMOTES_MAX {
+            return Err(InvalidValue::new(format!(
+                "a join needs the addresses of 1 to {REMOTES_MAX} managers"
+            )));
+        }
+        let token = token
+            .trim()
+            .parse::<JoinToken>()
+            .map_err(|error| InvalidValue::new(error.to_string()))?;
+        if token.requires_fips() {
+            return Err(InvalidValue::new(
+                "this is the token of a FIPS swarm, which skepd cannot join",
+            ));
+        }
+        Ok(JoinPlan { remotes, token })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_needs_a_valid_token_and_an_address() {
+        assert!(JoinPlan::new(vec!["h:1".into()], "SWMTKN-1-x").is_err());
+        assert!(JoinPlan::new(vec![], "SWMTKN-1-x").is_err());
+    }
+}

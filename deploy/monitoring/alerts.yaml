@@ -140,14 +140,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "network {{ $labels.network }} has {{ $value }} free addresses"
-          description: "Replace it with a larger one before nodes and tasks wait: docs/operations/maintenance.md, \"Replace a full network\"."
+          description: "Replace it with a larger one before nodes and tasks wait: docs/guides/networks.md, \"Replace a network\"."
       - alert: SkepNodesWaitForAddresses
         expr: skep_network_waiting_nodes > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes wait for an address in a network, and start none of its tasks"
-          description: "`skep node ls` shows the nodes: docs/operations/maintenance.md, \"Replace a full network\"."
+          description: "`skep node ls` shows the nodes: docs/guides/networks.md, \"Replace a network\"."
       - alert: SkepBackupOld
         # Managers may write to folders of their own, so the newest of all counts.
         expr: |

@@ -114,9 +114,9 @@ async fn every_served_metric_is_documented() {
     // written.
     let code = concat!(
         include_str!("../node/src/metrics.rs"),
-        include_str!("../services/src/workloads/metrics.rs"),
+        include_str!("../rpc/workloads/src/workloads/metrics.rs"),
         include_str!("../rpc/node-calls/src/usage/metrics.rs"),
-        include_str!("../services/src/https/metrics.rs"),
+        include_str!("../rpc/workloads/src/https/metrics.rs"),
         include_str!("../rpc/data/src/volumes/metrics.rs")
     );
     let stale: Vec<_> = documented

@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, path::Path, process::Command};
 
 use skep_testkit::{
-    examples::{examples, files, lines_match},
+    examples::{as_tested, examples, files, lines_match},
     requirements::{missing_programs, skipped},
 };
 
@@ -16,7 +16,8 @@ use crate::daemon::skepd::{Daemon, SKEP, text};
 
 fn document(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    let page = std::fs::read_to_string(&path);
+    as_tested(&page.unwrap_or_else(|error| panic!("{}: {error}", path.display())))
 }
 
 fn examples_hold(page: &str, daemon: &Daemon) {

@@ -3,6 +3,17 @@
 //!
 //! An example is a line `$ COMMAND` and its output. In the output, `…` matches any text, and a line
 //! with only `…` matches any number of lines.
+//!
+//! What only a test needs is in HTML comments, which readers do not see. A comment may have whole
+//! blocks, and `<!-- test: OLD => NEW -->` replaces a text in all of the page.
+
+/// Applies the page's replacements, such as that of an application's image by a simulated one.
+pub fn as_tested(page: &str) -> String {
+    let replacements = page.lines().filter_map(|line| {
+        line.strip_prefix("<!-- test: ")?.strip_suffix(" -->")?.split_once(" => ")
+    });
+    replacements.fold(page.to_owned(), |text, (old, new)| text.replace(old, new))
+}
 
 /// The examples of a page: each command with its expected output.
 pub fn examples(page: &str) -> Vec<(String, Vec<String>)> {

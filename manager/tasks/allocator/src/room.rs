@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// What to do about a full ingress network.
-pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one (docs/operations/maintenance.md, \"Replace a full network\")";
+pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one (docs/guides/networks.md, \"Replace a network\")";
 
 /// The addresses of a network: of the family that has the smallest part left, because users need
 /// one of each.

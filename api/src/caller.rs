@@ -73,7 +73,7 @@ impl Caller {
         self.has_unit(WORKER_UNIT)
     }
 
-    /// The address without its port, if it is one.
+    /// Returns the caller's IP address, or `None` if `remote_addr` is not `ip:port`.
     pub fn remote_ip(&self) -> Option<IpAddr> {
         let (host, _) = self.remote_addr.rsplit_once(':')?;
         let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);

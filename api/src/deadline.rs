@@ -11,7 +11,7 @@ pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// Maximum timeout, so that adding it to the current time cannot overflow an `Instant`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The caller's deadline; `None` if there is none, or it is invalid.
+/// Returns the caller's deadline, or `None` if the header is missing or invalid.
 pub fn deadline(headers: &HeaderMap, now: Instant) -> Option<Instant> {
     let timeout = parse(headers.get(GRPC_TIMEOUT)?.to_str().ok()?)?;
     Some(now + timeout.min(TIMEOUT_MAX))
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_what_is_passed_on() {
+    fn the_header_carries_the_remaining_time() {
         let now = Instant::now();
         let mut headers = HeaderMap::new();
         write(&mut headers, Some(now + Duration::from_secs(3)), now + Duration::from_secs(1));

@@ -47,8 +47,8 @@ pub enum Disconnect {
     /// The manager that forwarded the call ended it, and is still connected: the caller is gone
     /// from there, or that manager is stopping.
     Forwarded,
-    /// The connection of the manager that forwarded the call broke. The caller may be well, and
-    /// looks for another manager.
+    /// The connection of the manager that forwarded the call broke. The caller may still be
+    /// running, and then looks for another manager.
     Forwarder,
 }
 
@@ -59,7 +59,8 @@ type Callback = Box<dyn FnOnce(Disconnect) + Send>;
 pub struct OnDisconnect(Arc<Mutex<Option<Callback>>>);
 
 impl OnDisconnect {
-    /// Calls this when the caller is gone. Replaces an earlier callback of the same stream.
+    /// Registers the callback to run when the caller is gone. Replaces an earlier callback of the
+    /// same stream.
     pub fn call(&self, callback: impl FnOnce(Disconnect) + Send + 'static) {
         *self.0.lock() = Some(Box::new(callback));
     }
@@ -78,8 +79,8 @@ impl OnDisconnect {
 pub(crate) struct ConnectionState(Arc<AtomicBool>);
 
 impl ConnectionState {
-    /// The peer closed the connection, or it broke. Set before HTTP/2 knows, and so before any
-    /// stream ends for it.
+    /// Records that the peer closed the connection, or that it broke. This is called before the
+    /// HTTP/2 layer notices, and so before any of the connection's streams is dropped.
     pub fn close(&self) {
         self.0.store(true, Relaxed);
     }
@@ -108,7 +109,7 @@ impl StreamGuard {
         StreamGuard { on_disconnect, connection, is_forwarded }
     }
 
-    /// Guards the response, if the service asked for it.
+    /// Moves the guard into the response body, if the service has registered a callback.
     pub fn attach(self, response: Response<Body>) -> Response<Body> {
         if self.on_disconnect.0.lock().is_none() {
             return response;
@@ -131,14 +132,15 @@ impl Drop for StreamGuard {
     }
 }
 
-/// A response that the service ends, or the caller.
+/// A response body that runs the disconnect callback if it is dropped before the service ends it.
 struct GuardedBody {
     body: Body,
     guard: StreamGuard,
 }
 
 impl Drop for GuardedBody {
-    /// An error without a message has no frames.
+    /// Disarms the guard if the body has ended. A response that is only an error status has no
+    /// frames, so `poll_frame` may never see its end.
     fn drop(&mut self) {
         if http_body::Body::is_end_stream(&self.body) {
             self.guard.disarm();

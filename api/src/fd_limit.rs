@@ -25,8 +25,8 @@ pub fn raise() -> io::Result<Option<u64>> {
     Ok(limit.maximum)
 }
 
-/// Whether a connection uses a reserved descriptor. The system assigns the lowest free number, so
-/// all lower ones are in use then.
+/// Returns whether a connection uses a reserved descriptor. The system assigns the lowest free
+/// number, so in that case all unreserved descriptors are in use.
 pub(crate) fn is_reserved(connection: &impl AsRawFd) -> bool {
     let number = u64::try_from(connection.as_raw_fd()).unwrap_or_default();
     getrlimit(Resource::Nofile).current.is_some_and(|limit| number >= unreserved(limit))
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn some_are_kept_however_few_there_are() {
+    fn descriptors_are_reserved_under_low_limits_too() {
         let table = [(1 << 20, (1 << 20) - 256), (1_024, 768), (100, 75), (3, 3), (0, 0)];
         for (limit, expected) in table {
             assert_eq!(unreserved(limit), expected, "{limit}");

@@ -15,7 +15,7 @@ use crate::ManagerProcess;
 /// Checked by other managers before they add this one to the group or vote for it. Serving as soon
 /// as the remote listener is up, before this manager is a member.
 pub const RAFT: &str = "Raft";
-/// Checked by the leader before it adds a manager as a learner: all members must know learners.
+/// Checked by the leader before it adds a manager as a learner: all members must support learners.
 /// Stock managers do not know this name.
 pub const LEARNERS: &str = "skep.v1.RaftLearners";
 /// Checked before the write of a user who is no administrator: all members must enforce the rights
@@ -36,8 +36,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`, `"skep.v1.Users"` and `""`, all
-    /// serving.
+    /// Creates the health states of the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`,
+    /// `"skep.v1.Users"`, `"skep.v1.BlockedSpecs"` and `""`, all serving.
     pub fn remote() -> Self {
         Self::of([
             (RAFT, true),
@@ -48,7 +48,7 @@ impl Health {
         ])
     }
 
-    /// For the control socket: `"ControlAPI"`, serving.
+    /// Creates the health states of the control socket: `"ControlAPI"`, serving.
     pub fn local() -> Self {
         Self::of([(CONTROL_API, true)])
     }
@@ -57,7 +57,7 @@ impl Health {
         Self { serving: Arc::new(RwLock::new(names.into())), process: None }
     }
 
-    /// Names this process in each answer.
+    /// Adds the identity of this process to the metadata of each response.
     #[must_use]
     pub fn with_process(self, process: ManagerProcess) -> Self {
         Self { process: Some(process), ..self }

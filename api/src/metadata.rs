@@ -21,8 +21,8 @@ pub const REMOTE_ADDR: HeaderName = HeaderName::from_static("remote_addr");
 /// Set by a forwarding manager, so that the call is forwarded only once.
 pub const REDIRECT: HeaderName = HeaderName::from_static("redirect");
 
-/// Headers that belong to the connection or its encoding, not to the call. `grpc-encoding` and
-/// `grpc-accept-encoding` are kept, because they describe the forwarded frames.
+/// Returns whether a header belongs to the connection or its encoding, not to the call.
+/// `grpc-encoding` and `grpc-accept-encoding` are kept, because they describe the forwarded frames.
 fn is_reserved(name: &HeaderName) -> bool {
     const KEPT: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
     let hop = [
@@ -54,7 +54,7 @@ pub struct Claim {
     pub cluster_id: String,
     /// The OUs of the caller's certificate; empty without one.
     pub units: Vec<String>,
-    /// The address.
+    /// `ip:port` of the caller, as seen by the forwarding manager.
     pub remote_addr: String,
 }
 
@@ -88,7 +88,7 @@ pub fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// The metadata of a forwarded call, from that of the incoming one.
+/// Builds the metadata of a forwarded call from that of the incoming one.
 ///
 /// For a call on the control socket no caller is named: it counts as this manager's own.
 pub fn outgoing(incoming: &HeaderMap, caller: &Caller) -> HeaderMap {
@@ -114,15 +114,15 @@ pub fn outgoing(incoming: &HeaderMap, caller: &Caller) -> HeaderMap {
     headers
 }
 
-/// The values of `redirect`, formatted like SwarmKit's, if the call was forwarded before.
+/// Returns the values of `redirect`, formatted like SwarmKit's, if the call was forwarded before.
 pub fn redirects(headers: &HeaderMap) -> Option<String> {
     let values: Vec<_> =
         headers.get_all(REDIRECT).iter().map(|v| String::from_utf8_lossy(v.as_bytes())).collect();
     (!values.is_empty()).then(|| format!("[{}]", values.join(" ")))
 }
 
-/// A text that is not a valid header value is sent blank. The leader then rejects the call instead
-/// of trusting part of it.
+/// Converts a text to a header value, which is blank if the text is invalid. The leader then
+/// rejects the call instead of trusting part of it.
 fn value(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or_else(|_| HeaderValue::from_static(""))
 }

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// Maximum addresses. A group has few managers; more are addresses from join requests, and the
-/// least recently used is dropped first.
+/// Maximum number of pooled addresses. A group has few managers, so any further addresses come from
+/// join requests. The least recently used is dropped first.
 pub const ADDRESSES_MAX: usize = 256;
 
 /// Idle time after which a connection is closed. Its manager has probably left.
@@ -17,7 +17,7 @@ pub const IDLE_MAX: Duration = Duration::from_secs(600);
 /// Why there is no connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// It is not `host:port`.
+    /// The address is not of the form `host:port`.
     #[error("{addr:?} is not an address of the form host:port")]
     InvalidAddress {
         /// The address.
@@ -28,7 +28,7 @@ pub enum DialError {
 /// Creates channels that connect on first use and reconnect after a failure, always with the
 /// current certificate and roots.
 pub trait Dial: Send + Sync + 'static {
-    /// A channel to the manager at `addr`, `host:port`. Does no I/O and does not block.
+    /// Returns a channel to the manager at `addr`, `host:port`. Does no I/O and does not block.
     fn dial(&self, addr: &str) -> Result<Channel, DialError>;
 }
 
@@ -50,7 +50,7 @@ impl ChannelPool {
         Self { dial, channels: Arc::default() }
     }
 
-    /// The channel for an address. Does not connect yet.
+    /// Returns the shared channel for an address. Does not connect yet.
     pub fn get(&self, addr: &str) -> Result<Channel, DialError> {
         let now = Instant::now();
         if let Some(entry) = self.channels.get(addr) {
@@ -64,8 +64,8 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    /// A separate channel, for what must neither block the calls on the shared one nor wait behind
-    /// them.
+    /// Returns a new channel outside the pool, for traffic that must neither block the calls on the
+    /// shared one nor wait behind them.
     pub fn apart(&self, addr: &str) -> Result<Channel, DialError> {
         self.dial.dial(addr)
     }

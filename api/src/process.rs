@@ -23,7 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct ManagerProcess {
     /// The ID of its node.
     pub node_id: String,
-    /// A random number that it has drawn at its start.
+    /// A random number that the process chose when it started.
     pub instance: u64,
 }
 

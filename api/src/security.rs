@@ -10,10 +10,11 @@ use crate::{
     pool::{Dial, DialError},
 };
 
-/// A protocol name that managers offer after `h2`, and no server chooses. It tells them from
-/// workers before the handshake, and proves nothing.
+/// An ALPN protocol name that managers offer after `h2`, and no server selects. It distinguishes
+/// them from workers before the handshake is complete, but does not authenticate them.
 pub(crate) const MANAGER_ALPN: &[u8] = b"skep-manager";
-/// The same for the connections of the raft transport, which offer both.
+/// An ALPN protocol name that marks connections of the raft transport. They offer `MANAGER_ALPN`
+/// too.
 pub(crate) const RAFT_ALPN: &[u8] = b"skep-raft";
 
 /// Marks a worker's connection for the data of one call to a container. It gets large flow control
@@ -33,7 +34,7 @@ impl Dial for SecurityConfig {
     }
 }
 
-/// The same for the raft transport: see
+/// Connects to other managers for the raft transport, and marks the connections as such: see
 /// [`RemoteListener::with_raft_runtime`](crate::RemoteListener::with_raft_runtime).
 pub struct RaftDial(pub SecurityConfig);
 

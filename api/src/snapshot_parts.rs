@@ -60,6 +60,7 @@ impl Assembly {
             self.first = Some(message);
             return Ok(());
         };
+
         if first.r#type() != MessageType::MsgSnap || message.r#type() != MessageType::MsgSnap {
             return Err(Status::invalid_argument(format!(
                 "Raft message chunk is not a snapshot, and only snapshots come in chunks: {:?}",
@@ -73,6 +74,7 @@ impl Assembly {
                 first.index()
             )));
         }
+
         if self.parts == 2 {
             let start = first.snapshot.as_ref().and_then(|s| s.data.clone()).unwrap_or_default();
             self.data.extend_from_slice(&start);
@@ -88,7 +90,7 @@ impl Assembly {
         Ok(())
     }
 
-    /// The complete message, after the stream has ended.
+    /// Returns the complete message. Call it after the stream has ended.
     pub fn finish(self) -> Result<raftpb::Message, Status> {
         let mut message = self
             .first
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_one_part() {
+    fn a_message_within_the_limit_is_not_split() {
         assert_eq!(split(snapshot(1000)).len(), 1);
         let exact = {
             let head = StreamRaftMessageRequest { message: Some(snapshot(4_000_000)) }

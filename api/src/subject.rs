@@ -10,15 +10,15 @@ use crate::caller::{Caller, CallerKind};
 /// Why a certificate does not identify a caller.
 #[derive(Debug, thiserror::Error)]
 pub enum SubjectError {
-    /// It cannot be parsed, although TLS accepted it.
+    /// The certificate cannot be parsed, although TLS accepted it.
     #[error("the peer's certificate cannot be read: {0}")]
     Unreadable(String),
-    /// It has no common name.
+    /// The certificate has no common name.
     #[error("the peer's certificate has no common name")]
     Nameless,
 }
 
-/// The caller identified by a verified certificate.
+/// Returns the caller that a verified certificate identifies.
 pub fn caller(
     certificate: &CertificateDer<'_>,
     remote_addr: impl Into<Arc<str>>,
@@ -42,8 +42,8 @@ pub fn caller(
     })
 }
 
-/// The subject of a verified certificate as text, such as `CN=alice, O=ops`; `None` if it cannot be
-/// parsed.
+/// Returns the subject of a verified certificate as text, such as `CN=alice, O=ops`, or `None` if
+/// it cannot be parsed.
 pub fn certificate_subject(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(parsed.subject().to_string())

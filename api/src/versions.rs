@@ -1,10 +1,11 @@
 //! Refuses programs of releases that are too old.
 //!
-//! A program that sends its version is judged by it. A client without one passes. A Skep manager
-//! without one is asked for its report: a stored version is outdated right after an upgrade, when
-//! the group may need that manager to store anything.
+//! A program that sends its version is checked against it. A client that sends none is accepted. A
+//! Skep manager that sends none is asked for its diagnosis report. The version in the store is not
+//! used: it is outdated right after an upgrade, when the group may need that manager to store
+//! anything.
 //!
-//! A refusal is `FAILED_PRECONDITION`, which no release takes for its removal from the swarm.
+//! A refusal is `FAILED_PRECONDITION`, which no release mistakes for its removal from the swarm.
 
 use std::{error::Error as _, sync::Arc, time::Duration};
 
@@ -57,8 +58,9 @@ pub async fn check_manager(pool: &ChannelPool, addr: &str) -> Result<(), Status>
     }
 }
 
-/// Refuses a manager that is not a member yet, if it is older than 0.7. It runs no calls and so has
-/// no report, but it tells unknown methods from others. `StopService` is new in 0.7.
+/// Refuses a manager that is not a member yet, if it is older than 0.7. Such a manager executes no
+/// calls and so has no report, but it answers `UNIMPLEMENTED` only for unknown methods.
+/// `StopService` is new in 0.7.
 async fn check_starting(channel: Channel, addr: &str) -> Result<(), Status> {
     let mut client = DeploymentsClient::new(channel);
     match timeout(PROBE_TIMEOUT, client.stop_service(StopServiceRequest::default())).await {

@@ -60,10 +60,10 @@ impl From<Denied> for Status {
 /// Whether a demoted node's manager certificate is still accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormerManagers {
-    /// Yes: this manager may not know yet that the node was promoted, or the raft group knows its
-    /// members better.
+    /// Accept it: this manager may not know yet that the node was promoted again, or the call is
+    /// for the raft group, whose membership is more current than the store.
     Admitted,
-    /// No.
+    /// Reject it.
     Refused,
 }
 
@@ -182,7 +182,7 @@ fn check(
     Ok(())
 }
 
-/// Whether the method requires a manager, and the node was demoted.
+/// Returns whether the method requires a manager, and the node was demoted.
 fn was_demoted(
     node_id: &str,
     roles: &[&str],
@@ -193,8 +193,8 @@ fn was_demoted(
     for_managers && former == FormerManagers::Refused && blacklist.is_demoted(node_id)
 }
 
-/// The OUs that may call a method. On a method that is open to everyone, any known role is accepted
-/// for identification.
+/// Returns the OUs that may call a method. On a method that is open to everyone, any known role is
+/// accepted for identification.
 fn roles(access: Access) -> &'static [&'static str] {
     match (access.worker || access.insecure, access.manager || access.insecure) {
         (true, true) => &[WORKER_UNIT, MANAGER_UNIT],

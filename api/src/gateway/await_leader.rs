@@ -16,7 +16,7 @@ pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible tha
 /// longest elections.
 pub(super) const LOST_QUORUM_TICKS: u32 = 10;
 
-/// Polling interval without a notification; the same as SwarmKit's.
+/// How often the leader is checked when no change is notified; the same as SwarmKit's.
 const POLL: Duration = Duration::from_secs(1);
 
 /// Waits until there is a leader: [`Leader::Local`] or [`Leader::Remote`].

@@ -17,9 +17,9 @@ use crate::{
     raft_transport::presence,
 };
 
-/// Time for a replaced leader to respond by itself, which is better because it knows what it has
-/// done. One that is cut off gets none: nothing could be written through this manager while all its
-/// callers wait.
+/// How long a replaced leader may still answer a forwarded call. Its own answer is preferred,
+/// because it says whether the call was executed. An unreachable leader gets no grace period:
+/// nothing could be written through this manager while all its callers wait.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Polling interval while there is no leader.
@@ -28,8 +28,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// Calls that ask within this time share one probe.
 const PROBE_SHARED_FOR: Duration = Duration::from_millis(100);
 
-/// Whether a replaced leader can be reached. Thousands of forwarded calls ask at once. Clones share
-/// the last probe.
+/// Probes whether a replaced leader is reachable. Thousands of forwarded calls ask at once, so
+/// clones share the last probe.
 #[derive(Clone, Default)]
 pub(super) struct LeaderProbe(Arc<Mutex<Option<Probe>>>);
 
@@ -53,9 +53,9 @@ impl LeaderProbe {
     }
 }
 
-/// Resolves when the manager at `addr` does not lead and is cut off, or has not led for [`GRACE`],
-/// or there has been no leader for too long. It may be frozen or cut off, and would block its
-/// callers for as long. Safe to drop.
+/// Resolves when calls to the manager at `addr` should be abandoned: it is no longer the leader and
+/// is unreachable, or it has not led for [`GRACE`], or there has been no leader for too long. A
+/// frozen or partitioned manager would otherwise block its callers indefinitely. Safe to drop.
 pub(super) async fn leader_replaced(route: Arc<dyn LeaderRoute>, probe: LeaderProbe, addr: String) {
     let is_replaced = || match route.leader() {
         Leader::Local => true,
@@ -89,8 +89,8 @@ const REFUSALS: [&str; 4] = [
     "this manager does not lead any more",
 ];
 
-/// The status of a response that says that nothing was done because the manager does not lead. The
-/// call can be sent to the next leader.
+/// Returns the response's status if it says that the call was not executed because the manager does
+/// not lead. Such a call can be sent to the next leader.
 pub(super) fn refused_for_leadership(response: &Response<Body>) -> Option<Status> {
     let status = Status::from_header_map(response.headers())?;
     let refused = status.code() == Code::Unavailable
@@ -98,8 +98,8 @@ pub(super) fn refused_for_leadership(response: &Response<Body>) -> Option<Status
     refused.then_some(status)
 }
 
-/// Whether a stream with these trailers may have lost its leader: one that steps down aborts its
-/// streams, and one that is gone is unavailable.
+/// Returns whether a stream with these trailers may have lost its leader. A leader that steps down
+/// ends its streams with `ABORTED`, and a dead one causes `UNAVAILABLE`.
 pub fn is_leader_lost(trailers: &HeaderMap) -> bool {
     let code = trailers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
     matches!(code, Some(Code::Aborted | Code::Unavailable))

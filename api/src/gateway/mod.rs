@@ -60,7 +60,7 @@ pub struct GatewayContext {
     pub pool: ChannelPool,
 }
 
-/// The [`GatewayContext`] and what forwarded calls share.
+/// The [`GatewayContext`], plus the state that all calls through the gateway share.
 #[derive(Clone)]
 struct GatewayState {
     context: GatewayContext,
@@ -86,12 +86,12 @@ pub struct Gateway<S> {
 }
 
 impl<S> Gateway<S> {
-    /// The gateway of the remote listener.
+    /// Creates the gateway of the remote listener.
     pub fn remote(context: GatewayContext, services: S) -> Self {
         Self::of(Listener::Remote, context, services)
     }
 
-    /// The gateway of the control socket. Callers are authenticated as this node.
+    /// Creates the gateway of the control socket. Callers are authenticated as this node.
     pub fn local(context: GatewayContext, services: S) -> Self {
         Self::of(Listener::Local, context, services)
     }
@@ -116,7 +116,7 @@ impl<S> Gateway<S> {
         self
     }
 
-    /// The calls that this gateway and its clones have not authorized.
+    /// Returns the counter of calls that this gateway and its clones have denied.
     pub fn refused_calls(&self) -> Arc<RefusedCalls> {
         self.context.refused.clone()
     }
@@ -128,6 +128,7 @@ impl<S> Gateway<S> {
         let route = routes::route(path)
             .filter(|route| route.on(self.listener) != Exposure::Absent)
             .ok_or_else(|| Status::unimplemented(format!("unknown method {path}")))?;
+
         let own = self.context.identity.identity();
         let caller = match self.listener {
             Listener::Local => own_caller(own.as_deref()),
@@ -147,6 +148,7 @@ impl<S> Gateway<S> {
                     })?
             }
         };
+
         versions::check_caller(request.headers())?;
         metadata::strip(request.headers_mut());
         request.extensions_mut().insert(caller);
@@ -155,10 +157,10 @@ impl<S> Gateway<S> {
 }
 
 impl<S> Gateway<S> {
-    /// Whether to accept manager certificates of demoted nodes. The raft services do, because the
-    /// raft group knows its members better than the store. So does a manager that only forwards the
-    /// call: its store may be outdated and still list a node as a worker that was just promoted.
-    /// The leader checks again, also for a join of the raft group.
+    /// Decides whether to accept manager certificates of demoted nodes. The raft services accept
+    /// them, because the raft group's membership is more current than the store. So does a manager
+    /// that only forwards the call: its store may be outdated and still list a node as a worker
+    /// that was just promoted. The leader checks again, also for a join of the raft group.
     fn former_managers(&self, route: &Route) -> FormerManagers {
         let decided_here = route.on(self.listener) == Exposure::Here
             || self.context.leader.leader() == Leader::Local;
@@ -173,7 +175,8 @@ impl<S> Gateway<S> {
 
 const JOIN_PATH: &str = "/docker.swarmkit.v1.RaftMembership/Join";
 
-/// The caller of requests on the control socket. Without a certificate it has no id yet.
+/// Returns the caller of requests on the control socket, which is this node. Its ID is empty until
+/// the node has a certificate.
 fn own_caller(own: Option<&OwnIdentity>) -> Caller {
     let Some(own) = own else {
         return Caller { kind: CallerKind::Local, ..Caller::anonymous("127.0.0.1:0") };
@@ -212,7 +215,8 @@ where
             request = request.map(size_limit::limited);
         }
         let services = self.services.clone();
-        // Another unary call may turn out to belong to the next leader, and is then forwarded.
+        // Other unary calls go through `forward` even on the leader, so that they can be sent to
+        // the next leader if this one loses leadership.
         let here = route.on(self.listener) == Exposure::Here
             || (!route.is_unary() || route.is_in_memory())
                 && self.context.leader.leader() == Leader::Local;

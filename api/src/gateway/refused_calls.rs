@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use super::Denied;
 use crate::Caller;
 
-/// A node that is refused usually retries for ever, so each of its methods gets one line in this
-/// time.
+/// A refused node usually retries for ever, so only one line is logged per node and method in this
+/// interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The most lines in one interval, whatever the number of nodes.
 const LINES_MAX: usize = 10;
@@ -22,12 +22,12 @@ pub struct RefusedCalls(Mutex<State>);
 struct State {
     count: u64,
     interval_start: Option<Instant>,
-    /// The nodes and methods that have had their line in this interval.
+    /// The pairs of node and method that were already logged in this interval.
     logged: BTreeSet<(Arc<str>, &'static str)>,
 }
 
 impl RefusedCalls {
-    /// How many there were, including those that were not logged.
+    /// Returns the number of refused calls, including those that were not logged.
     pub fn count(&self) -> u64 {
         self.0.lock().count
     }
@@ -47,7 +47,7 @@ impl RefusedCalls {
 }
 
 impl State {
-    /// Counts the call, and returns whether it gets a line.
+    /// Counts the call, and returns whether to log it.
     fn record(&mut self, node_id: &Arc<str>, method: &'static str, now: Instant) -> bool {
         self.count += 1;
         if self.interval_start.is_none_or(|start| now - start >= LOG_INTERVAL) {

@@ -12,8 +12,8 @@ pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Length of the header before a message: a compression flag and the length.
 const HEADER_BYTES: usize = 5;
 
-/// The body of a unary request. Fails with `RESOURCE_EXHAUSTED` if the message is larger than
-/// [`MAX_MESSAGE_BYTES`].
+/// Wraps the body of a unary request so that it fails with `RESOURCE_EXHAUSTED` if the message is
+/// larger than [`MAX_MESSAGE_BYTES`].
 pub(super) fn limited(body: Body) -> Body {
     let mut header = MessageHeader::default();
     let frames = BodyStream::new(body).map(move |frame| {

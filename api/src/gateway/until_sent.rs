@@ -7,7 +7,8 @@ use skep_proto::expiring_body::ExpiringBody;
 use tokio_util::sync::DropGuard;
 use tonic::body::Body;
 
-/// In the extensions of a response, it is dropped when the response was sent or given up.
+/// A guard that a service puts in the extensions of a response. It is dropped when the response has
+/// been sent or abandoned.
 #[derive(Clone)]
 pub struct UntilSent(pub Arc<DropGuard>);
 

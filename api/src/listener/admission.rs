@@ -1,9 +1,9 @@
 //! Admission control: nodes connect no faster than they are served.
 //!
-//! When a manager is lost all its workers connect again, and each gives up after 5 s. If all were
-//! served at once, all would be too late, and come again. So only a few hundred are between their
-//! handshake and their first answer, and workers that are still connected are sent away only while
-//! there is room for them.
+//! When a manager is lost, all its workers reconnect, and each times out after 5 s. If all were
+//! served at once, all would time out and retry. So only a few hundred connections at a time hold a
+//! permit (a "place"), from their handshake to their first response. Workers that are still
+//! connected are told to reconnect ("dismissed") only while enough permits are free.
 
 use std::{pin::pin, time::Duration};
 
@@ -13,37 +13,39 @@ use tokio::{
 };
 
 /// Maximum concurrent handshakes, counted from the peer's first message, so that idle connections
-/// do not count. A worker keeps its place until its first call is answered. That takes a
+/// do not count. A worker keeps its permit until its first call is answered. That takes a
 /// millisecond of CPU; more at a time would only delay all of them.
 pub const HANDSHAKES_MAX: usize = 256;
-/// Further places for those that say they are managers: without their connections no worker gets an
-/// answer. Whoever lies gains only such a place.
+/// Extra permits for peers that claim to be managers, because no worker gets an answer without the
+/// managers' connections. The claim is not verified: a false one gains only such a permit.
 const MANAGER_HANDSHAKES_MAX: usize = 64;
-/// How long a connection waits for a place. Later, its worker would give up before the answer.
+/// How long a connection waits for a permit. After that, its worker would time out before the
+/// response.
 pub(super) const PLACE_WAIT_MAX: Duration = Duration::from_secs(4);
 
-/// So many workers are sent away in each [`DISMISSAL_INTERVAL`]: a thousand a second.
+/// How many workers are told to reconnect in each [`DISMISSAL_INTERVAL`]: a thousand a second.
 const DISMISSALS_AT_ONCE: usize = 50;
 const DISMISSAL_INTERVAL: Duration = Duration::from_millis(50);
-/// No worker is kept for longer. A new leader waits 30 s for it, and more in a large swarm.
+/// The longest that a worker's dismissal is delayed. A new leader waits 30 s for the worker, and
+/// more in a large swarm.
 const DISMISSAL_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The right to a handshake and a first answer, until it is dropped.
+/// A permit for one handshake and its first response. Dropping it frees the permit.
 pub(super) struct Place<'a> {
     permit: Option<SemaphorePermit<'a>>,
     freed: &'a Notify,
 }
 
 impl Drop for Place<'_> {
-    /// The connection that came last is next. In the order of arrival, each would be served just
-    /// before it gives up.
+    /// Wakes the newest waiting connection. In order of arrival, each would be served just before
+    /// it times out.
     fn drop(&mut self) {
         drop(self.permit.take());
         self.freed.notify_last();
     }
 }
 
-/// The places of a listener.
+/// The handshake permits of a listener, and the rate limit for dismissing workers.
 pub(super) struct Admission {
     places: Semaphore,
     manager_places: Semaphore,
@@ -61,7 +63,7 @@ impl Admission {
         }
     }
 
-    /// Waits for a place; `None` after [`PLACE_WAIT_MAX`]. Safe to drop.
+    /// Waits for a handshake permit. Returns `None` after [`PLACE_WAIT_MAX`]. Safe to drop.
     pub async fn place(&self, claims_manager: bool) -> Option<Place<'_>> {
         let waiting = async {
             loop {
@@ -78,8 +80,9 @@ impl Admission {
         timeout(PLACE_WAIT_MAX, waiting).await.ok()
     }
 
-    /// Resolves when one more worker may be told to connect again. It may choose another manager,
-    /// but the places of all managers wait for the same leader. Safe to drop.
+    /// Resolves when one more worker may be told to reconnect. The worker may choose another
+    /// manager, but the local permits are a good measure, because all managers wait for the same
+    /// leader. Safe to drop.
     pub async fn dismissal(&self) {
         let turn = async {
             let _turn = self.dismissals.acquire().await;
@@ -88,7 +91,7 @@ impl Admission {
                 sleep(DISMISSAL_INTERVAL).await;
             }
         };
-        // After the timeout it is told all the same.
+        // After the timeout the worker is dismissed anyway.
         let _ = timeout(DISMISSAL_WAIT_MAX, turn).await;
     }
 }
@@ -138,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn workers_are_sent_away_at_a_rate_and_not_into_a_queue() {
+    async fn dismissals_are_rate_limited_and_wait_for_free_permits() {
         let admission = Admission::new();
         let all = join_all((0..3_000).map(|_| admission.dismissal()));
         assert_eq!(time_of(all).await, Duration::from_secs(3));

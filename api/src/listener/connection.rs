@@ -40,12 +40,11 @@ struct ConnectionQuota {
     streams: u32,
     /// Flow control window of a stream.
     stream_window_bytes: u32,
-    /// Flow control window of the connection. Hundreds of times a stream's: a stream of logs waits
-    /// for a client that does not read, and so many of them must not hold up the heartbeats beside
-    /// them.
+    /// Flow control window of the connection. It is hundreds of times a stream's, so that many log
+    /// streams whose clients do not read cannot block the heartbeats on the same connection.
     connection_window_bytes: u32,
-    /// What is remembered of the caller's headers. Go's clients add the timeout of each call, which
-    /// is never the same.
+    /// Size of the HPACK table for the caller's headers. Go's clients fill it with the timeout of
+    /// each call, which never repeats.
     header_table_bytes: u32,
     keepalive_interval: Duration,
 }
@@ -93,6 +92,7 @@ where
         caller if caller.is_worker() => BULK,
         _ => ANONYMOUS,
     };
+
     let state = ConnectionState::default();
     let io = Observed::new(io, state.clone());
     let per_request = service_fn(move |request: Request<Incoming>| {
@@ -101,6 +101,7 @@ where
         request.extensions_mut().insert(state.clone());
         service.clone().oneshot(request)
     });
+
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(quota.streams)

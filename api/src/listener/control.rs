@@ -50,7 +50,7 @@ pub struct ControlSocket {
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
     path: PathBuf,
-    /// A simulated socket has none.
+    /// Removes the socket file when dropped. `None` for a simulated socket.
     _file: Option<SocketFile>,
 }
 
@@ -101,6 +101,7 @@ impl ControlSocket {
                 permit = connections.clone().acquire_owned() => permit,
                 () = stop.cancelled() => break,
             };
+
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 () = stop.cancelled() => break,
@@ -117,6 +118,7 @@ impl ControlSocket {
                     continue;
                 }
             };
+
             self.stats.accepted.fetch_add(1, Relaxed);
             let open = OpenGuard::new(self.stats.clone());
             let (tls, stats) = (self.tls.clone(), self.stats.clone());
@@ -129,6 +131,7 @@ impl ControlSocket {
                 }
             });
         }
+
         drop(self.listener);
         while tasks.join_next().await.is_some() {}
     }
@@ -153,9 +156,11 @@ where
         () = stop.cancelled() => return Ok(()),
     };
     let stream = Prefixed::new(first, stream);
+
     // The gateway identifies the caller. The manager role only determines the number of streams.
     let caller =
         Caller { units: [MANAGER_UNIT.to_owned()].into(), ..Caller::anonymous("control socket") };
+
     match first {
         HTTP2_PREFACE => connection::serve(stream, caller, service, stop).await,
         TLS_HANDSHAKE => {

@@ -17,8 +17,8 @@ use tonic::{Status, body::Body};
 use super::admission::Admission;
 use crate::gateway::is_leader_lost;
 
-/// The turn of one connection. Its streams share it, because a worker leaves when the first of them
-/// ends.
+/// Delays the end of one worker's streams until the worker may reconnect. All streams of the
+/// connection share it, because a worker reconnects as soon as the first of them ends.
 pub(super) struct Dismissal {
     admission: Arc<Admission>,
     stop: CancellationToken,
@@ -26,12 +26,13 @@ pub(super) struct Dismissal {
 }
 
 impl Dismissal {
-    /// After `stop` nothing is held back.
+    /// Creates the state for one connection. After `stop` nothing is delayed.
     pub fn new(admission: Arc<Admission>, stop: CancellationToken) -> Arc<Dismissal> {
         Arc::new(Dismissal { admission, stop, turn: OnceCell::new() })
     }
 
-    /// The same response, which waits for the turn if it ends because the leader is lost.
+    /// Wraps a response body. If it ends because the leader was lost, its trailers are delayed
+    /// until the worker may reconnect.
     pub fn pace(self: Arc<Self>, body: Body) -> Body {
         Body::new(PacedBody { body, dismissal: self, held: None })
     }
@@ -88,7 +89,8 @@ mod tests {
 
     use super::*;
 
-    /// How long it takes until 1,000 workers have seen three streams each end with this code.
+    /// Measures how long it takes until 1,000 workers have seen three streams each end with this
+    /// code.
     async fn time_to_end(code: Code, stop: CancellationToken) -> Duration {
         let (admission, start) = (Arc::new(Admission::new()), Instant::now());
         let mut trailers = HeaderMap::new();

@@ -44,8 +44,8 @@ pub const CONNECTIONS_MAX: usize = 32_768;
 pub const ANONYMOUS_CONNECTIONS_MAX: usize = 2_048;
 /// Timeout of the peer's first message, and of the rest of the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections that wait to be accepted. The system lowers it to its own limit; one more is delayed
-/// for a second.
+/// Length of the accept queue. The system lowers it to its own limit. A connection that does not
+/// fit is delayed by a second.
 const BACKLOG: i32 = CONNECTIONS_MAX as i32;
 
 /// Delay after a failed accept, to avoid a busy loop when descriptors run out.
@@ -54,7 +54,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A bound listener that does not serve yet.
 pub struct RemoteListener {
     listener: Listener,
-    /// As it was asked for. The socket of `0.0.0.0` has the address `[::]`.
+    /// The IP address that was requested. The socket itself reports `[::]` when bound to `0.0.0.0`.
     ip: IpAddr,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
@@ -86,7 +86,7 @@ impl RemoteListener {
         Self { raft_runtime: Some(runtime), ..self }
     }
 
-    /// Also accepts users.
+    /// Makes the listener accept connections of users too.
     #[must_use]
     pub fn with_users(self, users: Arc<dyn UserPort>) -> Self {
         Self { users: Some(users), ..self }
@@ -122,6 +122,7 @@ impl RemoteListener {
             raft_runtime: self.raft_runtime,
             stats: self.stats.clone(),
         };
+
         let mut tasks = JoinSet::new();
         loop {
             while tasks.try_join_next().is_some() {}
@@ -146,6 +147,7 @@ impl RemoteListener {
                     continue;
                 }
             };
+
             if matches!(&stream, Stream::Tcp(socket) if fd_limit::is_reserved(socket)) {
                 self.stats.turned_away.fetch_add(1, Relaxed);
                 tracing::warn!(
@@ -156,6 +158,7 @@ impl RemoteListener {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
+
             self.stats.accepted.fetch_add(1, Relaxed);
             let open = OpenGuard::new(self.stats.clone());
             let (limits, service, stop) = (limits.clone(), service.clone(), stop.clone());
@@ -168,6 +171,7 @@ impl RemoteListener {
                 }
             });
         }
+
         drop(self.listener);
         while tasks.join_next().await.is_some() {}
     }
@@ -191,7 +195,7 @@ struct Secured<'a> {
     place: Place<'a>,
     claims_raft: bool,
     claims_bulk: bool,
-    /// Set if the handshake was made with its configuration.
+    /// The server for users, if the handshake used its TLS configuration.
     users: Option<&'a dyn UserPort>,
 }
 
@@ -217,6 +221,7 @@ impl ConnectionLimits {
             () = stop.cancelled() => None,
         };
         let Secured { mut stream, place, claims_raft, claims_bulk, users } = stream?;
+
         if let Some(users) = users {
             let Ok(permit) = self.user_connections.clone().try_acquire_owned() else {
                 self.stats.turned_away.fetch_add(1, Relaxed);
@@ -227,6 +232,7 @@ impl ConnectionLimits {
                 users.serve(stream, from.ip().to_canonical(), stop).map(|()| drop(permit)).boxed(),
             );
         }
+
         let caller = match caller(&stream, from) {
             Ok(caller) => caller,
             Err(error) => {
@@ -235,12 +241,15 @@ impl ConnectionLimits {
                 return None;
             }
         };
+
+        // A worker's session keeps its handshake permit until the first response.
         if !caller.is_anonymous() && !caller.is_manager() && !claims_bulk {
             let admission = self.admission.clone();
             return Some(
                 worker::admit(stream, caller, service, admission, place, stop).await?.boxed(),
             );
         }
+
         if let Some(runtime) =
             self.raft_runtime.as_ref().filter(|_| claims_raft && caller.is_manager())
         {
@@ -251,6 +260,7 @@ impl ConnectionLimits {
                 runtime.spawn(async { connection::serve(stream, caller, service, stop).await });
             return Some(AbortOnDropHandle::new(serving).map(drop).boxed());
         }
+
         let anonymous = if caller.is_anonymous() {
             match self.anonymous.clone().try_acquire_owned() {
                 Ok(permit) => Some(permit),
@@ -263,6 +273,7 @@ impl ConnectionLimits {
         } else {
             None
         };
+
         let serving = connection::serve(stream, caller, service, stop);
         Some(serving.map(|()| drop(anonymous)).boxed())
     }
@@ -273,6 +284,7 @@ impl ConnectionLimits {
         {
             tracing::debug!(%from, "TCP options not set: {error}");
         }
+
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = self.in_time(from, hello).await?;
         let users = self.users.as_deref().filter(|_| is_user_hello(&hello.client_hello()));
@@ -282,6 +294,7 @@ impl ConnectionLimits {
             tracing::debug!(%from, "connection closed: this node has no certificate yet");
             return None;
         };
+
         let [claims_manager, claims_raft, claims_bulk] =
             [MANAGER_ALPN, RAFT_ALPN, BULK_ALPN].map(|wanted| {
                 hello
@@ -294,11 +307,12 @@ impl ConnectionLimits {
             tracing::debug!(%from, "connection closed: too many TLS handshakes for {PLACE_WAIT_MAX:?}");
             return None;
         };
+
         let stream = self.in_time(from, hello.into_stream(config)).await?;
         Some(Secured { stream, place, claims_raft, claims_bulk, users })
     }
 
-    /// The result of one half of a handshake; `None` if it failed or timed out, which is counted.
+    /// Awaits one half of a handshake. Counts a failure or a timeout, and returns `None` for it.
     async fn in_time<T>(
         &self,
         from: SocketAddr,
@@ -323,7 +337,7 @@ impl ConnectionLimits {
     }
 }
 
-/// Has another runtime wait for the socket.
+/// Registers the socket with the I/O driver of another runtime.
 fn move_socket(stream: &mut Stream, to: &Handle) -> io::Result<()> {
     let Stream::Tcp(socket) = stream else { return Ok(()) };
     let _entered = to.enter();
@@ -339,7 +353,8 @@ fn caller(stream: &TlsStream<Stream>, from: SocketAddr) -> Result<Caller, subjec
     }
 }
 
-/// Anybody can cause this line, so the process logs only a few a second.
+/// Warns that a peer has a different root certificate. Anybody can trigger this, so it is limited
+/// to a few lines a second.
 fn warn_of_other_root(from: SocketAddr) {
     const INTERVAL: Duration = Duration::from_millis(200);
     static LOGGED_AT: parking_lot::Mutex<Option<std::time::Instant>> =

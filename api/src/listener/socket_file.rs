@@ -37,7 +37,7 @@ pub enum BindError {
     Io {
         /// The socket.
         path: PathBuf,
-        /// Why.
+        /// The system's error.
         source: io::Error,
     },
 }
@@ -76,7 +76,7 @@ impl SocketFile {
         Ok((listener, SocketFile { path: path.to_owned(), inode: Some(inode) }))
     }
 
-    /// A socket that a service manager created. Its file is never removed.
+    /// Refers to a socket that a service manager created. Its file is never removed.
     pub fn inherited(path: &Path) -> SocketFile {
         SocketFile { path: path.to_owned(), inode: None }
     }
@@ -87,7 +87,7 @@ impl SocketFile {
     }
 }
 
-/// The temporary name of a new socket.
+/// Returns the temporary path under which a new socket is bound.
 fn aside(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 /// Maximum connections of users.
 pub const USER_CONNECTIONS_MAX: usize = 2_048;
 
-/// Serves the clients of the remote listener that are no nodes.
+/// Serves the clients of the remote listener that are users rather than nodes.
 pub trait UserPort: Send + Sync + 'static {
-    /// The TLS configuration for them; `None` while the swarm has no users.
+    /// Returns the TLS configuration for users, or `None` while the swarm has none.
     fn server_config(&self) -> Option<Arc<rustls::ServerConfig>>;
 
     /// Serves a connection until the client closes it, or until shortly after `stop`.

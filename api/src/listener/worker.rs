@@ -26,7 +26,8 @@ use crate::caller::Caller;
 /// and a stream per log subscription.
 pub const WORKER_STREAMS_MAX: u32 = 1_024;
 
-/// A worker without an answer gives its place up after this time: it may never call.
+/// A worker's handshake permit is freed after this time even without a response, because the worker
+/// may never make a call.
 const PLACE_HELD_MAX: Duration = Duration::from_secs(2);
 
 const LIMITS: Limits = Limits {
@@ -36,8 +37,9 @@ const LIMITS: Limits = Limits {
     keepalive_timeout: KEEPALIVE_TIMEOUT,
 };
 
-/// Serves a connection until its first call is answered, and frees its place. Returns the future
-/// that serves it from then on, unless it has ended. Dropping either closes the connection at once.
+/// Serves a connection until its first call is answered, and then frees its handshake permit.
+/// Returns the future that serves it from then on, or `None` if it has ended. Dropping either
+/// future closes the connection at once.
 pub(super) async fn admit<IO, S>(
     io: IO,
     caller: Caller,
@@ -56,6 +58,8 @@ where
 {
     let from = caller.remote_addr.clone();
     let dismissal = Dismissal::new(admission, stop.clone());
+
+    // The sender is dropped when the first call has its response, which resolves `answered`.
     let (first_call, answered) = oneshot::channel::<Infallible>();
     let mut first_call = Some(first_call);
     let handler = Box::new(move |mut request: Request<Body>| {
@@ -67,6 +71,7 @@ where
         });
         response.boxed()
     });
+
     let mut server = Box::pin(Server::new(io, LIMITS, handler));
     tokio::select! {
         ended = &mut server => {
@@ -76,5 +81,6 @@ where
         _ = timeout(PLACE_HELD_MAX, answered) => {}
         () = stop.cancelled() => {}
     }
+
     Some(until_stopped(server, |mut server| server.shut_down(), from, stop))
 }

@@ -1,4 +1,4 @@
-//! The vectors of the metadata that managers exchange.
+//! Test vectors for the metadata that managers exchange.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn headers(lines: &[(&'static str, &'static str)]) -> HeaderMap {
 }
 
 #[test]
-fn a_callers_certificate_goes_along_with_one_value_for_each_ou() {
+fn a_callers_certificate_is_forwarded_with_one_value_for_each_ou() {
     let sent = outgoing(&HeaderMap::new(), &caller(CallerKind::Certificate));
     assert_eq!(
         lines(&sent),
@@ -49,7 +49,7 @@ fn a_callers_certificate_goes_along_with_one_value_for_each_ou() {
 }
 
 #[test]
-fn a_caller_without_a_certificate_goes_along_as_blanks() {
+fn a_caller_without_a_certificate_is_forwarded_with_blank_values() {
     let sent = outgoing(&HeaderMap::new(), &Caller::anonymous("10.0.0.7:51234"));
     assert_eq!(
         lines(&sent),
@@ -121,7 +121,7 @@ fn a_claim_is_one_value_that_says_true() {
 }
 
 #[test]
-fn what_is_sent_is_what_is_read() {
+fn a_forwarded_caller_round_trips_through_the_metadata() {
     let from = caller(CallerKind::Certificate);
     let read = claim(&outgoing(&HeaderMap::new(), &from)).expect("a claim");
     assert_eq!(read.node_id, &*from.node_id);

@@ -1,6 +1,6 @@
-//! Keeps a member's place in the raft group with its machine, although a clone of that machine has
-//! the same certificate and raft ID. While the member answers at its address, no other process can
-//! give it a new address, or make it leave.
+//! Protects a member of the raft group from a clone of its machine, which has the same certificate
+//! and raft ID. While the member answers at its address, no other process can change that address
+//! or remove the member.
 
 use skep_proto::clones;
 use skep_raft::Member;

@@ -36,7 +36,7 @@ impl DialBack {
         Self { transport, known: DashMap::new() }
     }
 
-    /// Whether the candidate's request may be processed. Uses the cache.
+    /// Returns whether the candidate's request may be processed. Uses the cache.
     pub async fn accepts(&self, candidate: &Candidate) -> bool {
         if let Some(known) = self.remembered(candidate) {
             return known;
@@ -52,7 +52,7 @@ impl DialBack {
         outcome.is_ok()
     }
 
-    /// The cached result, if it is still valid.
+    /// Returns the cached result, if it is still valid.
     pub fn remembered(&self, candidate: &Candidate) -> Option<bool> {
         let (at, reached) = *self.known.get(&key(candidate))?;
         let kept = if reached { SUCCESS_KEPT } else { FAILURE_KEPT };

@@ -78,7 +78,8 @@ fn member(member: Member) -> RaftMember {
     }
 }
 
-/// The address of a joiner. An unspecified host is replaced by the address that the call came from.
+/// Validates the address of a joiner. An unspecified host is replaced by the address that the call
+/// came from.
 fn joiners_addr(addr: &str, remote: Option<IpAddr>) -> Result<String, Status> {
     let invalid = |why: &str| Status::invalid_argument(format!("invalid address {addr}: {why}"));
     let (host, port) = addr.rsplit_once(':').ok_or_else(|| invalid("missing port in address"))?;
@@ -139,7 +140,7 @@ mod tests {
 
     /// Joiners retry errors that may be temporary.
     #[test]
-    fn a_full_group_is_nothing_that_passes() {
+    fn joining_a_full_group_is_a_permanent_error() {
         assert_eq!(status(MembershipError::Full(64)).code(), tonic::Code::FailedPrecondition);
     }
 

@@ -61,17 +61,17 @@ impl RaftServices {
         self.stop.cancel();
     }
 
-    /// SwarmKit's `Raft`.
+    /// Returns the server of SwarmKit's `Raft` service.
     pub fn raft(&self) -> RaftServer<Self> {
         RaftServer::new(self.clone()).max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
     }
 
-    /// Our `RaftStream`.
+    /// Returns the server of Skep's `RaftStream` service.
     pub fn raft_stream(&self) -> RaftStreamServer<Self> {
         RaftStreamServer::new(self.clone()).max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
     }
 
-    /// SwarmKit's `RaftMembership`.
+    /// Returns the server of SwarmKit's `RaftMembership` service.
     pub fn raft_membership(&self) -> RaftMembershipServer<Self> {
         RaftMembershipServer::new(self.clone())
     }

@@ -86,7 +86,7 @@ impl Receiver {
         }
     }
 
-    /// The peer on a stream is alive.
+    /// Tells the transport that the sender of this message is alive.
     pub fn mark_alive(&self, message: &raftpb::Message) {
         self.transport.mark_alive(RaftId(message.from()));
     }
@@ -157,7 +157,8 @@ fn classify(group: &GroupView, message: &raftpb::Message) -> Result<MessageActio
     })
 }
 
-/// Message types that members exchange. The others are internal to raft, or proposals.
+/// Returns whether members send this message type to each other. The other types are internal to
+/// raft, or proposals.
 fn comes_from_peers(kind: MessageType) -> bool {
     matches!(
         kind,

@@ -27,8 +27,8 @@ const FRAME_MESSAGES_MAX: usize = 512;
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 /// Delay between acknowledgement requests, which only show that the peer is alive.
 const ACK_INTERVAL: Duration = Duration::from_millis(500);
-/// Fewer frames than this share one request for longer, so that the rare heartbeats of a quiet
-/// group do not cost an acknowledgement each.
+/// Until this many frames were sent, the next acknowledgement request waits for `ACK_INTERVAL_MAX`,
+/// so that the rare heartbeats of an idle group do not cost an acknowledgement each.
 const ACK_FRAMES: u32 = 5;
 const ACK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
@@ -39,9 +39,9 @@ pub(super) struct Link {
     asked: AtomicU64,
     acknowledged: AtomicU64,
     asked_at: Mutex<Instant>,
-    /// The frames since the last request.
+    /// The number of frames sent since the last acknowledgement request.
     frames: AtomicU32,
-    /// Notified at each request.
+    /// Notified whenever an acknowledgement is requested.
     pub on_ask: Notify,
 }
 
@@ -58,7 +58,7 @@ impl Link {
         })
     }
 
-    /// The peer supports the service, so messages may follow.
+    /// Records that the peer supports the service, which lets messages be sent.
     pub fn accept(&self) {
         self.accepted.store(true, Release);
         self.on_accept.wake();
@@ -73,7 +73,7 @@ impl Link {
         self.asked.load(Relaxed) > self.acknowledged.load(Relaxed)
     }
 
-    /// How long an acknowledgement has been overdue.
+    /// Returns how long the requested acknowledgement has been outstanding; zero if none is.
     pub fn owed_for(&self, now: Instant) -> Duration {
         if !self.is_owed() {
             return Duration::ZERO;
@@ -81,7 +81,7 @@ impl Link {
         now.saturating_duration_since(*self.asked_at.lock())
     }
 
-    /// The acknowledgement number to request with the next frame; 0 for none.
+    /// Returns the acknowledgement number to request with the next frame; 0 for none.
     fn ask(&self, now: Instant) -> u64 {
         let (asked, earlier_frames) = (self.asked.load(Relaxed), self.frames.fetch_add(1, Relaxed));
         if self.is_owed() {

@@ -77,7 +77,7 @@ struct Inner {
     members: ArcSwap<Membership>,
     refusals: Refusals,
     unresolved: Arc<Semaphore>,
-    /// Counts requests for addresses.
+    /// Counts address lookups, to choose the member to ask round-robin.
     resolver_turn: AtomicUsize,
 }
 
@@ -91,8 +91,8 @@ impl Drop for Inner {
 }
 
 impl Inner {
-    /// The address of a reachable member, to ask it for another's address. They take turns, because
-    /// any of them may lag too.
+    /// Returns the address of a reachable member that can be asked for another's address. Members
+    /// are chosen round-robin, because any of them may have an outdated membership too.
     fn resolver(&self, about: Option<RaftId>) -> Option<String> {
         let others = self.peers.iter().filter(|entry| Some(*entry.key()) != about);
         let reachable = others
@@ -105,7 +105,8 @@ impl Inner {
 }
 
 impl GrpcTransport {
-    /// A transport without peers. Must be created within a tokio runtime, which runs its tasks.
+    /// Creates a transport without peers. Must be called within a tokio runtime, which runs its
+    /// tasks.
     ///
     /// Use a dedicated pool. On connections that also carry the forwarded calls of thousands of
     /// workers, heartbeats would be delayed.
@@ -141,12 +142,13 @@ impl GrpcTransport {
         &self.inner.pool
     }
 
-    /// The members that refuse this one whatever is tried again, and why.
+    /// Subscribes to the members that refuse this one permanently, each with its reason.
     pub fn refusals(&self) -> watch::Receiver<BTreeMap<RaftId, Refusal>> {
         self.inner.refusals.watch()
     }
 
-    /// A message from this member has arrived. If it is in a backoff delay, it is retried at once.
+    /// Records that a message from this member has arrived. If its sender is in a backoff delay, it
+    /// retries at once.
     pub fn mark_alive(&self, raft_id: RaftId) {
         if let Some(peer) = self.peer(raft_id) {
             peer.retry_now();
@@ -183,11 +185,14 @@ impl GrpcTransport {
         peer
     }
 
+    /// Sends a snapshot in the background, on its own connection. Reports failure at once if the
+    /// peer is already being sent one.
     fn snapshot(&self, peer: Arc<Peer>, message: raftpb::Message, reports: Arc<dyn Reports>) {
         if peer.snapshot_under_way.swap(true, AcqRel) {
             reports.snapshot(peer.id, false);
             return;
         }
+
         let pool = self.inner.pool.clone();
         let (payloads, members) = (self.inner.payloads.clone(), self.inner.members.load_full());
         self.inner.runtime.spawn(async move {
@@ -201,6 +206,7 @@ impl GrpcTransport {
                 };
                 send_snapshot(channel, message).await
             };
+
             let outcome = sending.await;
             peer.snapshot_under_way.store(false, Release);
             match outcome {
@@ -234,6 +240,7 @@ impl GrpcTransport {
         else {
             return lost(&*reports, snapshot);
         };
+
         let (pool, payloads) = (self.inner.pool.clone(), self.inner.payloads.clone());
         self.inner.runtime.spawn(async move {
             let _permit = permit;
@@ -242,6 +249,7 @@ impl GrpcTransport {
                 let channel = pool.get(&addr).map_err(|e| Status::unavailable(e.to_string()))?;
                 send(channel, message, &*payloads, &mut Call::Stream).await
             };
+
             match tokio::time::timeout(2 * SEND_TIMEOUT, sending).await {
                 Ok(Ok(())) if snapshot => reports.snapshot(to, true),
                 Ok(Ok(())) => {}

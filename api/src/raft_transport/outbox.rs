@@ -22,9 +22,9 @@ pub const OUTBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dropped {
-    /// The first one since messages were last sent, which must be reported.
+    /// The first message dropped since messages were last sent. It must be reported to raft.
     First,
-    /// A further one.
+    /// An earlier drop was already reported.
     Further,
 }
 
@@ -64,8 +64,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// All queued messages, in order, up to the limits and at least one. `None` if the outbox is
-    /// closed and empty. One consumer at a time.
+    /// Takes queued messages in order, up to the limits but at least one. Returns `None` if the
+    /// outbox is closed and empty. Only one consumer may poll at a time.
     pub fn poll_batch(
         &self,
         cx: &mut Context<'_>,
@@ -77,6 +77,7 @@ impl Outbox {
         if queue.messages.is_empty() {
             return if queue.closed { Poll::Ready(None) } else { Poll::Pending };
         }
+
         let mut bytes = 0;
         let mut count = 0;
         for message in queue.messages.iter().take(messages_max) {
@@ -87,6 +88,7 @@ impl Outbox {
             bytes += weight;
             count += 1;
         }
+
         queue.bytes -= bytes;
         queue.dropped = false;
         let batch = if count == queue.messages.len() {
@@ -140,7 +142,7 @@ impl Outbox {
     }
 }
 
-/// Approximate size of a message: its entries, and a constant for the rest.
+/// Estimates the size of a message: its entries, and a constant for the rest.
 fn weight(message: &raftpb::Message) -> usize {
     const HEAD: usize = 64;
     const ENTRY_HEAD: usize = 24;
@@ -166,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_what_is_there_up_to_its_limits_and_at_least_one() {
+    fn a_batch_respects_its_limits_but_has_at_least_one_message() {
         let outbox = Outbox::default();
         for index in 1..=5 {
             outbox.push(message(index, 1000)).expect("room");
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_dropped_and_reported_once() {
+    fn a_full_outbox_drops_messages_and_reports_only_the_first() {
         let outbox = Outbox::default();
         for index in 0..OUTBOX_MESSAGES_MAX as u64 {
             outbox.push(message(index, 0)).expect("room");

@@ -20,13 +20,13 @@ const APPEND_BYTES_MAX: usize = 1024 * 1024;
 /// Converts payloads for stock managers. Implemented by the owner of the raft node, who knows the
 /// payloads' format.
 pub trait StockPayloads: Send + Sync + 'static {
-    /// The data of a log entry in SwarmKit's format.
+    /// Converts the data of a log entry to SwarmKit's format.
     ///
     /// # Errors
     /// The entry is damaged.
     fn entry(&self, data: Bytes) -> Result<Bytes, Box<dyn Error + Send + Sync>>;
 
-    /// The data of a snapshot with this membership instead of its own.
+    /// Returns the data of a snapshot with its membership replaced by this one.
     ///
     /// # Errors
     /// The snapshot is damaged.
@@ -58,6 +58,7 @@ pub(super) fn rewrite(
     if message.r#type() != MessageType::MsgApp || message.entries.is_empty() {
         return Ok(vec![message]);
     }
+
     let entries = std::mem::take(&mut message.entries);
     let (mut messages, mut bytes) = (Vec::with_capacity(1), 0);
     for mut entry in entries {
@@ -67,6 +68,7 @@ pub(super) fn rewrite(
             let plain = payloads.entry(data).map_err(|error| damaged("entry", &*error))?;
             entry.data = Some(plain);
         }
+
         let weight = entry.data().len();
         if !message.entries.is_empty() && bytes + weight > APPEND_BYTES_MAX {
             // The next message continues after the last entry of this one.
@@ -112,7 +114,7 @@ fn damaged(what: &str, error: &(dyn Error + 'static)) -> Status {
 mod tests {
     use super::*;
 
-    /// Entries that state their unpacked length.
+    /// A test format in which an entry's data is its unpacked length.
     struct Packed;
 
     impl StockPayloads for Packed {
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_follow_on_each_other_when_unpacked_entries_need_several() {
+    fn large_unpacked_entries_are_split_into_consecutive_messages() {
         const HALF: usize = APPEND_BYTES_MAX / 2;
         let sent = rewrite(append(4, &[10, HALF, HALF, 2 * APPEND_BYTES_MAX, 3]), &Packed).unwrap();
         let seen: Vec<_> = sent

@@ -62,11 +62,11 @@ pub async fn resolve(pool: &ChannelPool, resolver: &str, to: RaftId) -> Result<S
 enum SendEnd {
     /// The outbox is closed and empty.
     Drained,
-    /// The peer does not know our stream.
+    /// The peer does not implement Skep's raft stream, so it is a stock manager.
     OtherKind,
     /// The peer has another address now.
     Moved,
-    /// An error.
+    /// The connection or a call failed.
     Failed(Status),
 }
 
@@ -160,18 +160,18 @@ impl Peer {
         }
     }
 
-    /// Since when messages have been delivered without interruption.
+    /// Returns since when messages have been delivered without interruption.
     pub fn reachable_since(&self) -> Option<Instant> {
         *self.reachable_since.lock()
     }
 
-    /// Sends the remaining messages, then ends.
+    /// Makes the sender end after it has sent the remaining messages.
     pub fn close(&self) {
         self.outbox.close();
         self.retry.notify_one();
     }
 
-    /// Ends at once.
+    /// Makes the sender end at once.
     pub fn abort(&self) {
         self.stop.cancel();
     }
@@ -227,6 +227,7 @@ impl Peer {
                 }
                 Ok(channel) => self.send_frames(channel, &*reports, &mut backoff).await,
             };
+
             let status = match outcome {
                 SendEnd::Drained => return,
                 SendEnd::Moved => {
@@ -240,15 +241,17 @@ impl Peer {
                 }
                 SendEnd::Failed(status) => status,
             };
+
             if removed::is_signal(&status) {
                 tracing::warn!(peer = %self.id, addr, "the peer says that this manager was removed from the group");
                 reports.removed();
             }
             self.refusals.note(self.id, &addr, &status);
-            // The manager may come back as the other kind. And the shared connection may have
-            // stalled too.
+            // The peer may restart as stock or as Skep, so detect its kind again. The pooled
+            // connection may have stalled too.
             stock = false;
             pool.forget(&addr);
+
             let was_reachable = self.reachable_since().is_some();
             self.lost(&*reports);
             self.outbox.pause();
@@ -312,12 +315,14 @@ impl Peer {
             Ok(Err(status)) => return SendEnd::Failed(status),
             Err(_) => return SendEnd::Failed(Status::unavailable("no answer from the peer")),
         };
+
         if let Err(status) = versions::check_peer(channel, &self.addr(), &metadata).await {
             return SendEnd::Failed(status);
         }
         link.accept();
         backoff.reset();
         self.arrived(reports);
+
         let mut check = tokio::time::interval(STALL_CHECK);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut drained_by, mut is_dormant) = (None, false);

@@ -20,14 +20,14 @@ const ANSWER_MAX: Duration = Duration::from_millis(150);
 /// its listener, which then resets those that it has not accepted: thousands of connections take a
 /// while.
 const OPEN_MIN: Duration = Duration::from_millis(200);
-/// Delay after a connection that was closed at once …
+/// Delay before the next attempt, after a connection that was closed at once.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
-/// The number of such connections that proves that the process is still running; about a second's
-/// worth.
+/// After this many connections that were closed at once, the process counts as running. They take
+/// about a second.
 const CLOSED_MAX: usize = 200;
 
-/// Whether the process at `addr` is gone: connections are refused, or nothing answers. Safe to
-/// drop.
+/// Returns whether the process at `addr` is gone: connections are refused, or nothing answers. Safe
+/// to drop.
 pub(super) async fn is_gone(addr: String) -> bool {
     is_gone_by(|| Stream::connect(&addr)).await
 }
@@ -64,8 +64,8 @@ async fn is_gone_by<F: Future<Output = io::Result<Stream>>>(
     true
 }
 
-/// Whether the machine at `addr` can be reached: it accepts, refuses or resets a connection. Safe
-/// to drop.
+/// Returns whether the machine at `addr` can be reached: it accepts, refuses or resets a
+/// connection. Safe to drop.
 pub(crate) async fn is_reachable(addr: &str) -> bool {
     for _ in 0..ATTEMPTS {
         match timeout(ANSWER_MAX, Stream::connect(addr)).await {

@@ -36,12 +36,13 @@ pub async fn probe(pool: ChannelPool, addr: String) -> Result<(), ProbeError> {
     }
 }
 
-/// Whether the manager at `addr`, which need not be a member, knows learners. Safe to drop.
+/// Returns whether the manager at `addr`, which need not be a member, supports raft learners. Safe
+/// to drop.
 pub async fn knows_learners(pool: &ChannelPool, addr: &str) -> Result<bool, ProbeError> {
     has_feature(pool, addr, health::LEARNERS).await
 }
 
-/// Whether the health service of the manager at `addr` knows this name.
+/// Returns whether the health service of the manager at `addr` reports this name as serving.
 pub async fn has_feature(pool: &ChannelPool, addr: &str, name: &str) -> Result<bool, ProbeError> {
     let failed =
         |what: String| ProbeError(format!("the manager at {addr} cannot be asked: {what}"));

@@ -1,5 +1,5 @@
-//! Peers that refuse this member whatever is tried again, or that it refuses. Other failures pass,
-//! and look the same to raft.
+//! Tracks permanent refusals between this member and its peers, in either direction. Other failures
+//! are temporary, but raft cannot tell the two apart.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -17,8 +17,8 @@ use crate::{
 /// Why a peer refuses this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RefusalReason {
-    /// The peer says that this member's node was removed from the cluster. That is one manager's
-    /// word: ask the leader before anything is deleted.
+    /// The peer says that this member's node was removed from the cluster. A single manager may be
+    /// wrong, so ask the leader before anything is deleted.
     #[error("it says that this node {NODE_REMOVED}")]
     NodeRemoved,
     /// One of the two does not trust the other's certificate.
@@ -41,7 +41,7 @@ impl RefusalReason {
     }
 }
 
-/// A peer's refusal. It stands until the peer takes a message.
+/// A peer's refusal. It is kept until the peer accepts a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The peer's address.
@@ -68,7 +68,7 @@ impl Refusals {
         self.0.subscribe()
     }
 
-    /// Notes why a message was not taken, if that is a refusal.
+    /// Records and logs the status of a failed send, if it is a permanent refusal.
     pub fn note(&self, peer: RaftId, addr: &str, status: &Status) {
         let Some(reason) = RefusalReason::of(status) else { return };
         let refusal = Refusal { addr: addr.to_owned(), reason };

@@ -10,7 +10,7 @@ pub trait Reports: Send + Sync + 'static {
     fn unreachable(&self, peer: RaftId);
     /// The connection to this member has closed.
     fn disconnected(&self, _peer: RaftId) {}
-    /// Whether a snapshot for this member was delivered. Called exactly once per snapshot.
+    /// Reports whether a snapshot for this member was delivered. Called exactly once per snapshot.
     fn snapshot(&self, peer: RaftId, delivered: bool);
     /// A member says that this one was removed from the group.
     fn removed(&self);

@@ -8,7 +8,8 @@ use tonic::{Status, metadata::MetadataMap};
 use super::GrpcTransport;
 use crate::versions;
 
-/// How long the stream of a manager lasts whose version is unknown. It then opens a new one.
+/// The lifetime of a stream from a manager whose version is unknown. The manager then opens a new
+/// stream, and is checked again.
 const RECHECK_DELAY: Duration = Duration::from_secs(10);
 
 impl GrpcTransport {
@@ -19,14 +20,14 @@ impl GrpcTransport {
 
     /// Refuses a manager that is too old. Returns the time after which its stream must end.
     ///
-    /// A manager that cannot be asked passes for a while, because only its messages can tell that
-    /// it has joined or moved. It gets no answers before its version is known.
+    /// A manager whose version cannot be queried is accepted for a while, because only its messages
+    /// can show that it has joined or moved. It gets no answers before its version is known.
     pub(crate) async fn check_sender(
         &self,
         node_id: &str,
         metadata: &MetadataMap,
     ) -> Result<Option<Duration>, Status> {
-        // The gateway has checked it.
+        // The gateway has already checked the version in the header.
         if metadata.contains_key(version::HEADER) {
             return Ok(None);
         }

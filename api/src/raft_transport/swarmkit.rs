@@ -87,7 +87,7 @@ pub(super) async fn send_snapshot(
     }
 }
 
-/// The parts, with the time when the last one was taken.
+/// The parts of a snapshot as a stream, which records when the last one was taken.
 struct Parts {
     parts: std::vec::IntoIter<StreamRaftMessageRequest>,
     progress: Arc<Mutex<Instant>>,

@@ -63,7 +63,7 @@ impl Route {
         }
     }
 
-    /// Whether it is a method for members of the raft group and joiners.
+    /// Returns whether the method is for members of the raft group and joiners.
     pub fn is_of_raft(&self) -> bool {
         let services =
             ["/docker.swarmkit.v1.Raft", "/docker.swarmkit.v1.Health/", "/skep.v1.RaftStream/"];
@@ -77,7 +77,7 @@ impl Route {
         READ_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     }
 
-    /// Whether stock managers lack the method.
+    /// Returns whether the method is one of Skep's own, which stock managers lack.
     pub fn is_ours(&self) -> bool {
         self.method.path.starts_with("/skep.v1.")
     }
@@ -123,7 +123,7 @@ pub fn offers(listener: Listener, service: &str) -> bool {
     routes.any(|route| route.method.path.split('/').nth(1) == Some(service))
 }
 
-/// The route for an HTTP/2 path; `None` if there is no such method.
+/// Returns the route for an HTTP/2 path, or `None` if there is no such method.
 pub fn route(path: &str) -> Option<&'static Route> {
     ROUTES.get(path)
 }
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn every_service_of_the_wire_has_its_row_and_every_row_its_service() {
+    fn the_table_matches_the_services_of_the_proto_files() {
         for service in table::SERVICES {
             let exceptions = service.exceptions.iter().map(|(name, _)| name);
             for name in exceptions.chain(service.repeatable).chain(service.in_memory).chain(&["*"])
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_repeated_exists_and_is_unary() {
+    fn repeatable_and_in_memory_methods_are_unary() {
         for route in ROUTES.values().filter(|route| route.repeatable || route.is_in_memory()) {
             assert!(route.is_unary(), "{}", route.method.path);
         }
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_life_of_a_daemon_is_nobody_elses_business() {
+    fn the_daemon_service_is_only_on_the_control_socket() {
         let route = route("/skep.v1.Daemon/Leave").expect("in the table");
         assert_eq!(route.on(Listener::Remote), Absent);
         assert!(offers(Listener::Local, "skep.v1.Daemon"));

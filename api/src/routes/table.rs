@@ -155,13 +155,13 @@ pub(super) const SERVICES: &[Service] = &[
     },
 ];
 
-/// The row and the method's own name for a path of the form `/SERVICE/METHOD`.
+/// Splits a path of the form `/SERVICE/METHOD` into the service's row and the method's name.
 pub(super) fn find(path: &str) -> Option<(&'static Service, &str)> {
     let (service, method) = path.strip_prefix('/')?.split_once('/')?;
     Some((SERVICES.iter().find(|row| row.name == service)?, method))
 }
 
-/// Whether a list of a row has this method.
+/// Returns whether `method` matches one of `names`, where a trailing `*` matches a prefix.
 pub(super) fn lists(names: &[&str], method: &str) -> bool {
     names.iter().any(|name| match name.strip_suffix('*') {
         Some(prefix) => method.starts_with(prefix),

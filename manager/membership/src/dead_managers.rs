@@ -19,7 +19,7 @@ use skep_work::Activity;
 use tokio::time::sleep;
 use tracing::warn;
 
-/// Pause between two looks at the group.
+/// Delay between two checks of the raft group.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A member of the raft group that votes.
@@ -65,7 +65,7 @@ fn dead_after(tables: &Tables) -> Option<Duration> {
     skep_records::settings::demote_after(&skep_records::settings::current(tables))
 }
 
-/// Whether a manager is being demoted. The group is checked again when it has left.
+/// Returns whether a manager is being demoted. The group is checked again when it has left.
 fn is_changing(tables: &Tables, voters: &[Voter]) -> bool {
     let is_demoted = |voter: &Voter| {
         let node = tables.get_text::<Node>(&voter.node_id);
@@ -75,13 +75,14 @@ fn is_changing(tables: &Tables, voters: &[Voter]) -> bool {
     voters.iter().any(is_demoted)
 }
 
-/// Whether the manager is silent because it is too old. It keeps its seat for its upgrade.
+/// Returns whether the manager is silent because its version is too old. It stays a member, so that
+/// it can be upgraded.
 fn is_refused(tables: &Tables, voter: &Voter) -> bool {
     tables.get_text::<Node>(&voter.node_id).is_some_and(|node| check_version(node).is_err())
 }
 
-/// The manager to demote next: of those that were silent for longer than `after`, the one that was
-/// for longest. `None` if the group would not tolerate more failures without them.
+/// Chooses the manager to demote next: of those that were silent for longer than `after`, the one
+/// silent for longest. Returns `None` if the group would not tolerate more failures without them.
 fn next_dead(voters: &[Voter], after: Duration) -> Option<&Voter> {
     let reachable = voters.iter().filter(|voter| voter.reachable).count();
     let is_dead = |voter: &&Voter| !voter.reachable && voter.silent_for >= after;
@@ -109,7 +110,7 @@ async fn demote(store: &Store, dead: &Voter) {
             hostname,
             "a manager was unreachable for {silent_for} and is demoted: without it, the others tolerate more failures"
         ),
-        // Its member is removed by the role manager.
+        // The node no longer exists. The role manager removes its member.
         Ok(None) => {}
         Err(error) => {
             warn!(failing = Activity::RoleChange.id(), node = dead.node_id, %error, "demoting a dead manager failed; retrying")
@@ -131,7 +132,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn only_those_that_make_the_group_stronger_are_demoted() {
+    fn a_dead_manager_is_demoted_only_if_that_improves_fault_tolerance() {
         // Hours for which each voter was silent, and which is demoted after a day.
         for (silent, demoted) in [
             (&[0, 0, 0][..], None),
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_is_demoted_unasked_or_while_the_group_changes() {
+    async fn nobody_is_demoted_without_the_label_or_while_the_group_changes() {
         for case in [
             "no label",
             "another one is being demoted",

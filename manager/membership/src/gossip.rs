@@ -33,7 +33,8 @@ use tracing::info;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 /// Interval for retrying the port and reading the machine's addresses.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// The same while the engine of this machine has the port. Its departure is an event.
+/// The interval of those checks while this machine's engine has the port. It can be long, because
+/// the engine's departure arrives as a store event.
 const ENGINE_LOOK_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Which process has the gossip port of this machine.
@@ -41,7 +42,7 @@ const ENGINE_LOOK_INTERVAL: Duration = Duration::from_secs(120);
 pub struct GossipPortHolder {
     /// Unspecified until this manager has caught up.
     pub port: GossipPort,
-    /// The node id of the engine that has it; otherwise empty.
+    /// The node ID of the engine that has the port; empty if no engine has it.
     pub engine: String,
 }
 
@@ -57,21 +58,23 @@ pub async fn run(
     while group.read_barrier().await.is_err() {
         sleep(CATCH_UP_DELAY).await;
     }
+
     let mut serving: Option<BoxFuture<'static, ()>> = None;
     loop {
         let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Node]));
         let machine = local_engine::machine();
         let engine = engine_of(&machine, &view, &*group);
         drop(view);
+
         let now = match engine {
             Some(engine) => {
-                // Ends the connections too.
+                // Dropping the relay frees the port and closes its connections.
                 serving = None;
                 GossipPortHolder { port: GossipPort::Engine, engine }
             }
             None => {
                 if serving.is_none() {
-                    // It fails while another program has the port.
+                    // Binding fails while another program has the port.
                     let listener = Listener::bind((own, GOSSIP_PORT).into()).await.ok();
                     serving = listener.map(|l| relay::serve(l, store.clone()).boxed());
                 }
@@ -79,9 +82,11 @@ pub async fn run(
                 GossipPortHolder { port, engine: String::new() }
             }
         };
+
         let has_engine = now.port == GossipPort::Engine;
         let interval = if has_engine { ENGINE_LOOK_INTERVAL } else { LOOK_INTERVAL };
         tell(&holder, now, SocketAddr::from((own, GOSSIP_PORT)));
+
         let served = async {
             match &mut serving {
                 Some(serving) => serving.await,
@@ -119,8 +124,8 @@ fn tell(holder: &watch::Sender<GossipPortHolder>, now: GossipPortHolder, addr: S
     }
 }
 
-/// Resolves when an engine came to this machine or left it. Other changes of nodes cost nothing
-/// more.
+/// Resolves when an engine appears on this machine or leaves it. Other changes of nodes are skipped
+/// cheaply.
 async fn engine_moved(watcher: &mut Watcher, machine: &BTreeSet<IpAddr>) {
     // An error means that there were too many changes to list.
     while let Ok(commit) = watcher.next().await {

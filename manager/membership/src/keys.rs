@@ -20,8 +20,9 @@ use tokio::time::sleep;
 
 /// The subsystems, as engines name them.
 const SUBSYSTEMS: [&str; 2] = ["networking:gossip", "networking:ipsec"];
-/// Keys of each subsystem. Engines take the second newest as the primary one and fail with fewer
-/// than two: so the keys before and after it are known everywhere while a rotation spreads.
+/// The number of keys of each subsystem. Engines use the second newest as the primary key, and fail
+/// with fewer than two. With three, the keys before and after it are known everywhere while a
+/// rotation spreads.
 const KEYS_EACH: usize = 3;
 /// Bytes of an AES-128 key.
 const KEY_BYTES: usize = 16;
@@ -53,14 +54,15 @@ pub async fn run(store: Store, clock: Clock, mut rng: impl CryptoRng + Send) {
     }
 }
 
-/// In Unix seconds. The keys of a stock or older leader look overdue.
+/// Returns the time of the last rotation, in Unix seconds. Keys made by a stock or older leader
+/// have small Lamport times, and so look overdue.
 fn rotated_at(tables: &Tables) -> u64 {
     let keys = cluster::get(tables).into_iter().flat_map(|one| &one.network_bootstrap_keys);
     keys.map(|key| key.lamport_time).max().unwrap_or_default()
 }
 
-/// Records the keys of the engines that will miss a rotation, so that the dispatcher can lead them
-/// to the new ones when they return. Retries until it succeeds.
+/// Records the keys of the engines that will miss a rotation, so that the dispatcher can bring them
+/// up to date when they return. Retries until it succeeds.
 async fn record_absent_engines(store: &Store) {
     loop {
         let nodes = absent_or_recorded(&store.view());
@@ -109,8 +111,8 @@ fn complete(cluster: &mut Cluster, unix_seconds: u64, rng: &mut impl CryptoRng) 
     let before = keys.len();
     for subsystem in SUBSYSTEMS {
         while keys.iter().filter(|key| key.subsystem == subsystem).count() < KEYS_EACH {
-            // Engines ignore a new key with the time of one that they have. A stock leader leaves
-            // the last time that it has used in the clock.
+            // Engines ignore a new key whose time equals that of a key they have. A stock leader
+            // leaves its last used time in the clock, so increment first.
             *clock = clock.saturating_add(1).max(unix_seconds);
             keys.push(new_key(subsystem, *clock, rng));
         }

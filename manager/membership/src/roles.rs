@@ -30,7 +30,7 @@ enum Step {
     Nothing,
     /// The node becomes a manager.
     Promote,
-    /// It leaves the raft group; its role follows on a later pass.
+    /// Remove the node's member from the raft group. Its role changes on a later pass.
     RemoveMember(u64),
     /// Transfer the leadership first: this manager is the one to demote.
     HandOver,
@@ -66,6 +66,7 @@ impl RoleManager {
                 let group = self.group.clone();
                 let mut group_changed = group.changed().fuse();
                 let _ = (&mut group_changed).now_or_never();
+
                 let pairs_done = pairs.run(&self.store).await;
                 let evicting = !self.evict().await;
                 self.pending.extend(demoted_members(&self.group.members(), &self.store.view()));
@@ -74,6 +75,7 @@ impl RoleManager {
                         self.pending.remove(&node);
                     }
                 }
+
                 let waiting = evicting || !pairs_done || !self.pending.is_empty();
                 tokio::select! {
                     commit = watcher.next() => match commit {
@@ -81,7 +83,7 @@ impl RoleManager {
                             pairs.observe(&commit);
                             self.apply_commit(&commit);
                         }
-                        // Fell behind: begin again from a view.
+                        // The watcher fell behind, so start again from a new view.
                         Err(_) => break,
                     },
                     () = &mut group_changed => {}
@@ -190,7 +192,7 @@ fn give_role(node: &mut Node, role: NodeRole) {
     }
 }
 
-/// The node's id, if its role is not the desired one.
+/// Returns the node's ID, if its role is not the desired one.
 fn differing(node: &Arc<Node>) -> Option<NodeId> {
     if node.role() == desired_role(node) {
         return None;
@@ -198,8 +200,8 @@ fn differing(node: &Arc<Node>) -> Option<NodeId> {
     node.id.parse().ok()
 }
 
-/// The next step for a node. `removable` tells whether the group would keep its quorum without a
-/// member.
+/// Decides the next step for a node. `removable` returns whether the group would keep its quorum
+/// without a member.
 fn next_step(
     node: &Node,
     member: Option<&MemberState>,
@@ -223,7 +225,7 @@ fn next_step(
     }
 }
 
-/// The nodes of members that should be workers.
+/// Returns the nodes that are raft members but should be workers.
 fn demoted_members(members: &[MemberState], tables: &Tables) -> Vec<NodeId> {
     let nodes = members.iter().filter_map(|member| tables.get_text::<Node>(&member.node_id));
     nodes
@@ -232,7 +234,7 @@ fn demoted_members(members: &[MemberState], tables: &Tables) -> Vec<NodeId> {
         .collect()
 }
 
-/// Members without a node object. This manager is left out: others have to remove it.
+/// Returns the members without a node object, except this manager, which others have to remove.
 fn orphans(members: &[MemberState], own_raft_id: u64, tables: &Tables) -> Vec<MemberState> {
     let others = members.iter().filter(|member| member.raft_id != own_raft_id);
     others.filter(|member| tables.get_text::<Node>(&member.node_id).is_none()).cloned().collect()

@@ -20,7 +20,8 @@ use skep_store::Store;
 
 use super::signers::with_source;
 
-/// Decides about roots, with this manager's certificate as proof towards external CAs.
+/// Applies changes of the CA settings to the root CA. Authenticates to external CAs with this
+/// manager's certificate.
 pub(super) struct Roots {
     pub(super) store: Store,
     pub(super) security: SecurityConfig,
@@ -40,9 +41,11 @@ impl CaChange for Roots {
         if matches!(plan.step, RotationStep::Generate | RotationStep::Rotate { .. }) {
             self.check_all_trust(&current)?;
         }
+
         for reach in &plan.must_reach {
             self.reach(reach).await?;
         }
+
         let (certificate, key) = match plan.step {
             RotationStep::Keep => return Ok(current),
             RotationStep::Install(root) => return Ok(root),
@@ -60,8 +63,8 @@ impl CaChange for Roots {
 }
 
 impl Roots {
-    /// Fails while a node trusts an earlier root. It could not verify the certificates that the
-    /// managers get in another rotation.
+    /// Fails while any node still trusts an earlier root. Such a node could not verify the
+    /// certificates that the managers get in another rotation.
     fn check_all_trust(&self, current: &swarmkit::RootCa) -> Result<(), CaChangeError> {
         let (view, expected) = (self.store.view(), ExpectedTls::of(current));
         let nodes = view.all::<Node>().map(|node| &**node);
@@ -87,8 +90,8 @@ impl Roots {
         })
     }
 
-    /// The new root, signed by the current one: by its key if that is here, else by its external
-    /// CA.
+    /// Returns the new root certificate, signed by the current root: with its key if the cluster
+    /// has that, else by its external CA.
     async fn cross_sign(
         &self,
         current: &swarmkit::RootCa,

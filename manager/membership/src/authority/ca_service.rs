@@ -17,8 +17,8 @@ pub struct CaService {
 
 #[tonic::async_trait]
 impl Ca for CaService {
-    /// The root certificate as join tokens pin it: byte for byte as stored, and the old one until a
-    /// rotation ends.
+    /// Returns the root certificate that join tokens pin: byte for byte as stored, and the old one
+    /// until a rotation ends.
     async fn get_root_ca_certificate(
         &self,
         _: Request<GetRootCaCertificateRequest>,
@@ -32,8 +32,9 @@ impl Ca for CaService {
         Ok(Response::new(GetRootCaCertificateResponse { certificate }))
     }
 
-    /// The key that managers seal their keys with, empty when the cluster is not locked, and the
-    /// version of the cluster that it belongs to. The gateway lets managers in only.
+    /// Returns the key that managers encrypt their keys with, and the version of the cluster object
+    /// that it belongs to. The key is empty when the cluster is not locked. The gateway admits only
+    /// managers to this method.
     async fn get_unlock_key(
         &self,
         _: Request<GetUnlockKeyRequest>,

@@ -41,8 +41,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// For the manager with this store and identity. The cluster is the one that the identity is
-    /// of.
+    /// Creates the authority of the manager with this store. The cluster ID is taken from the
+    /// manager's certificate in `security`.
     pub fn new(
         store: Store,
         security: SecurityConfig,
@@ -75,18 +75,18 @@ impl Authority {
         })
     }
 
-    /// Handles changes of the CA settings.
+    /// Returns the handler for changes of the CA settings.
     pub fn ca_change(&self) -> Arc<dyn CaChange> {
         let Authority { store, security, clock, .. } = self.clone();
         Arc::new(ca_change::Roots { store, security, clock })
     }
 
-    /// Root download and unlock key.
+    /// Returns the service that serves the root certificate and the unlock key.
     pub fn ca_service(&self) -> CaService {
         CaService { authority: self.clone() }
     }
 
-    /// Certificate issue and status.
+    /// Returns the service that issues node certificates and reports their status.
     pub fn node_ca_service(&self) -> NodeCaService {
         NodeCaService { authority: self.clone() }
     }

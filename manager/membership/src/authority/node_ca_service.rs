@@ -25,10 +25,10 @@ use super::{
 
 /// How long a request waits for the signing loop of a new leader. Clients give a call five seconds.
 const STARTING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a status is waited for before the answer is that nothing has changed. Clients ask every
-/// five seconds; this bounds those that never hang up.
+/// How long a status request waits before it returns the unchanged status. Clients ask every five
+/// seconds; this bounds those that never hang up.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
-/// New ids that are tried before a collision counts as a fault.
+/// How many random node IDs are tried before a collision is reported as an error.
 const ID_ATTEMPTS: usize = 3;
 
 /// Accepts certificate requests and reports their status. Clones are cheap.
@@ -39,8 +39,8 @@ pub struct NodeCaService {
 
 #[tonic::async_trait]
 impl NodeCa for NodeCaService {
-    /// Leaves the request in the node's object, which is made for a holder of a token. When the
-    /// call is dropped the request may still stand.
+    /// Stores the request in the node's object, and creates that object for a caller with a join
+    /// token. The request may be stored even if the call is dropped.
     async fn issue_node_certificate(
         &self,
         request: Request<IssueNodeCertificateRequest>,
@@ -54,10 +54,11 @@ impl NodeCa for NodeCaService {
         if request.csr.is_empty() {
             return Err(Status::invalid_argument("the certificate signing request is missing"));
         }
+
         self.signer_runs().await?;
         let store = &self.authority.store;
-        // Anybody may ask, as often as the network allows. So those without proof are refused first
-        // and at once: the transaction holds up the cluster's writes.
+        // Anybody may call this, at any rate. So callers without a certificate or a valid token are
+        // refused before the transaction, which blocks the cluster's other writes.
         if let Some(cluster) = cluster::get(&store.view()) {
             let asked = certificate_request(&caller, &request, cluster)
                 .map_err(|refused| self.refusal(&caller, refused))?;
@@ -67,6 +68,7 @@ impl NodeCa for NodeCaService {
             }
         }
         verify_key(&request)?;
+
         let issued = store.update(|tx| {
             let Some(cluster) = cluster::get(tx).cloned() else {
                 return Err(Failed::NoCluster);
@@ -131,8 +133,8 @@ impl NodeCa for NodeCaService {
 }
 
 impl NodeCaService {
-    /// Counts a wrong token. A right one is never throttled: it cannot be guessed, and many nodes
-    /// may share an address.
+    /// Converts a refusal to a status, and throttles addresses that send wrong tokens. A valid
+    /// token is never throttled: it cannot be guessed, and many nodes may share an address.
     fn refusal(&self, caller: &Caller, refused: Refused) -> Status {
         let (throttle, now) =
             (&self.authority.wrong_tokens, tokio::time::Instant::now().into_std());
@@ -160,7 +162,8 @@ impl NodeCaService {
         }
     }
 
-    /// The node once its request is answered; `None` if the node does not exist.
+    /// Waits until the node's request is answered, and returns the node; `None` if it does not
+    /// exist.
     async fn settled(&self, id: Id) -> Result<Option<std::sync::Arc<Node>>, Status> {
         let mut signing = self.authority.signing.subscribe();
         loop {
@@ -176,7 +179,7 @@ impl NodeCaService {
                 tokio::select! {
                     commit = watcher.next() => match commit {
                         Ok(_) => node = self.authority.store.view().get::<Node>(&id.into()).cloned(),
-                        // Fell behind: begin again from a view.
+                        // The watcher fell behind, so start again from a new view.
                         Err(_) => break,
                     },
                     _ = signing.wait_for(|signing| !signing) => {

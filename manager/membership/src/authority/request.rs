@@ -16,10 +16,10 @@ use tonic::Status;
 /// Why no certificate is issued.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refused {
-    /// The CSR is missing or proves nothing.
+    /// The CSR is missing, or does not prove that the caller has the key.
     #[error("the certificate signing request cannot be used: {0}")]
     Csr(CsrError),
-    /// Neither a certificate nor a token that counts. Clients know the text.
+    /// The caller has neither a certificate nor a valid token. Clients match on the text.
     #[error("A valid join token is necessary to join this cluster")]
     Token,
     /// The certificate's node is gone. The text is SwarmKit's.
@@ -43,20 +43,20 @@ impl From<Refused> for Status {
 /// The kind of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CertificateRequest {
-    /// The caller's certificate again, over a new key.
+    /// A renewal of the caller's certificate, for a new key.
     Renewal { node_id: String },
     /// A node's first certificate, for a holder of a token.
     First { role: NodeRole, availability: node_spec::Availability },
 }
 
-/// Verifies that the caller has the key that it wants a certificate for. That takes much longer
-/// than to look at a token.
+/// Verifies that the caller has the key that it wants a certificate for. This is much slower than
+/// checking a token.
 pub(super) fn verify_key(request: &IssueNodeCertificateRequest) -> Result<(), Refused> {
     Csr::from_pem(request.csr.clone()).public_key().map(drop).map_err(Refused::Csr)
 }
 
-/// Decides by the caller's proof: a certificate, or else a join token. The role in the request is
-/// obsolete and ignored.
+/// Classifies a request by the caller's credentials: a certificate, or else a join token. The role
+/// in the request is obsolete and ignored.
 pub(super) fn certificate_request(
     caller: &Caller,
     request: &IssueNodeCertificateRequest,
@@ -82,7 +82,7 @@ pub(super) fn certificate_request(
     Ok(CertificateRequest::First { role, availability })
 }
 
-/// The certificate entry of a pending request.
+/// Builds a node's certificate entry for a pending request.
 pub(super) fn entry(id: &str, role: i32, csr: Bytes, state: State) -> Certificate {
     Certificate {
         role,
@@ -93,7 +93,7 @@ pub(super) fn entry(id: &str, role: i32, csr: Bytes, state: State) -> Certificat
     }
 }
 
-/// The object of a node that joins.
+/// Builds the object of a joining node.
 pub(super) fn new_node(
     id: NodeId,
     role: NodeRole,
@@ -125,13 +125,13 @@ pub(super) fn state(node: &Node) -> State {
         .unwrap_or(State::Unknown)
 }
 
-/// Whether waiting for the answer is over.
+/// Returns whether a request in this state needs no further waiting.
 pub(super) fn is_settled(state: State) -> bool {
     matches!(state, State::Issued | State::Failed | State::Rotate)
 }
 
-/// Whether the node waits for a signature: a renewal, or a first request of a node that is
-/// accepted.
+/// Returns whether the node waits for a signature: a renewal, or the first request of an accepted
+/// node.
 pub(super) fn needs_signature(node: &Node) -> bool {
     let accepted =
         || node.spec.as_ref().is_some_and(|s| s.membership() == node_spec::Membership::Accepted);

@@ -17,8 +17,8 @@ use skep_work::Activity;
 
 use super::{request::state, signers::with_source};
 
-/// Between two rounds. With the size of a round it sets how fast certificates are asked for: ten a
-/// second.
+/// Delay between two rounds of a rotation. Together with the size of a round it sets the rate of
+/// renewals: ten a second.
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The next step of a rotation.
@@ -123,7 +123,8 @@ async fn ask(
     results.await.into_iter().collect()
 }
 
-/// Ends the rotation, if it is still the same and no node is left. Returns whether it did.
+/// Ends the rotation, unless it was replaced by another or some node is not up to date. Returns
+/// whether it did.
 async fn end(
     store: &Store,
     cluster_id: &ClusterId,
@@ -151,7 +152,8 @@ fn is_rotating(cluster: Option<&Cluster>) -> bool {
     cluster.and_then(|c| c.root_ca.as_ref()).is_some_and(|root| root.root_rotation.is_some())
 }
 
-/// Whether a rotation is in progress after the commit; `None` if the cluster object did not change.
+/// Returns whether a rotation is in progress after the commit, or `None` if the cluster object did
+/// not change.
 fn after(commit: &Commit, cluster_id: &ClusterId) -> Option<bool> {
     commit.events.iter().rev().find_map(|event| match event {
         Event::Cluster(change) if change.id == (*cluster_id).into() => {

@@ -29,7 +29,7 @@ use super::{
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Requests signed before new events are read: some 50 ms of CPU.
 const SIGN_BATCH: usize = 100;
-/// Requests that external CAs work on at a time.
+/// Maximum concurrent requests to external CAs.
 const EXTERNAL_CONCURRENCY: usize = 8;
 
 /// A pending request.
@@ -88,7 +88,8 @@ impl Signer {
     /// Processes pending and new requests. Returns when the watcher lags.
     async fn follow(&mut self, watcher: &mut Watcher) {
         let mut fresh = true;
-        // Not restarted by each commit: in a busy cluster it would never fire.
+        // An interval rather than a sleep: a timer that each commit restarts would never fire in a
+        // busy cluster.
         let mut retry = interval_at(Instant::now() + RETRY_INTERVAL, RETRY_INTERVAL);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -164,6 +165,7 @@ impl Signer {
             self.apply_cluster(cluster::get(&self.store.view()));
         }
         let Some(signers) = self.signers.clone() else { return false };
+
         let tasks: Vec<Task> = self.pending.values().take(SIGN_BATCH).cloned().collect();
         let answers = sign(signers, tasks, self.security.identity()).await;
         let (mut written, mut delayed) = (Vec::new(), None);
@@ -180,6 +182,7 @@ impl Signer {
         if let Some(why) = delayed {
             tracing::warn!(failing = Activity::CertificateSigning.id(), %why, "certificate requests wait; they are tried again");
         }
+
         let mut progress = false;
         let ids: Vec<NodeId> = written.iter().map(|(task, ..)| task.node_id).collect();
         let results = self.store.batch_of_any_size(&written, |tx, (task, state, chain, err)| {
@@ -196,6 +199,7 @@ impl Signer {
             })
             .map(|_| ())
         });
+
         let results: Vec<Result<(), UpdateError<StoreError>>> = results.await;
         for (node_id, result) in ids.into_iter().zip(results) {
             match result {
@@ -213,7 +217,7 @@ impl Signer {
     }
 }
 
-/// The node's request, if it waits for a signature and can be understood.
+/// Returns the node's request, if it waits for a signature and is well-formed.
 fn task(node: &Arc<Node>) -> Option<(NodeId, Task)> {
     if !needs_signature(node) {
         return None;
@@ -229,13 +233,14 @@ fn task(node: &Arc<Node>) -> Option<(NodeId, Task)> {
     Some((node_id, task))
 }
 
-/// Signs each, locally on a blocking thread, or side by side at external CAs.
+/// Signs the requests: concurrently at external CAs, or else locally on a blocking thread.
 async fn sign(signers: Arc<Signers>, tasks: Vec<Task>, own: Identity) -> Vec<Answer> {
     let identity = move |task: &Task| Identity {
         node_id: task.node_id,
         role: task.role,
         cluster_id: own.cluster_id,
     };
+
     if signers.asks_external() {
         let signers = &signers;
         return futures::stream::iter(tasks)
@@ -248,6 +253,7 @@ async fn sign(signers: Arc<Signers>, tasks: Vec<Task>, own: Identity) -> Vec<Ans
             .collect()
             .await;
     }
+
     let signing = move || {
         let sign = |task: Task| {
             let signed = signers.sign_locally(

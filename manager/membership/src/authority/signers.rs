@@ -52,7 +52,7 @@ impl Signers {
         let external = if urls.is_empty() {
             None
         } else {
-            // An external CA may stand under the old root or the new.
+            // An external CA's TLS certificate may be issued under the old root or the new one.
             let both = [&stored.ca_cert[..], b"\n", certificate_request].concat();
             let both = RootCa::from_pem(both.into(), clock.now())?;
             Some(ExternalCas::new(urls, &both, security))
@@ -84,16 +84,16 @@ impl Signers {
         let backdating = self.backdating(previous, now);
         let issued = self.root.issue(csr, identity, self.lifetime + backdating, now - backdating);
         issued.map_err(|error| match error {
-            // The key may come, or an external CA.
+            // Retry later: a key or an external CA may still be configured.
             IssueError::NoSigner => SignError::Later(error.to_string()),
             error => SignError::Never(with_source(&error)),
         })
     }
 
-    /// The age of the previous certificate. The new one is valid from that time on too, because a
-    /// date that is ahead makes nodes renew, and they must still connect when it is corrected.
+    /// Returns how far to backdate a renewed certificate: the age of the previous one. A clock that
+    /// is ahead makes nodes renew, and they must still be able to connect once it is corrected.
     fn backdating(&self, previous: &[u8], now: SystemTime) -> Duration {
-        // The intermediate of a rotation was not valid at that time.
+        // Do not backdate during a rotation, whose intermediate certificate was not valid yet.
         let chain = Certificate::from_pem(previous).ok().filter(|_| self.intermediates.is_empty());
         let Some(not_after) = chain.and_then(|chain| Some(chain.first()?.not_after)) else {
             return Duration::ZERO;
@@ -130,8 +130,8 @@ impl Signers {
     }
 }
 
-/// The external CAs that sign for the wanted root; those that name no root sign for the current
-/// one.
+/// Returns the URLs of the external CAs that sign for the root in `certificate_request`. A CA that
+/// names no root signs for the current one.
 fn urls_for(
     config: &CaConfig,
     certificate_request: &[u8],
@@ -143,7 +143,7 @@ fn urls_for(
         if ca_cert.is_empty() {
             current == certificate_request
         } else {
-            // One that cannot be read was refused when the settings were changed.
+            // An unreadable certificate was already refused when the settings were changed.
             Certificate::from_pem(ca_cert)
                 .is_ok_and(|certificates| certificates == certificate_request)
         }
@@ -152,7 +152,7 @@ fn urls_for(
     Ok(matching.map(|ca| ca.url.clone()).collect())
 }
 
-/// An invalid value selects the default.
+/// Returns the configured certificate lifetime, or the default if the value is missing or invalid.
 fn lifetime(value: Option<&prost_types::Duration>) -> Duration {
     let lifetime = value.and_then(|value| Duration::try_from(*value).ok());
     lifetime.filter(|lifetime| *lifetime >= LEAF_LIFETIME_MIN).unwrap_or(LEAF_LIFETIME_DEFAULT)

@@ -1,4 +1,4 @@
-//! The services and loops of the authority over a store that leads alone.
+//! Tests of the authority's services and loops, on a single-node store.
 
 use std::{
     sync::Arc,
@@ -36,10 +36,10 @@ use super::{
     signer::RETRY_INTERVAL,
 };
 
-/// Enough for anything here; only a failing test waits for it.
+/// A generous timeout, which only a failing test reaches.
 const PATIENCE: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
-/// Nodes that ask at a time.
+/// The number of nodes that request a certificate concurrently.
 const SIDE_BY_SIDE: usize = 20;
 
 struct Bench {
@@ -136,7 +136,7 @@ impl Bench {
             csr: csr.pem().clone(),
             token: token.to_owned(),
             availability: node_spec::Availability::Drain.into(),
-            // The fossil: asks for more than the token gives.
+            // The obsolete field. It asks for more than the token grants, and must be ignored.
             role: NodeRole::Manager.into(),
         });
         request.extensions_mut().insert(caller);
@@ -202,7 +202,7 @@ fn identity(certificate: &swarmkit::Certificate) -> Identity {
 }
 
 #[tokio::test]
-async fn a_token_decides_what_a_node_becomes() {
+async fn the_join_token_decides_the_role_of_a_node() {
     let bench = Bench::new().await;
     let _signing = bench.signing();
     let tokens = bench.tokens();
@@ -249,7 +249,7 @@ async fn a_wrong_token_leaves_nothing_behind() {
     }
     assert_eq!(bench.store.view().count::<Node>(), 1);
 
-    // A token that was rotated away.
+    // A token that has been rotated is refused too.
     let rotated = bench.store.update(|tx| {
         tx.modify::<Cluster>(&bench.cluster_id, |cluster| {
             let tokens = cluster.root_ca.as_mut().unwrap().join_tokens.as_mut().unwrap();
@@ -260,15 +260,15 @@ async fn a_wrong_token_leaves_nothing_behind() {
     assert!(bench.issue(anonymous(), &worker, &csr).await.is_err());
 }
 
-/// Anybody who reaches the port may ask all the time, and the cluster's writes do not wait for
-/// that.
+/// Anybody who reaches the port may send requests at any rate, and the cluster's writes must not
+/// wait for them.
 #[tokio::test]
-async fn a_wrong_token_takes_no_turn_at_the_store() {
+async fn a_wrong_token_is_refused_without_a_transaction() {
     let bench = Bench::new().await;
     let _signing = bench.signing();
     let (_, csr) = request();
     let wrong = JoinToken::generate(bench.root.digest(), false);
-    // The signer runs once it has answered.
+    // Wait for one answer, which shows that the signer is running.
     let node = bench.issue(anonymous(), &bench.tokens().worker, &csr).await.unwrap();
     bench.status(&node.node_id).await.unwrap();
 
@@ -294,7 +294,7 @@ async fn a_certificate_renews_with_the_role_that_the_node_has_now() {
         tx.modify::<Node>(&node_id.parse().unwrap(), |node| node.role = NodeRole::Manager.into())
     });
     promoted.await.unwrap();
-    // A token beside the certificate does not count, and neither does the caller's present role.
+    // With a certificate, both the token and the role in the old certificate are ignored.
     let (_, csr) = request();
     let issued = bench.issue(certified(&node_id), "x", &csr).await.unwrap();
     assert_eq!(issued.node_id, node_id);
@@ -302,7 +302,7 @@ async fn a_certificate_renews_with_the_role_that_the_node_has_now() {
     assert_eq!(certificate.csr, csr.pem());
     assert_eq!(identity(&certificate).role, Role::Manager);
 
-    // By the control socket the manager renews for itself.
+    // Through the control socket, the manager renews its own certificate.
     let local = Caller { kind: CallerKind::Local, ..certified(bench.own.as_str()) };
     let issued = bench.issue(local, "", &csr).await.unwrap();
     assert_eq!(issued.node_id, bench.own.as_str());
@@ -314,7 +314,7 @@ async fn a_certificate_renews_with_the_role_that_the_node_has_now() {
 }
 
 #[tokio::test]
-async fn what_was_asked_before_the_loop_runs_is_signed_when_it_does() {
+async fn requests_stored_before_the_signer_starts_are_signed() {
     let bench = Bench::new().await;
     let mut ids = Vec::new();
     for _ in 0..250 {
@@ -337,14 +337,14 @@ async fn what_was_asked_before_the_loop_runs_is_signed_when_it_does() {
 }
 
 #[tokio::test]
-async fn what_is_asked_for_while_another_request_is_signed_is_not_left_lying() {
+async fn a_request_that_arrives_during_signing_does_not_wait_for_the_retry() {
     let bench = Bench::new().await;
     let _signing = bench.signing();
     let token = bench.tokens().worker;
     let began = Instant::now();
     let one = async |place| {
         let (_, csr) = request();
-        // One after the other, a few turns of the runtime apart: signing takes many turns.
+        // Stagger the requests by a few polls, so that they arrive while others are being signed.
         for _ in 0..place * 4 {
             tokio::task::yield_now().await;
         }
@@ -353,7 +353,7 @@ async fn what_is_asked_for_while_another_request_is_signed_is_not_left_lying() {
         assert_eq!(certificate.status.unwrap().state(), State::Issued);
     };
     futures::future::join_all((0..SIDE_BY_SIDE).map(one)).await;
-    // Signing takes milliseconds; what was left lying would be taken up with the next retry.
+    // Signing takes milliseconds. An overlooked request would only be signed at the next retry.
     assert!(began.elapsed() < RETRY_INTERVAL / 2, "{:?}", began.elapsed());
 }
 
@@ -381,10 +381,11 @@ async fn only_a_node_that_is_accepted_gets_its_first_certificate() {
 }
 
 #[tokio::test]
-async fn callers_are_judged_by_what_they_have_proven() {
+async fn requests_are_classified_by_certificate_or_token() {
     let bench = Bench::new().await;
     let cluster = bench.cluster();
     let (_, csr) = request();
+
     let ask = |caller: &Caller, token: &str| {
         let request = IssueNodeCertificateRequest {
             csr: csr.pem().clone(),
@@ -393,6 +394,7 @@ async fn callers_are_judged_by_what_they_have_proven() {
         };
         certificate_request(caller, &request, &cluster)
     };
+
     let tokens = bench.tokens();
     let renewal = Ok(CertificateRequest::Renewal { node_id: "n".into() });
     let forwarded = Caller { kind: CallerKind::Forwarded { by: "m".into() }, ..certified("n") };
@@ -404,10 +406,12 @@ async fn callers_are_judged_by_what_they_have_proven() {
     assert_eq!(ask(&anonymous(), &tokens.worker), first(NodeRole::Worker));
     assert_eq!(ask(&anonymous(), &tokens.manager), first(NodeRole::Manager));
     assert_eq!(ask(&anonymous(), ""), Err(Refused::Token));
+
     let mut bare = cluster.clone();
     bare.root_ca.as_mut().unwrap().join_tokens = None;
     let request = IssueNodeCertificateRequest { csr: csr.pem().clone(), ..Default::default() };
     assert_eq!(certificate_request(&anonymous(), &request, &bare), Err(Refused::Token));
+
     let odd = IssueNodeCertificateRequest {
         availability: 17,
         token: tokens.worker.clone(),
@@ -497,7 +501,7 @@ async fn the_root_is_served_verbatim_and_the_unlock_key_with_its_version() {
 async fn a_request_that_cannot_be_signed_fails_with_the_reason() {
     let bench = Bench::new().await;
     let _signing = bench.signing();
-    // Not by the service, which would have refused it: as a peer manager may have written it.
+    // Write the request directly, as another manager might have. The service would refuse it.
     let broken = bench.store.update(|tx| {
         tx.modify::<Node>(&bench.own, |node| {
             let csr = Bytes::from_static(b"not a request");
@@ -511,7 +515,7 @@ async fn a_request_that_cannot_be_signed_fails_with_the_reason() {
     assert!(!status.err.is_empty());
 }
 
-/// Plays the nodes: who is asked to renew does, and reports what it got.
+/// Simulates the nodes: each one that is asked to renew does so, and reports its new certificate.
 async fn play_nodes(bench: &Bench, trust: RootCa) {
     let (_view, mut watcher) = bench.store.watch(Selector::kinds(&[Kind::Node]));
     loop {
@@ -532,7 +536,7 @@ async fn play_nodes(bench: &Bench, trust: RootCa) {
     }
 }
 
-/// What a node's session reports of its TLS.
+/// Stores the TLS information that a node's session would report.
 async fn report(bench: &Bench, node_id: &str, trust: &RootCa, chain: &[u8]) {
     let chain = trust.verify_pem(chain, bench.clock.now()).unwrap();
     let issuer = trust.issuer_of(&chain).unwrap().clone();
@@ -608,7 +612,7 @@ async fn a_forced_rotation_ends_with_a_new_root_and_new_tokens() {
     }
     bench.authority.ca_change().change(&bench.cluster(), &again).await.unwrap();
 
-    // Who joins now is signed by the new root alone.
+    // A node that joins now is signed by the new root alone.
     let (_, csr) = request();
     let node_id = bench.issue(anonymous(), &bench.tokens().worker, &csr).await.unwrap().node_id;
     let certificate = bench.status(&node_id).await.unwrap();
@@ -617,7 +621,7 @@ async fn a_forced_rotation_ends_with_a_new_root_and_new_tokens() {
 }
 
 #[tokio::test]
-async fn a_change_that_cannot_be_followed_is_refused_with_the_reason() {
+async fn an_unusable_ca_config_is_refused_with_the_reason() {
     let bench = Bench::new().await;
     let cluster = bench.cluster();
     let change = |config: CaConfig| {
@@ -632,7 +636,7 @@ async fn a_change_that_cannot_be_followed_is_refused_with_the_reason() {
     let lone = CaConfig { signing_ca_key: key, ..Default::default() };
     assert!(matches!(change(lone).await, Err(CaChangeError::Invalid(_))));
 
-    // To a root whose key an external CA has, which nobody answers for.
+    // Rotate to a root whose key is held by an unreachable external CA.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let next = RootCa::generate(bench.clock.now()).unwrap();
     let external = CaConfig {

@@ -6,7 +6,7 @@ use skep_objects::node::has_no_engine;
 use skep_proto::swarmkit::Node;
 use skep_raft_group::MemberState;
 
-/// All addresses of this machine.
+/// Returns all IP addresses of this machine.
 pub fn machine() -> BTreeSet<IpAddr> {
     match if_addrs::get_if_addrs() {
         Ok(interfaces) => {
@@ -19,7 +19,7 @@ pub fn machine() -> BTreeSet<IpAddr> {
     }
 }
 
-/// The engine whose node has one of this machine's addresses.
+/// Finds the engine whose node has one of this machine's addresses.
 pub fn engine<'a>(
     nodes: impl Iterator<Item = &'a Node>,
     members: &[MemberState],
@@ -29,8 +29,8 @@ pub fn engine<'a>(
     nodes.filter(|node| !has_no_engine(node.description.as_ref())).find(is_here)
 }
 
-/// The node's address. A stock manager may report `0.0.0.0` or a loopback address for its own
-/// machine; then the address in the raft group counts.
+/// Returns the node's address. A stock manager may report `0.0.0.0` or a loopback address for its
+/// own machine; then its address in the raft group is used.
 fn addr(node: &Node, members: &[MemberState]) -> Option<IpAddr> {
     let told = node.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
     let told = told.map(|addr| addr.to_canonical()).filter(|addr| !addr.is_unspecified());
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_of_this_machine_is_told_by_its_address() {
+    fn the_local_engine_is_recognized_by_its_address() {
         let member = MemberState {
             learner: false,
             raft_id: 1,

@@ -28,23 +28,25 @@ use tracing::debug;
 
 use super::GOSSIP_PORT;
 
-/// Preferred targets: the oldest engines, in random order. Each of them is relayed to one of the
-/// others, so all engines are in one gossip group, and the load is shared.
+/// The number of preferred targets. They are the oldest engines, tried in random order. Each of
+/// them is relayed to one of the others, so all engines are in one gossip group, and the load is
+/// shared.
 const ANCHORS: usize = 3;
 /// Engines that are tried for one connection, preferred ones first. Some may be down, and some
 /// nodes run no engine.
 const TRIES: usize = 8;
-/// The engines are near.
+/// Timeout for connecting to an engine. Engines are on the local network, so it can be short.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Timeout for an exchange: up to a few megabytes in a large swarm.
 const EXCHANGE_LIMIT: Duration = Duration::from_secs(30);
-/// Newcomers at once; the others wait. They come a few a second, as each of 1,000 engines does so
-/// every minute.
+/// Maximum concurrent exchanges; further connections wait. With 1,000 engines that each join every
+/// minute, only a few arrive per second.
 const EXCHANGES_MAX: usize = 64;
 /// Pause after a failed accept, for example without free file descriptors.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 
-/// Leads engines that dial the listener to others. Never returns; dropping it ends all exchanges.
+/// Relays each engine that dials the listener to another engine. Never returns; dropping it ends
+/// all exchanges.
 pub async fn serve(listener: Listener, store: Store) {
     let room = Arc::new(Semaphore::new(EXCHANGES_MAX));
     // Dropping the set ends all exchanges.
@@ -70,7 +72,7 @@ pub async fn serve(listener: Listener, store: Store) {
     }
 }
 
-/// Connects the newcomer with the first of these that answers.
+/// Relays the joining engine's connection to the first of `hosts` that accepts one.
 async fn connect_to_member(mut newcomer: Stream, hosts: Vec<IpAddr>) {
     for host in hosts {
         let addr = SocketAddr::new(host, GOSSIP_PORT).to_string();
@@ -88,8 +90,8 @@ async fn connect_to_member(mut newcomer: Stream, hosts: Vec<IpAddr>) {
     }
 }
 
-/// The target engines in the order in which they are tried: ready workers, the preferred ones
-/// first, then the oldest. Managers are left out, because the new engine dials them itself.
+/// Returns the target engines in the order in which they are tried: ready workers, the preferred
+/// ones first, then the oldest. Managers are left out, because the new engine dials them itself.
 fn hosts<'a>(nodes: impl Iterator<Item = &'a Node>, newcomer: IpAddr) -> Vec<IpAddr> {
     // A small heap finds the oldest ones without sorting all.
     let mut oldest = BinaryHeap::with_capacity(TRIES + 1);
@@ -108,7 +110,7 @@ fn hosts<'a>(nodes: impl Iterator<Item = &'a Node>, newcomer: IpAddr) -> Vec<IpA
     hosts
 }
 
-/// The address of a worker, if it is ready.
+/// Returns the node's address, if it is a ready worker.
 fn address(node: &Node) -> Option<IpAddr> {
     let status = node.status.as_ref().filter(|status| status.state() == State::Ready)?;
     if node.role() != NodeRole::Worker || node.manager_status.is_some() {

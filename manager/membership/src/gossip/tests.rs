@@ -1,4 +1,4 @@
-//! Who has the port while engines of this machine come and go.
+//! Tests of which process holds the gossip port as a local engine is added and removed.
 
 use skep_proto::swarmkit::{EngineDescription, NodeDescription, NodeStatus};
 use skep_raft_group::testing::TestGroup;
@@ -23,7 +23,7 @@ async fn an_engine_of_this_machine_has_the_port_for_as_long_as_its_node_is_there
     let store = Store::system();
     let _solo = lead_alone(&store);
     let group = Arc::new(TestGroup::of(&["manager"]));
-    // A loopback address of its own, as the port is the same for all.
+    // The port is fixed, so the test uses its own loopback address.
     let [a, b, c] = rand::random::<[u8; 3]>();
     let own = IpAddr::from([127, a.clamp(1, 254), b, c.clamp(1, 254)]);
     let holder = Arc::new(watch::Sender::new(GossipPortHolder::default()));
@@ -38,7 +38,7 @@ async fn an_engine_of_this_machine_has_the_port_for_as_long_as_its_node_is_there
     let of_engine = GossipPortHolder { port: GossipPort::Engine, engine: "here".into() };
     told.wait_for(|holder| *holder == of_engine).await.unwrap();
     let port_of_engine = TcpListener::bind((own, GOSSIP_PORT)).await.unwrap();
-    // Nothing is left of the exchange; how it ends does not matter.
+    // The relayed connection must end, with or without an error.
     let _ = tokio::io::copy(&mut exchange, &mut tokio::io::sink()).await;
     drop(port_of_engine);
 

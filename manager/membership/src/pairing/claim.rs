@@ -31,12 +31,14 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     if request.engine_node_id.is_empty() {
         return release(tx, daemon);
     }
+
     let socket = Some(request.api_socket.as_str()).filter(|path| !path.is_empty());
     if socket.is_some_and(|path| !path.starts_with('/') || path.len() > SOCKET_PATH_BYTES_MAX) {
         return Err(ControlError::argument(format!(
             "the socket needs an absolute path of at most {SOCKET_PATH_BYTES_MAX} bytes"
         )));
     }
+
     let mut engine = Node::clone(wanted(tx, &request.engine_node_id)?);
     if !is_pair(&daemon, &engine) {
         authorize(tx, &daemon, &engine, &request.proof)?;
@@ -46,6 +48,8 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
             labels::set(&mut engine, PLACEMENT_ROLE_LABEL, Some(WORKER));
         }
     }
+
+    // Collect the earlier partners before the labels that name them are overwritten.
     let affected = [partner_id(&daemon), partner_id(&engine), Some(&engine.id)];
     let affected: Vec<String> = affected.into_iter().flatten().map(str::to_owned).collect();
     labels::set(&mut daemon, ENGINE_LABEL, Some(&engine.id));
@@ -55,6 +59,7 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     labels::set(&mut engine, NO_IPVS_LABEL, request.lacks_ipvs.then_some("true"));
     let data_path = request.data_path_ip.parse().ok().map(|ip: IpAddr| ip.to_string());
     labels::set(&mut engine, DATA_PATH_LABEL, data_path.as_deref());
+
     labels::write(tx, daemon)?;
     labels::write(tx, engine)?;
     Ok(affected.iter().try_for_each(|id| labels::update_pair(tx, id))?)
@@ -71,8 +76,8 @@ fn release(tx: &mut Tx, mut daemon: Node) -> Result<(), ControlError> {
     Ok(labels::update_pair(tx, &engine_id)?)
 }
 
-/// A worker needs proof. Otherwise it could claim another machine's engine, and be promoted in its
-/// place.
+/// Checks that the daemon may claim the engine. A worker must present a proof made with the
+/// engine's key. Otherwise it could claim another machine's engine, and be promoted in its place.
 fn authorize(
     tables: &Tables,
     daemon: &Node,
@@ -99,14 +104,15 @@ fn authorize(
     }
 }
 
-/// Whether the pair would turn a worker that some service needs into a manager.
+/// Returns whether pairing would make the engine a manager although some service needs it as a
+/// worker.
 fn would_exclude_services(tables: &Tables, daemon: &Node, engine: &Node) -> bool {
     daemon.role() == NodeRole::Manager
         && !is_managers_engine(engine)
         && worker_only_services(tables, engine).next().is_some()
 }
 
-/// The services whose constraints the node meets, but would not meet as a manager.
+/// Returns the services whose constraints the node meets, but would not meet as a manager.
 pub fn worker_only_services<'a>(
     tables: &'a Tables,
     node: &'a Node,

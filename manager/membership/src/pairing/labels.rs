@@ -13,7 +13,7 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-/// The other node of a pair.
+/// Returns the other node of the pair that `node` belongs to.
 pub fn partner<'a>(tables: &'a Tables, node: &Node) -> Option<&'a Node> {
     let other = &**tables.get_text::<Node>(partner_id(node)?)?;
     (is_pair(node, other) || is_pair(other, node)).then_some(other)
@@ -24,13 +24,14 @@ pub fn is_or_becomes_manager(node: &Node) -> bool {
     node.role() == NodeRole::Manager || desired_role(node) == NodeRole::Manager
 }
 
-/// The managers that would treat a manager's engine as a worker if they led.
+/// Returns the managers that do not support pairs. As leaders, they would treat a manager's engine
+/// as a worker.
 pub fn managers_without_pairs(tables: &Tables) -> impl Iterator<Item = &Node> {
     let nodes = tables.all::<Node>().map(|node| &**node);
     nodes.filter(|node| is_or_becomes_manager(node) && is_engine(node))
 }
 
-/// The form in which every possible leader reads role constraints correctly.
+/// Chooses the form of role constraints that every possible leader evaluates correctly.
 pub fn constraint_form(tables: &Tables) -> Form {
     let depends_on_pair = |node: &Node| {
         let is_worker = node.role() == NodeRole::Worker || desired_role(node) == NodeRole::Worker;

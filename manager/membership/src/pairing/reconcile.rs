@@ -57,7 +57,8 @@ impl Reconciler {
     }
 }
 
-/// A pass visits all nodes, so workers cause none unless half of a pair is removed.
+/// Returns whether a node's change requires a pass. A pass visits all nodes, so changes of workers
+/// cause none, unless half of a pair is removed.
 fn affects_labels(change: &Change<Node>) -> bool {
     let is_manager = |node: &Node| labels::is_or_becomes_manager(node) || is_managers_engine(node);
     match (change.old.as_deref(), change.new.as_deref()) {
@@ -72,7 +73,8 @@ fn affects_labels(change: &Change<Node>) -> bool {
 async fn reconcile(store: &Store) -> Result<Form, UpdateError<StoreError>> {
     write_each(store, labels::has_stale_pair_labels, labels::update_pair).await?;
     let form = labels::constraint_form(&store.view());
-    // The labels exist for as long as any constraint names them.
+    // The labels must exist for as long as any constraint names them. So constraints are translated
+    // before the labels are removed, and after they are added.
     if form == Form::Role {
         translate_services(store, form).await?;
     }
@@ -84,7 +86,8 @@ async fn reconcile(store: &Store) -> Result<Form, UpdateError<StoreError>> {
     Ok(form)
 }
 
-/// The versions of the specs stay the same, so no task becomes outdated.
+/// Rewrites the role constraints of services and their unassigned tasks in this form. The versions
+/// of the specs stay the same, so no task becomes outdated.
 async fn translate_services(store: &Store, form: Form) -> Written {
     let services = select(store, |_, service: &Service| form.changes_service(service));
     let translate =
@@ -105,7 +108,8 @@ fn is_unassigned(task: &Task) -> bool {
     task::state(task) < TaskState::Assigned as i32
 }
 
-/// The task may have been assigned since it was selected. Its spec must not change then.
+/// Rewrites a task's role constraints, unless the task was assigned since it was selected. The spec
+/// of an assigned task must not change.
 fn translate_task(task: &mut Task, form: Form) {
     if is_unassigned(task)
         && let Some(spec) = &mut task.spec

@@ -1,4 +1,4 @@
-//! Claims, labels and constraints, on a store that leads alone.
+//! Tests of claims, labels and constraints, on a single-node store.
 
 use skep_proto::{
     pairing::{IS_LABEL, PLACEMENT_ROLE_LABEL, label, labels_mut, pair_labels, placement_role},
@@ -28,7 +28,8 @@ struct Swarm {
 }
 
 impl Swarm {
-    /// The manager `daemon`, the worker `engine`, and a service with this constraint.
+    /// Creates a swarm with the manager `daemon`, the worker `engine`, and a service with this
+    /// constraint.
     async fn new(constraint: &str) -> Swarm {
         let store = Store::system();
         let _solo = lead_alone(&store);
@@ -82,7 +83,7 @@ impl Swarm {
         placement_role(&self.node(id))
     }
 
-    /// The stored constraint in the spec, the previous spec and the pending task.
+    /// Returns the stored constraint in the spec, the previous spec and the pending task.
     fn constraints(&self, id: &str) -> [String; 3] {
         let view = self.store.view();
         let service = view.get_text::<Service>(id).unwrap();

@@ -22,7 +22,7 @@ fn member(raft_id: u64) -> MemberState {
 }
 
 #[test]
-fn what_is_next_for_a_node() {
+fn the_next_step_follows_from_role_desired_role_and_membership() {
     use NodeRole::{Manager, Worker};
     let own = 1;
     let table = [
@@ -70,7 +70,7 @@ impl Managed {
         Managed { store, group, task, _solo: solo }
     }
 
-    /// The node's role after that much time, which passes at once when nothing else is to do.
+    /// Returns the node's role after this many seconds of paused time.
     async fn role_after(&self, seconds: u64, id: &str) -> NodeRole {
         sleep(Duration::from_secs(seconds)).await;
         self.store.view().get_text::<Node>(id).unwrap().role()

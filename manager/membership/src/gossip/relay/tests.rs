@@ -1,4 +1,4 @@
-//! Whom a newcomer is led to, and that it can talk to them.
+//! Tests of the choice of relay targets, and of the relayed connection.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ fn ready(number: u8) -> Node {
     node(number, State::Ready, NodeRole::Worker)
 }
 
-/// The last numbers of the addresses that a newcomer is led to.
+/// Returns the last octet of each address that a joining engine is relayed to.
 fn led_to(nodes: &[Node], newcomer: u8) -> Vec<u8> {
     let hosts = hosts(nodes.iter(), IpAddr::from([192, 0, 2, newcomer]));
     let last = |host: IpAddr| match host {
@@ -40,7 +40,7 @@ fn led_to(nodes: &[Node], newcomer: u8) -> Vec<u8> {
 }
 
 #[test]
-fn newcomers_are_led_to_the_oldest_and_then_to_others() {
+fn joining_engines_are_relayed_to_the_oldest_engines_first() {
     let nodes: Vec<Node> = (1..=20).rev().map(ready).collect();
     let mut first = BTreeSet::new();
     for _ in 0..200 {
@@ -54,7 +54,7 @@ fn newcomers_are_led_to_the_oldest_and_then_to_others() {
 }
 
 #[test]
-fn nobody_is_led_to_itself_or_to_one_who_cannot_answer() {
+fn an_engine_is_relayed_only_to_other_ready_workers() {
     let nodes = [
         ready(1),
         node(2, State::Down, NodeRole::Worker),
@@ -70,7 +70,7 @@ fn nobody_is_led_to_itself_or_to_one_who_cannot_answer() {
 
 #[tokio::test]
 async fn a_newcomer_talks_to_the_first_that_answers() {
-    // A loopback address of its own for each, as the port is the same for all.
+    // The port is fixed, so each party gets its own loopback address.
     let [silent, member, manager] = [(); 3].map(|()| {
         let [a, b, c] = rand::random::<[u8; 3]>();
         IpAddr::from([127, a.clamp(1, 254), b, c.clamp(1, 254)])
